@@ -1,9 +1,10 @@
 //! Memory for bodies on their way, in either direction. If they take too much together, the connection is closed whose body
-//! takes most: so nobody can crowd out those who need little.
+//! has taken most for longest: so nobody can crowd out those who need little, or need it for a moment.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -20,13 +21,44 @@ use super::reply::Reply;
 const ALL_BYTES_MAX: usize = 128 << 20;
 /// Answers up to this size are not counted, and larger ones are written in pieces of it.
 const PIECE_BYTES: usize = 64 << 10;
+/// What has just come counts as if it had been there for so long.
+const MOMENT: Duration = Duration::from_millis(10);
 
 static MEMORY: Mutex<Memory> = Mutex::new(Memory { parts: BTreeMap::new(), all: 0 });
 
 struct Memory {
-    /// By their age, with what each takes and how its connection is closed.
-    parts: BTreeMap<u64, (usize, CancellationToken)>,
+    parts: BTreeMap<u64, Taken>,
     all: usize,
+}
+
+/// What one body takes.
+struct Taken {
+    bytes: usize,
+    /// When it had nothing, or gave some back, for the last time.
+    since: Instant,
+    /// Closes its connection.
+    leave: CancellationToken,
+}
+
+impl Memory {
+    /// Has connections closed until the rest fits.
+    fn make_room(&self, now: Instant) {
+        let mut all = self.all;
+        if all <= ALL_BYTES_MAX {
+            return;
+        }
+        let mut parts: Vec<_> = self.parts.values().collect();
+        parts.sort_by_key(|part| {
+            Reverse(part.bytes as u128 * (now.duration_since(part.since) + MOMENT).as_millis())
+        });
+        for part in parts {
+            if all <= ALL_BYTES_MAX {
+                return;
+            }
+            all -= part.bytes;
+            part.leave.cancel();
+        }
+    }
 }
 
 /// The part of one body, until it is dropped.
@@ -37,29 +69,20 @@ impl Part {
     pub(super) fn new(leave: CancellationToken) -> Self {
         let mut memory = lock();
         let number = memory.parts.last_key_value().map_or(0, |(last, _)| last + 1);
-        memory.parts.insert(number, (0, leave));
+        memory.parts.insert(number, Taken { bytes: 0, since: Instant::now(), leave });
         Self(number)
     }
 
     /// It takes so many bytes now.
     pub(super) fn set(&self, bytes: usize) {
-        let mut memory = lock();
-        let before = memory.parts.get_mut(&self.0).map(|(own, _)| std::mem::replace(own, bytes));
-        memory.all = memory.all + bytes - before.unwrap_or(bytes);
-        let mut all = memory.all;
-        if all <= ALL_BYTES_MAX {
-            return;
+        let (mut memory, now) = (lock(), Instant::now());
+        let Some(own) = memory.parts.get_mut(&self.0) else { return };
+        let before = std::mem::replace(&mut own.bytes, bytes);
+        if before == 0 || bytes < before {
+            own.since = now;
         }
-        let mut large: Vec<_> = memory.parts.values().collect();
-        // of two that take as much the older one goes
-        large.sort_by_key(|(bytes, _)| Reverse(*bytes));
-        for (bytes, leave) in large {
-            if all <= ALL_BYTES_MAX {
-                return;
-            }
-            all -= bytes;
-            leave.cancel();
-        }
+        memory.all = memory.all + bytes - before;
+        memory.make_room(now);
     }
 }
 
@@ -67,7 +90,7 @@ impl Drop for Part {
     fn drop(&mut self) {
         let mut memory = lock();
         let own = memory.parts.remove(&self.0);
-        memory.all -= own.map_or(0, |(bytes, _)| bytes);
+        memory.all -= own.map_or(0, |own| own.bytes);
     }
 }
 
@@ -97,16 +120,25 @@ pub(super) fn count(reply: Reply, leave: CancellationToken) -> Reply {
 mod tests {
     use super::*;
 
+    /// Bodies have so many megabytes since so many seconds.
+    fn check(bodies: [(usize, u64); 3], expected: [bool; 3]) {
+        let now = Instant::now() + Duration::from_secs(60);
+        let taken = bodies.map(|(megabytes, seconds)| Taken {
+            bytes: megabytes << 20,
+            since: now.checked_sub(Duration::from_secs(seconds)).expect("a moment"),
+            leave: CancellationToken::new(),
+        });
+        let all = taken.iter().map(|it| it.bytes).sum();
+        let memory = Memory { parts: (0..).zip(taken).collect(), all };
+        memory.make_room(now);
+        let gone: Vec<_> = memory.parts.values().map(|it| it.leave.is_cancelled()).collect();
+        assert_eq!(gone, expected);
+    }
+
     #[test]
-    fn the_largest_gives_way() {
-        let tokens = [(); 3].map(|()| CancellationToken::new());
-        let [small, large, other] = tokens.clone().map(Part::new);
-        small.set(ALL_BYTES_MAX / 8);
-        large.set(ALL_BYTES_MAX / 2);
-        other.set(ALL_BYTES_MAX / 4);
-        assert!(!tokens[1].is_cancelled());
-        other.set(ALL_BYTES_MAX / 2);
-        let gone = tokens.map(|token| token.is_cancelled());
-        assert_eq!(gone, [false, true, false]);
+    fn who_has_taken_most_for_longest_gives_way() {
+        check([(16, 0), (64, 0), (32, 0)], [false, false, false]);
+        check([(16, 0), (64, 0), (60, 0)], [false, true, false]);
+        check([(16, 9), (64, 0), (60, 0)], [true, false, false]);
     }
 }

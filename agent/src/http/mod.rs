@@ -145,7 +145,11 @@ pub(crate) async fn serve(
     loop {
         match accept(&port, socket.as_ref()).await {
             Ok(stream) => {
-                let seat = seats.take().await;
+                let peer = match &stream {
+                    Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip()),
+                    Either::Right(_) => None,
+                };
+                let seat = seats.take(peer).await;
                 let (api, tls) = (Arc::clone(&api), tls.clone());
                 tokio::spawn(async move {
                     match stream {

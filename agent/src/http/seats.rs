@@ -1,7 +1,9 @@
 //! Places for connections. Clients may keep theirs for as long as they like, until others need the place: whoever has a port
 //! to reach could take them all.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -27,6 +29,8 @@ pub(super) struct Seats {
 /// What is known of a connection.
 #[derive(Debug, Default)]
 struct Use {
+    /// Where it comes from, unless from this machine, where anybody can have thousands of addresses.
+    peer: Option<IpAddr>,
     /// When its last request began, in microseconds since the start.
     since: AtomicU64,
     /// Requests that are not answered yet, to the last byte.
@@ -91,8 +95,9 @@ impl Seats {
         Self { free, taken, start: Instant::now() }
     }
 
-    /// Waits for a place. If there is none, those whose last request is the oldest are asked to go.
-    pub(super) async fn take(&self) -> Seat {
+    /// Waits for a place. If there is none, others are asked to go: of the address that has most of them those whose last
+    /// request is the oldest.
+    pub(super) async fn take(&self, peer: Option<IpAddr>) -> Seat {
         loop {
             // It is never closed.
             if let Ok(Ok(permit)) = timeout(PATIENCE, self.free.acquire()).await {
@@ -101,7 +106,8 @@ impl Seats {
             }
             self.ask_one_to_leave();
         }
-        let its = Arc::new(Use::default());
+        let peer = peer.filter(|peer| !peer.to_canonical().is_loopback());
+        let its = Arc::new(Use { peer, ..Use::default() });
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let number = taken.last_key_value().map_or(0, |(last, _)| last + 1);
         taken.insert(number, Arc::clone(&its));
@@ -114,12 +120,16 @@ impl Seats {
         let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let staying = taken.values().filter(|it| !it.leave.is_cancelled());
         let fresh = self.start.elapsed().saturating_sub(FRESH).as_micros() as u64;
+        let mut counts = HashMap::new();
+        for it in staying.clone().filter(|it| !it.is_kept.load(Ordering::Relaxed)) {
+            *counts.entry(it.peer).or_insert(0_usize) += 1;
+        }
         let age = |it: &&Arc<Use>| {
             let since = it.since.load(Ordering::Relaxed);
             let is_running =
                 it.running.load(Ordering::Relaxed) > 0 && !it.is_coming.load(Ordering::Relaxed);
             let is_busy = is_running || since > fresh;
-            (it.is_kept.load(Ordering::Relaxed), is_busy, since)
+            (it.is_kept.load(Ordering::Relaxed), is_busy, Reverse(counts.get(&it.peer)), since)
         };
         let Some(oldest) = staying.min_by_key(age) else { return };
         // Others are on their way out: an executor need not go.
@@ -159,7 +169,7 @@ mod tests {
     #[tokio::test]
     async fn who_is_answered_stays_longer_than_who_does_not_finish() {
         let seats = Seats::new(2);
-        let (answered, unfinished) = (seats.take().await, seats.take().await);
+        let (answered, unfinished) = (seats.take(None).await, seats.take(None).await);
         let running = [&answered, &unfinished].map(Seat::note_request);
         running[0].coming().is_here();
         running[1].coming();
@@ -171,13 +181,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn who_has_most_makes_room() {
+        let (seats, other) = (Seats::new(3), Some([10, 0, 0, 1].into()));
+        let all = [seats.take(other).await, seats.take(None).await, seats.take(None).await];
+        let _running = all.each_ref().map(Seat::note_request);
+        seats.ask_one_to_leave();
+        assert_eq!(all.map(|seat| seat.its.leave.is_cancelled()), [false, true, false]);
+    }
+
+    #[tokio::test]
     async fn who_was_silent_for_longest_makes_room() {
         let seats = Seats::new(2);
-        let (first, second) = (seats.take().await, seats.take().await);
+        let (first, second) = (seats.take(None).await, seats.take(None).await);
         first.its.since.store(u64::MAX, Ordering::Relaxed);
         seats.ask_one_to_leave();
         assert!(second.its.leave.is_cancelled() && !first.its.leave.is_cancelled());
-        let (third, ()) = tokio::join!(seats.take(), async { drop(second) });
+        let (third, ()) = tokio::join!(seats.take(None), async { drop(second) });
         drop((first, third));
         assert_eq!(seats.free.available_permits(), 2);
     }
