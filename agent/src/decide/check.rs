@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::status::News;
 use super::{Effect, Turn};
-use crate::checkpoint::state::{ExecutorKey, TaskKey};
+use crate::checkpoint::state::{ExecutorKey, Task, TaskKey};
 use crate::checks::{Check, Found, Kind, seconds};
 
 /// What checks have found of a task so far.
@@ -18,11 +18,32 @@ pub(crate) struct Checked {
     /// Unset before the first result that counts.
     pub(super) healthy: Option<bool>,
     pub(super) check_status: Option<v1::CheckStatusInfo>,
-    was_healthy: bool,
     failures: u32,
     /// It failed often enough to be killed: nothing more is to be found out.
     is_lost: bool,
     began: Option<Instant>,
+}
+
+impl Checked {
+    /// As far as a task's updates say it, which an earlier run of the agent may have made. `clock` is `now` in seconds since the
+    /// epoch.
+    fn told_of(task: &Task, now: Instant, clock: f64) -> Self {
+        let newest = task.statuses.last();
+        let results = task.statuses.iter().rev();
+        let results = results.filter(|it| it.reason() == Reason::TaskHealthCheckStatusUpdated);
+        let failures = results.take_while(|result| !result.healthy()).count() as u32;
+        let health = task.info.as_ref().and_then(|info| info.health_check.as_ref());
+        let running = task.statuses.iter().find(|it| it.state() == v1::TaskState::TaskRunning);
+        let age = running.map(|running| seconds(clock - running.timestamp()));
+        let healthy = newest.and_then(|status| status.healthy);
+        Self {
+            healthy,
+            check_status: newest.and_then(|status| status.check_status),
+            failures,
+            is_lost: health.is_some_and(|health| failures >= health.consecutive_failures().max(1)),
+            began: now.checked_sub(age.unwrap_or_default()),
+        }
+    }
 }
 
 /// What is checked.
@@ -36,17 +57,22 @@ struct Subject<'a> {
 impl Turn<'_> {
     /// Begins the checks of a task that the agent runs itself, if it asks for any.
     pub(super) fn begin_checks(&mut self, key: &ExecutorKey, task: &TaskKey, container_id: &str) {
-        let info = self.state.tasks.get(task).and_then(|task| task.info.as_ref());
-        let Some(info) = info else { return };
+        let Some(known) = self.state.tasks.get(task) else { return };
+        let Some(info) = &known.info else { return };
         // One that this agent cannot make was refused at the launch.
         let checks = Check::all_of(info).unwrap_or_default();
         let general = info.check.as_ref().map(|check| status_of(check.r#type(), Found::Nothing));
         if checks.is_empty() {
             return;
         }
-        let began = Some(self.now);
-        let live = self.live.containers.entry(container_id.to_owned()).or_default();
-        live.checked = Checked { check_status: general, began, ..Checked::default() };
+        let mut checked = Checked::told_of(known, self.now, self.clock);
+        checked.check_status = checked.check_status.or(general);
+        let is_lost = checked.is_lost;
+        self.live.containers.entry(container_id.to_owned()).or_default().checked = checked;
+        if is_lost {
+            // The agent before this one may not have got to it.
+            return self.kill_own(task, key, None);
+        }
         if let Some(container) = self.container(key, container_id) {
             self.effect(Effect::Check(key.clone(), Box::new(container), checks));
         }
@@ -62,7 +88,7 @@ impl Turn<'_> {
     ) {
         let task = self.state.task_in(key, container_id);
         let known = task.as_ref().and_then(|task| self.state.tasks.get(task));
-        let state = known.map(crate::checkpoint::state::Task::state);
+        let state = known.map(Task::state);
         let is_lost =
             self.live.containers.get(container_id).is_some_and(|live| live.checked.is_lost);
         let goes_on = state == Some(v1::TaskState::TaskRunning) && !is_lost;
@@ -87,12 +113,11 @@ impl Turn<'_> {
         let checked = &mut live.checked;
         let age = checked.began.map(|began| now.saturating_duration_since(began));
         let is_young = age.is_some_and(|age| age < seconds(health.grace_period_seconds()));
-        if !is_healthy && is_young && !checked.was_healthy {
+        if !is_healthy && is_young && checked.healthy.is_none() {
             return;
         }
         let has_changed = checked.healthy != Some(is_healthy);
         checked.healthy = Some(is_healthy);
-        checked.was_healthy |= is_healthy;
         checked.failures = if is_healthy { 0 } else { checked.failures + 1 };
         checked.is_lost = checked.failures >= health.consecutive_failures().max(1);
         let is_lost = checked.is_lost;

@@ -65,6 +65,10 @@ impl Turn<'_> {
             if let Some(live) = container_id.and_then(|id| self.live.containers.get(id)) {
                 status.healthy = live.checked.healthy;
                 status.check_status.clone_from(&live.checked.check_status);
+            } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
+            {
+                // It has ended while no agent ran.
+                (status.healthy, status.check_status) = (last.healthy, last.check_status);
             }
         }
         self.store(&task.framework_id, status);
