@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1;
+use protocol::v1::task_status::Source;
 
 use super::event::{Event, GroupLaunched, GuestChange, TaskLaunched};
 use super::state::{Executor, ExecutorKey, Guest, Identity, STATUS_LIMIT, State, Task, TaskKey};
@@ -159,6 +160,7 @@ fn begin_executor(
         has_ended: false,
         containers: BTreeMap::new(),
         preempted: BTreeSet::new(),
+        is_silent: true,
     });
     if executor.has_ended {
         // The name lives on in a new container while the last one's tasks await their
@@ -168,6 +170,7 @@ fn begin_executor(
         executor.has_ended = false;
         executor.is_shut_down = false;
         executor.preempted.clear();
+        executor.is_silent = true;
     }
     key
 }
@@ -256,6 +259,10 @@ fn store(state: &mut State, framework_id: &str, status: &Wire<v1::TaskStatus>) {
     let task_id = status.task_id.value.clone();
     let key = TaskKey { framework_id: framework_id.to_owned(), task_id };
     let executor_id = status.executor_id.as_ref().map(|id| id.value.clone());
+    if let (Some(executor_id), Source::Executor) = (executor_id.clone(), status.source()) {
+        let executor = ExecutorKey { framework_id: framework_id.to_owned(), executor_id };
+        state.executors.entry(executor).and_modify(|executor| executor.is_silent = false);
+    }
     let task = state.tasks.entry(key).or_insert_with(|| Task { executor_id, ..Task::default() });
     if task.statuses.len() == STATUS_LIMIT {
         task.statuses.remove(0);

@@ -68,6 +68,7 @@ fn state() -> State {
         has_ended: true,
         containers: BTreeMap::from([(text("t"), text("c.d"))]),
         preempted: BTreeSet::from([text("c.d")]),
+        is_silent: false,
     };
     let launched = Task {
         info: Some(task()),

@@ -94,6 +94,9 @@ pub(crate) struct Executor {
     /// Containers that have to go because others need what they hold, and that have not ended.
     #[serde(default)]
     pub(crate) preempted: BTreeSet<String>,
+    /// It has yet to say anything of a task.
+    #[serde(default)]
+    pub(crate) is_silent: bool,
 }
 
 impl Executor {

@@ -71,7 +71,7 @@ impl Turn<'_> {
         let was_told_of = known.is_some_and(|task| !task.statuses.is_empty());
         let Some(live) = self.live.executors.get_mut(executor) else { return };
         // What an earlier run gave it nobody knows until it is back.
-        let is_awaited = live.was_given_any && !live.has_subscribed;
+        let is_awaited = live.is_adopted && !live.has_subscribed;
         let is_delivered = was_told_of || is_awaited || live.delivered.contains(&key.task_id);
         if let (true, Some(stream)) = (is_delivered, live.stream.clone()) {
             self.tell(executor, &stream, kill_event(&key.task_id, policy));

@@ -109,6 +109,8 @@ pub(crate) struct LiveExecutor {
     /// Tasks that the executor was given and that are not forgotten.
     pub(crate) delivered: BTreeSet<String>,
     pub(crate) was_given_any: bool,
+    /// An earlier run of the agent has launched it.
+    pub(crate) is_adopted: bool,
     /// Kills that it could not be told yet.
     pub(crate) kills: BTreeMap<String, Option<v1::KillPolicy>>,
     /// Why its tasks failed, when the agent ended it.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::v1;
 
-use super::live::{LiveContainer, Timer};
+use super::live::{LiveContainer, LiveExecutor, Timer};
 use super::{Effect, Turn};
 use crate::checkpoint::event::Event;
 use crate::checkpoint::state::{ExecutorKey, TaskKey};
@@ -73,8 +73,9 @@ impl Turn<'_> {
         let Some(executor) = self.state.executors.get(key) else { return };
         let is_custom = executor.is_custom();
         let is_to_end = executor.is_shut_down || executor.preempted.contains(container_id);
-        // It may be idle between its tasks; one that never got any was shut down.
-        self.live.executors.entry(key.clone()).or_default().was_given_any = true;
+        let was_given_any = !executor.is_silent;
+        let live = LiveExecutor { was_given_any, is_adopted: true, ..LiveExecutor::default() };
+        self.live.executors.insert(key.clone(), live);
         let has_started = process.is_some();
         let kill_at_start = is_to_end.then_some(Duration::ZERO);
         let live = LiveContainer { process, networks, kill_at_start, ..LiveContainer::default() };

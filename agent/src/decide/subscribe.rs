@@ -43,6 +43,7 @@ impl Turn<'_> {
                 live.gave(&task.task_id.value);
             }
         }
+        live.was_given_any |= !subscribe.unacknowledged_updates.is_empty();
         let kills = std::mem::take(&mut live.kills);
         self.tell(key, &stream, subscribed);
         for update in subscribe.unacknowledged_updates {
