@@ -294,8 +294,8 @@ impl Turn<'_> {
     pub(super) fn end_executor(&mut self, key: &ExecutorKey, status: i32) {
         let Some(executor) = self.state.executors.get(key) else { return };
         let shared = executor.is_default().then(|| executor.container_id.clone());
+        self.live.counts.executors_terminated += 1;
         if !executor.is_command {
-            self.live.counts.executors_terminated += 1;
             self.send_exited(key, status);
         }
         if let Some(container_id) = shared {
