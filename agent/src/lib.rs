@@ -12,6 +12,7 @@
 //! under a shim, a process of its own that outlives the agent: an agent can be killed at any
 //! moment, and the next one with the same work directory takes up where it was.
 
+mod admit;
 mod ask;
 mod awaited;
 mod cgroups;
@@ -44,6 +45,8 @@ mod run;
 mod secrets;
 mod session;
 mod shim;
+#[cfg(test)]
+mod skip;
 mod tokens;
 mod turns;
 mod volume_directories;

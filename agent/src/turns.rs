@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use crate::admit::admit;
 use crate::checkpoint::log::{CheckpointError, Log};
 use crate::checkpoint::state::State;
 use crate::decide::live::Live;
@@ -86,11 +87,10 @@ impl Turns {
 
     /// Decides what has come and what is due, and hands the events to the disk.
     fn turn(&mut self, inputs: Vec<Input>) -> Result<(), CheckpointError> {
-        let has_room = |input: &Input| self.log.keep_room(input.bytes_to_remember());
-        let has_room: Vec<bool> = inputs.iter().map(has_room).collect();
+        let shortages = admit(&inputs, &self.known.read().state, &mut self.log);
         self.decide(|turn| {
-            for (input, has_room) in inputs.into_iter().zip(has_room) {
-                turn.live.is_disk_full = !has_room;
+            for (input, shortage) in inputs.into_iter().zip(shortages) {
+                turn.live.shortage = shortage;
                 turn.take(input);
             }
             while let Some(timer) = turn.live.timers.take_due(turn.now) {

@@ -40,6 +40,7 @@ pub(crate) fn apply(state: &mut State, event: &Event) -> Forgotten {
             state.frameworks.entry(framework_id).or_insert_with(|| framework.clone());
             note_launch(state, *index, task);
         }
+        Event::LaunchPassed { index, task } => note_launch(state, *index, task),
         Event::ContainerReplaced { executor, container_id, task_id } => {
             replace_container(state, executor, container_id, task_id.as_ref());
         }

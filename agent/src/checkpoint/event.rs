@@ -23,6 +23,8 @@ pub(crate) enum Event {
     GroupLaunched(Box<GroupLaunched>),
     /// A task was not launched; the framework is told by an update of its own.
     LaunchRefused { index: u64, framework: Wire<v1::FrameworkInfo>, task: TaskKey },
+    /// A task or group was not launched, and there is no room to remember more than that it never must be.
+    LaunchPassed { index: u64, task: TaskKey },
     /// A container was given up before it ran anything; this one takes its place. It is that of the
     /// task, or else the executor's.
     ContainerReplaced {

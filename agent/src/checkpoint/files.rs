@@ -25,6 +25,10 @@ const GROWTH: u64 = 2;
 /// So much a file has beyond what it is about to need.
 const SPARE_BYTES: u64 = 4 << 20;
 
+/// A file is up to eight times what its state is, with the events since: this leaves room for four times as much.
+const PLENTY_SHARE: u64 = 32;
+const PLENTY_BYTES_MAX: u64 = 256 << 20;
+
 /// What a file may need for a state of so many bytes.
 fn of_state(bytes: u64) -> u64 {
     GROWTH * GROWTH * bytes + SPARE_BYTES
@@ -42,6 +46,13 @@ impl Room {
         let used = log.len().unwrap_or_default();
         log.make_room(GROWTH * (used + GROWTH * coming + owed) + SPARE_BYTES)
             && spare.make_room(of_state(known + coming) + GROWTH * owed)
+    }
+
+    /// Up to this size, in bytes, a state leaves its files much room to grow, and is not long in writing.
+    pub(super) fn plenty_bytes(&self) -> u64 {
+        let [log, spare] = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let most = log.most_bytes().max(spare.most_bytes());
+        (most / PLENTY_SHARE).clamp(SPARE_BYTES, PLENTY_BYTES_MAX)
     }
 
     fn spare(&self) -> Storage {

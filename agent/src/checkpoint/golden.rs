@@ -163,6 +163,7 @@ fn examples() -> Vec<Event> {
         Event::Unregistered,
         Event::Gone,
         Event::Compacted(Box::new(state())),
+        Event::LaunchPassed { index: 3, task: task_key() },
     ];
     begun.into_iter().chain(launches()).chain(changes()).chain(others).collect()
 }

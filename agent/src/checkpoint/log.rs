@@ -1,6 +1,7 @@
 //! The checkpoint's file: events in order, written by one thread, everything that waits in one
 //! transaction.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,10 +24,14 @@ use super::state::State;
 pub(crate) const WINDOW: usize = 64;
 /// The log is compacted once it holds this many events, and four for each task that is kept.
 const COMPACT_AFTER: u64 = 16_384;
+/// On a disk that is full its file cannot grow: then after this many, and one for each task.
+const SHORT_COMPACT_AFTER: u64 = 512;
 /// Or this many bytes beyond what the state took when it was written the last time, and as many as that.
 const COMPACT_AFTER_BYTES: u64 = 4 << 20;
 /// What is told of a task whatever room there is takes so much, in events and in the state.
 const TASK_BYTES: u64 = 4 << 10;
+/// A framework may always have this part of what is plenty.
+const SHARES: u64 = 4;
 /// Least pause between two times on a disk that is full, on which it is always worth a try.
 const COMPACT_PAUSE: Duration = Duration::from_secs(1);
 
@@ -115,8 +120,8 @@ pub(crate) struct Log {
     last_compaction: Option<Instant>,
     size: Arc<Size>,
     room: Room,
-    /// What others want remembered that may not be written yet.
-    coming_bytes: u64,
+    /// What others want remembered that is not written yet, in bytes by the number of its batch.
+    coming: BTreeMap<u64, u64>,
     /// What the ends of all tasks may take, which are always told.
     owed_bytes: u64,
     /// Whether the disk has no room for more of that.
@@ -199,26 +204,39 @@ impl Log {
             last_compaction: None,
             size,
             room,
-            coming_bytes: 0,
+            coming: BTreeMap::new(),
             owed_bytes: state.tasks.len() as u64 * TASK_BYTES,
             is_short: false,
         };
         Ok((log, state))
     }
 
-    /// Keeps room on the disk for so many bytes that others want remembered, and for what the agent itself will add. False if
-    /// there is none.
-    pub(crate) fn keep_room(&mut self, bytes: u64) -> bool {
-        if self.written == self.sent {
-            self.coming_bytes = 0;
-        }
+    /// Keeps room on the disk for so many bytes that others want remembered with the next batch, for the ends of so many new
+    /// tasks, and for what the agent itself will add. False if there is none.
+    pub(crate) fn keep_room(&mut self, bytes: u64, tasks: u64) -> bool {
         // A full disk takes long to say so.
-        if !self.is_short || bytes > 0 {
-            let coming = self.coming_bytes + bytes;
-            self.is_short = !self.room.make(self.size.all(), coming, self.owed_bytes);
-            self.coming_bytes = if self.is_short { self.coming_bytes } else { coming };
+        if !self.is_short || bytes + tasks > 0 {
+            let (coming, owed) =
+                (self.coming_bytes() + bytes, self.owed_bytes + tasks * TASK_BYTES);
+            self.is_short = !self.room.make(self.size.all(), coming, owed);
+            if !self.is_short {
+                *self.coming.entry(self.sent + 1).or_default() += bytes;
+                self.owed_bytes = owed;
+            }
         }
         !self.is_short
+    }
+
+    fn coming_bytes(&self) -> u64 {
+        self.coming.values().sum()
+    }
+
+    /// The most that is to be remembered for one framework, in bytes. There is no such limit while there is plenty of room.
+    pub(crate) fn share_bytes(&self) -> Option<u64> {
+        let plenty = self.room.plenty_bytes();
+        // What is only owed takes less of the files than what is written.
+        let taken = self.size.all() + self.coming_bytes() + self.owed_bytes / 4;
+        (taken > plenty).then_some(plenty / SHARES)
     }
 
     /// Whether another batch may be appended now.
@@ -235,12 +253,15 @@ impl Log {
         mut events: Vec<Event>,
         state: &State,
     ) -> Result<u64, CheckpointError> {
+        self.owed_bytes = state.tasks.len() as u64 * TASK_BYTES;
         if events.is_empty() {
+            self.coming.remove(&(self.sent + 1));
             return Ok(self.sent);
         }
         self.events_since_compaction += events.len() as u64;
-        self.owed_bytes = state.tasks.len() as u64 * TASK_BYTES;
-        let most = COMPACT_AFTER + 4 * state.tasks.len() as u64;
+        let tasks = state.tasks.len() as u64;
+        let most =
+            if self.is_short { SHORT_COMPACT_AFTER + tasks } else { COMPACT_AFTER + 4 * tasks };
         let pause = self.last_compaction.map(|last| last.elapsed());
         let is_worth_a_try = self.is_short && pause.is_none_or(|pause| pause > COMPACT_PAUSE);
         if self.events_since_compaction > most || self.size.is_large() || is_worth_a_try {
@@ -276,6 +297,7 @@ impl Log {
         match self.durable.recv().await {
             Some(Ok(number)) => {
                 self.written = number;
+                self.coming.retain(|batch, _| *batch > number);
                 Ok(())
             }
             Some(Err(error)) => Err(error),

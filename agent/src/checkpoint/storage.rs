@@ -31,16 +31,22 @@ struct Held {
     used: AtomicU64,
     /// So many bytes from its beginning are on the disk for certain, whatever is written there.
     owned: AtomicU64,
+    /// See [`Storage::most_bytes`].
+    most: AtomicU64,
 }
 
 impl Storage {
+    fn new(file: File, used: u64) -> Self {
+        let [used, owned, most] = [used, 0, 0].map(AtomicU64::new);
+        Self(Arc::new(Held { file, used, owned, most }))
+    }
+
     /// Opens the file that is there, for this process alone.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let file = File::options().read(true).write(true).open(path)?;
         // redb takes nothing that its pages do not fill.
         let length = file.metadata()?.len();
-        let used = AtomicU64::new(length - length % PAGE_BYTES);
-        let storage = Self(Arc::new(Held { file, used, owned: AtomicU64::new(0) }));
+        let storage = Self::new(file, length - length % PAGE_BYTES);
         storage.lock()?;
         Ok(storage)
     }
@@ -49,8 +55,7 @@ impl Storage {
     pub(super) fn spare(path: &Path) -> io::Result<Self> {
         let mut options = File::options();
         let file = options.read(true).write(true).create(true).truncate(false).mode(0o600);
-        let file = file.open(path)?;
-        Ok(Self(Arc::new(Held { file, used: AtomicU64::new(0), owned: AtomicU64::new(0) })))
+        Ok(Self::new(file.open(path)?, 0))
     }
 
     fn lock(&self) -> Result<(), Error> {
@@ -67,11 +72,19 @@ impl Storage {
         self.lock()
     }
 
+    /// The most that the file may take of its disk, as large as that was when it was asked for room the last time.
+    pub(super) fn most_bytes(&self) -> u64 {
+        self.0.most.load(Ordering::Relaxed)
+    }
+
     /// Whether the file has room on the disk for so many bytes, and does not take much of it with them.
     pub(super) fn make_room(&self, bytes: u64) -> bool {
-        let disk = fstatvfs(&self.0.file);
-        let most = disk.map(|disk| disk.blocks() * disk.fragment_size() / DISK_SHARE);
-        most.is_ok_and(|most| bytes <= most) && self.own(bytes).is_ok()
+        let Held { file, owned, most, .. } = &*self.0;
+        if bytes > owned.load(Ordering::Relaxed).min(self.most_bytes()) {
+            let size = fstatvfs(file).map_or(0, |disk| disk.blocks() * disk.fragment_size());
+            most.store(size / DISK_SHARE, Ordering::Relaxed);
+        }
+        bytes <= self.most_bytes() && self.own(bytes).is_ok()
     }
 
     /// Takes room on the disk for so many bytes from the file's beginning.
@@ -97,7 +110,7 @@ impl Storage {
 
     /// Has a file that redb has closed be a spare one, with room for so many bytes; much more than that it gives back.
     pub(super) fn retire(&self, bytes: u64) -> io::Result<()> {
-        let Held { file, used, owned } = &*self.0;
+        let Held { file, used, owned, .. } = &*self.0;
         used.store(0, Ordering::Relaxed);
         if owned.load(Ordering::Relaxed) > 2 * bytes {
             file.set_len(bytes.next_multiple_of(PAGE_BYTES))?;

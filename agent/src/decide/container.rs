@@ -330,7 +330,9 @@ impl Turn<'_> {
 
     pub(super) fn framework_changed(&mut self, changed: protocol::agents::FrameworkInfoChanged) {
         // On a full disk, what was known before has to do.
-        let Some(framework) = changed.framework.filter(|_| !self.live.is_disk_full) else { return };
+        let Some(framework) = changed.framework.filter(|_| self.live.shortage.is_none()) else {
+            return;
+        };
         if self.state.frameworks.contains_key(framework_id(&framework)) {
             self.record(Event::FrameworkChanged {
                 framework: crate::checkpoint::wire::Wire(framework),

@@ -111,7 +111,7 @@ impl Turn<'_> {
             Some(GuestAnswer::IsInUse)
         } else if self.live.leaving.is_some() {
             Some(GuestAnswer::Refused("this agent is leaving its cluster".to_owned()))
-        } else if self.live.is_disk_full && owner.is_none() {
+        } else if self.live.shortage.is_some() && owner.is_none() {
             // By a session somebody may make room.
             Some(GuestAnswer::Refused("the agent's disk has no room to remember it".to_owned()))
         } else {

@@ -16,6 +16,7 @@ use protocol::v1;
 
 use self::world::{World, process, refold};
 use super::{Input, Settings};
+use crate::admit::Shortage;
 use crate::checkpoint::event::Event;
 use crate::containerizer::LaunchError;
 use crate::oversubscribe::Correction;
@@ -62,6 +63,8 @@ enum Step {
     HearOfEnd,
     /// The agent dies and starts again; its containers are found as they are.
     Restart,
+    /// The checkpoint has no more room, or has some again.
+    Shortage(Option<Shortage>),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -88,6 +91,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Reconnect),
         2 => Just(Step::HearOfEnd),
         1 => Just(Step::Restart),
+        1 => Just(Step::Shortage(Some(Shortage::Disk))),
+        2 => Just(Step::Shortage(None)),
     ]
 }
 
@@ -168,6 +173,7 @@ impl World {
                 }
             }
             Step::Restart => self.restart(),
+            Step::Shortage(shortage) => self.live.shortage = shortage,
         }
     }
 }

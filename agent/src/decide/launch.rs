@@ -9,6 +9,7 @@ use super::container::UNKNOWN_STATUS;
 use super::live::LiveExecutor;
 use super::status::News;
 use super::{Effect, Turn};
+use crate::admit::Shortage;
 use crate::checkpoint::apply::framework_id;
 use crate::checkpoint::event::{Event, TaskLaunched};
 use crate::checkpoint::state::{Executor, ExecutorKey, TaskKey};
@@ -26,6 +27,9 @@ const ALLOWANCE: [(&str, f64); 2] = [("cpus", 0.1), ("mem", 32.0)];
 
 /// What is said, for the reason that Mesos gives, of a limit that nothing here would hold a task to (semantics 153).
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
+
+const NO_ROOM: &str = "The agent's disk has no room to remember it";
+const NO_SHARE: &str = "The agent remembers as much for this framework as it can: its tasks have to end, and their updates to be acknowledged";
 
 /// Why a task is not launched (semantics 259).
 pub(super) type Refusal = (Reason, &'static str);
@@ -121,8 +125,10 @@ impl Turn<'_> {
         if self.live.leaving.is_some() {
             return Some((Reason::AgentRemovedByOperator, "The agent is shutting down"));
         }
-        if self.live.is_disk_full {
-            return Some((Reason::GcError, "The agent's disk has no room to remember it"));
+        match self.live.shortage {
+            Some(Shortage::Disk) => return Some((Reason::GcError, NO_ROOM)),
+            Some(Shortage::Share) => return Some((Reason::GcError, NO_SHARE)),
+            None => {}
         }
         if order.kind != Kind::Custom
             && let Some(problem) = order.tasks.iter().find_map(|task| Check::all_of(task).err())
@@ -172,12 +178,17 @@ impl Turn<'_> {
             ..v1::FrameworkInfo::default()
         });
         for task in &order.tasks {
-            let (framework, task) = (framework.clone(), task_key(key, task));
-            self.record(Event::LaunchRefused { index, framework, task });
+            let task = task_key(key, task);
+            if self.live.shortage.is_some() {
+                // A group is known by any of its tasks.
+                self.record(Event::LaunchPassed { index, task });
+                break;
+            }
+            self.record(Event::LaunchRefused { index, framework: framework.clone(), task });
         }
         let is_forbidden =
             matches!(reason, Reason::TaskUnauthorized | Reason::TaskGroupUnauthorized);
-        let lost = self.lost_state(&key.framework_id);
+        let lost = lost_state(Some(&framework));
         let state = if is_forbidden { v1::TaskState::TaskError } else { lost };
         for task in &order.tasks {
             let news = News::of_agent(state, reason, message);
@@ -202,14 +213,9 @@ impl Turn<'_> {
         }
     }
 
-    /// How a task that never ran here is called: as the framework is ready to hear it.
+    /// See [`lost_state`].
     pub(super) fn lost_state(&self, framework_id: &str) -> v1::TaskState {
-        use v1::framework_info::capability::Type;
-        if self.state.has_capability(framework_id, Type::PartitionAware) {
-            v1::TaskState::TaskDropped
-        } else {
-            v1::TaskState::TaskLost
-        }
+        lost_state(self.state.frameworks.get(framework_id))
     }
 
     fn accept(&mut self, launched: Box<TaskLaunched>) {
@@ -254,6 +260,17 @@ impl Turn<'_> {
             }
         }
         self.effects.extend(told);
+    }
+}
+
+/// How a task that never ran here is called: as its framework is ready to hear it.
+fn lost_state(framework: Option<&Wire<v1::FrameworkInfo>>) -> v1::TaskState {
+    use v1::framework_info::capability::Type;
+    let mut capabilities = framework.into_iter().flat_map(|framework| &framework.capabilities);
+    if capabilities.any(|capability| capability.r#type() == Type::PartitionAware) {
+        v1::TaskState::TaskDropped
+    } else {
+        v1::TaskState::TaskLost
     }
 }
 

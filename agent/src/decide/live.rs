@@ -15,6 +15,7 @@ use super::End;
 use super::check::Checked;
 use super::discard::{Relaunch, Removal};
 use super::guest::{GuestAnswer, Reply};
+use crate::admit::Shortage;
 use crate::checkpoint::state::{ExecutorKey, TaskKey};
 use crate::shim::process::Process;
 
@@ -51,8 +52,8 @@ pub(crate) struct Live {
     /// How long the oldest update of a task has been waiting.
     pub(crate) retries: BTreeMap<TaskKey, Duration>,
     pub(crate) timers: Timers,
-    /// Whether the checkpoint has no room for what else might be launched.
-    pub(crate) is_disk_full: bool,
+    /// Why the checkpoint has no room for what the input at hand would have remembered, if it has none.
+    pub(crate) shortage: Option<Shortage>,
     /// Frameworks that the leader wants to hear the end of.
     pub(crate) stopping: BTreeSet<String>,
     /// The agent ends once its containers have.

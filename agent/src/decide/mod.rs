@@ -35,7 +35,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message as _;
 use protocol::access::Acls;
 use protocol::agents::{FromAgent, from_agent, to_agent};
 use protocol::v1;
@@ -166,29 +165,6 @@ pub(crate) enum Input {
     Unregister,
     /// A moment that was waited for has come.
     Due(Timer),
-}
-
-impl Input {
-    /// How much others want remembered by this.
-    pub(crate) fn bytes_to_remember(&self) -> u64 {
-        let bytes = match self {
-            Self::Directive(message) => match &**message {
-                to_agent::Message::Launch(launch) => launch.encoded_len(),
-                to_agent::Message::LaunchGroup(launch) => launch.encoded_len(),
-                to_agent::Message::Resources(resources) => resources.encoded_len(),
-                to_agent::Message::FrameworkInfoChanged(changed) => changed.encoded_len(),
-                _ => 0,
-            },
-            Self::Guest { call: GuestCall::Launch { launch, .. }, .. } => launch.encoded_len(),
-            Self::Call { call, .. } => match &call.ask {
-                Ask::Update(status) => status.encoded_len(),
-                Ask::Subscribe(subscribe) => subscribe.encoded_len(),
-                Ask::Message(_) => 0,
-            },
-            _ => 0,
-        };
-        bytes as u64
-    }
 }
 
 /// Why an agent ends by itself.

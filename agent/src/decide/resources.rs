@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use protocol::agents::Resources;
+use protocol::v1;
 
 use super::{Effect, Turn};
 use crate::checkpoint::event::Event;
@@ -12,7 +13,7 @@ use crate::volume_directories::Since;
 
 impl Turn<'_> {
     pub(super) fn resources(&mut self, resources: Resources) {
-        let Resources { index, total, destroyed } = resources;
+        let Resources { index, mut total, destroyed } = resources;
         let known = self.state.last_directive_index;
         if index > known {
             let before = self.volumes();
@@ -21,6 +22,10 @@ impl Turn<'_> {
                 let mut news = destroyed.iter().filter(|it| it.index > known);
                 news.any(|it| (&it.role, &it.id) == (&volume.role, &volume.id))
             };
+            if self.live.shortage.is_some() {
+                // It cannot be refused. Labels are for views alone, and come again with each change and each new stream.
+                total.iter_mut().for_each(forget_labels);
+            }
             let total: Vec<_> = total.into_iter().map(Wire).collect();
             let after: BTreeSet<_> = total.iter().filter_map(|it| Volume::of(it)).collect();
             let is_new = |volume: &&Volume| !before.contains(volume) || is_destroyed(volume);
@@ -44,5 +49,11 @@ impl Turn<'_> {
     /// The persistent volumes that the agent has.
     pub(super) fn volumes(&self) -> BTreeSet<Volume> {
         self.state.total.iter().filter_map(|resource| Volume::of(resource)).collect()
+    }
+}
+
+fn forget_labels(resource: &mut v1::Resource) {
+    for reservation in resource.reservations.iter_mut().chain(&mut resource.reservation) {
+        reservation.labels = None;
     }
 }

@@ -91,7 +91,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Stores an update; it goes out at once if none of this task waits before it.
+    /// Stores an update; it goes out at once if none of this task waits before it. The end of a task that the agent
+    /// never had is only sent, if there is no room for it.
     pub(super) fn store(&mut self, framework_id: &str, status: v1::TaskStatus) {
         let key = TaskKey {
             framework_id: framework_id.to_owned(),
@@ -100,6 +101,13 @@ impl Turn<'_> {
         let was_terminal = self.state.tasks.get(&key).is_some_and(Task::is_terminal);
         let state = status.state();
         self.live.counts.valid_status_updates += 1;
+        if self.live.shortage.is_some() && !self.state.tasks.contains_key(&key) {
+            // The masters keep it for the framework. If it does not reach them, they miss the task and ask again.
+            *self.live.counts.ended.entry(state).or_default() += 1;
+            let (framework_id, latest_state) = (key.framework_id, state.into());
+            let update = Update { framework_id, status: Some(status), latest_state };
+            return self.send(from_agent::Message::Update(update));
+        }
         if let Some(waiting) = self.waiting_bytes.get_mut(framework_id) {
             *waiting += status.encoded_len();
         }

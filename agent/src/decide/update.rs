@@ -47,7 +47,7 @@ impl Turn<'_> {
     pub(super) fn is_full(&mut self, framework_id: &str, status: &v1::TaskStatus) -> bool {
         let task = self.state.tasks.get(&TaskKey::of(framework_id, status));
         let own = task.map_or(0, |task| task.unacknowledged.bytes()) + status.encoded_len();
-        if self.live.is_disk_full {
+        if self.live.shortage.is_some() {
             return own > TINY_BYTES;
         }
         if own <= SMALL_BYTES {

@@ -5,6 +5,7 @@ mod agent;
 pub(crate) mod busybox;
 pub(crate) mod cgroups;
 pub(crate) mod containers;
+pub(crate) mod disk;
 pub(crate) mod executor;
 pub(crate) mod http;
 mod master;

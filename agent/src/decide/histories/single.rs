@@ -9,10 +9,14 @@ use protocol::v1::executor::call::Subscribe;
 use protocol::v1::task_status::Reason;
 use tokio::sync::oneshot;
 
+use super::super::live::Live;
 use super::super::{Ask, Effect, ExecutorCall, Input, Turn};
 use super::Step;
 use super::world::World;
+use crate::admit::Shortage;
 use crate::checks::{Found, Kind};
+use crate::containerizer::recover::Recovered;
+use crate::shim::spec::{Exit, Killed};
 
 impl World {
     /// The newest update of a task.
@@ -67,6 +71,22 @@ fn a_command_task_has_no_executor_that_runs_already() {
     world.launch_task(task, true);
     let told = world.newest("e0");
     assert_eq!((told.state(), told.reason()), (TaskLost, Reason::TaskInvalid));
+}
+
+#[test]
+fn what_is_refused_for_want_of_room_takes_none_and_never_runs() {
+    let mut world = World::new();
+    world.run(&Step::Shortage(Some(Shortage::Disk)));
+    world.run(&Step::Launch { executor: None });
+    world.run(&Step::Unknown);
+    world.run(&Step::LaunchGroup { executor: 0, is_default: true, count: 3 });
+    let told = world.told.values().flatten().map(v1::TaskStatus::state);
+    assert_eq!(told.collect::<Vec<_>>(), [TaskLost; 5]);
+    assert!(world.state.tasks.is_empty() && world.state.frameworks.is_empty());
+    for step in [Step::Restart, Step::Repeat(0), Step::Repeat(1)] {
+        world.run(&step);
+    }
+    assert!(world.asked.is_empty());
 }
 
 /// semantics 255
@@ -138,6 +158,48 @@ fn early_failures_of_health_do_not_count() {
         assert!(world.killed.is_empty(), "three are one too many");
         world.find(Kind::Health, Found::Exit(1));
         assert_eq!((world.killed.len(), world.newest("t").healthy), (1, Some(false)));
+    }
+}
+
+/// semantics 264, 265
+#[test]
+fn what_checks_have_found_outlives_the_agent() {
+    let mut world = checked();
+    world.find(Kind::General, Found::Exit(4));
+    world.find(Kind::Health, Found::Exit(0));
+    for _ in 0..3 {
+        assert!(world.killed.is_empty());
+        world.run(&Step::Restart);
+        assert_eq!(world.find(Kind::General, Found::Exit(4)), 0, "it is no news");
+        assert_eq!(world.find(Kind::Health, Found::Exit(1)), 1, "the grace is over");
+    }
+    world.run(&Step::Restart);
+    assert_eq!(world.killed.len(), 1, "it is killed again");
+    let (container_id, executor) = world.choose(0, true).expect("a container");
+    world.live = Live::default();
+    let exit = Exit { status: Some(9), killed: Some(Killed::Ordered), ..Exit::default() };
+    world.decide(|turn| turn.take_up(&executor, &container_id, Recovered::Gone(exit), Vec::new()));
+    let told = world.newest("t");
+    assert_eq!((told.state(), told.healthy), (v1::TaskState::TaskKilled, Some(false)));
+}
+
+/// semantics 256
+#[test]
+fn an_executor_that_never_had_a_task_is_shut_down_by_the_next_agent_too() {
+    for had_it in [false, true] {
+        let mut world = World::new();
+        for step in
+            [Step::Launch { executor: Some(0) }, Step::Started(0), Step::Restart, Step::Kill(1)]
+        {
+            world.run(&step);
+        }
+        let (_, executor) = world.choose(0, true).expect("a container");
+        let task = had_it.then(|| v1::TaskInfo { task_id: "t1".into(), ..Default::default() });
+        let subscribe =
+            Subscribe { unacknowledged_tasks: task.into_iter().collect(), ..Default::default() };
+        let call = ExecutorCall { executor: executor.clone(), ask: Ask::Subscribe(subscribe) };
+        world.take(Input::Call { call: Box::new(call), reply: oneshot::channel().0 });
+        assert_eq!(world.state.executors[&executor].is_shut_down, !had_it);
     }
 }
 
