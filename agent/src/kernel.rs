@@ -140,6 +140,13 @@ pub(crate) fn owner_of_namespace(namespace: &impl AsFd) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(found) })
 }
 
+/// Whether two threads are known to have one table of open files (kcmp(2)).
+pub(crate) fn have_the_same_files(one: i32, other: i32) -> bool {
+    const FILES: libc::c_int = 2;
+    // SAFETY: it takes five integers and touches no memory of ours.
+    unsafe { libc::syscall(libc::SYS_kcmp, one, other, FILES, 0, 0) == 0 }
+}
+
 /// Closes what this process has open under these numbers, the last among them.
 pub(crate) fn close_all(first: RawFd, last: RawFd) -> io::Result<()> {
     close_range(first, last, 0)

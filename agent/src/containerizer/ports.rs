@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use super::share::{Ranges, Share, ports};
 use super::{Container, IsolateError, Isolator, Limitation, Limited};
 use crate::config::network::NetworkFlags;
+use crate::kernel::have_the_same_files;
 use crate::shim::process::descendants;
 use crate::shim::spec::{RuntimeDirectory, Spec};
 
@@ -116,9 +117,16 @@ fn overstepped(ports: &BTreeSet<u16>) -> Limitation {
 
 /// The sockets that processes below this one have open, by their numbers.
 fn sockets(shim: i32) -> HashSet<u64> {
-    let open = descendants(shim)
-        .into_iter()
-        .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten());
+    let list = |path: String| fs::read_dir(path).into_iter().flatten().flatten();
+    let with_files = |pid: i32| {
+        let threads = list(format!("/proc/{pid}/task"));
+        let threads = threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok());
+        // A thread may have files of its own, and the first one may have ended.
+        let mut threads: Vec<i32> = threads.collect();
+        threads.dedup_by(|one, other| have_the_same_files(*one, *other));
+        threads.into_iter().map(move |thread| format!("/proc/{pid}/task/{thread}/fd"))
+    };
+    let open = descendants(shim).into_iter().flat_map(with_files).flat_map(list);
     let names = open.filter_map(|file| fs::read_link(file.path()).ok());
     names
         .filter_map(|name| name.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok())
@@ -139,9 +147,13 @@ fn listening(table: &str) -> Vec<(u16, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::process::{Command, Stdio};
+
     use protocol::v1;
 
     use super::*;
+    use crate::skip::skip;
 
     #[test]
     fn who_listens_is_read_from_the_kernels_tables() {
@@ -153,12 +165,30 @@ mod tests {
     }
 
     #[test]
+    fn a_socket_that_one_thread_has_to_itself_is_found() {
+        let script = "import ctypes, os, socket, sys, threading
+def listen():
+    assert ctypes.CDLL(None).unshare(0x400) == 0
+    with socket.create_server(('127.0.0.1', 0)) as own:
+        print(os.fstat(own.fileno()).st_ino, flush=True)
+        sys.stdin.read()
+threading.Thread(target=listen).start()";
+        let mut python = Command::new("python3");
+        python.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let Ok(mut child) = python.spawn() else { return skip("there is no python3") };
+        let said = BufReader::new(child.stdout.take().expect("a pipe")).lines().next();
+        let socket = said.expect("a line").expect("text").parse().expect("a number");
+        assert!(sockets(std::process::id() as i32).contains(&socket));
+        child.wait().expect("reaped");
+    }
+
+    #[test]
     fn a_socket_of_a_child_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let mut child = std::process::Command::new("sleep")
+        let mut child = Command::new("sleep")
             .arg("1000")
-            .stdin(std::process::Stdio::from(std::os::fd::OwnedFd::from(listener)))
+            .stdin(Stdio::from(std::os::fd::OwnedFd::from(listener)))
             .spawn()
             .expect("started");
         let ports = Ports {
