@@ -18,7 +18,7 @@ mod prune;
 mod reference;
 mod registry;
 mod schema1;
-mod user;
+pub(crate) mod user;
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};

@@ -51,6 +51,14 @@ pub(super) fn look_up(wanted: &str, root: &Root) -> Result<Credentials, String> 
     Ok(Credentials { user: id, group: own, groups })
 }
 
+/// The home directory of a user, by number; `/` if the image does not say, as with Docker.
+pub(crate) fn home(user: u32, root: &Root) -> String {
+    let (users, user) = (read("/etc/passwd", root).unwrap_or_default(), user.to_string());
+    let entry = lines(&users).find(|entry| entry.get(2) == Some(&&*user));
+    let home = entry.and_then(|entry| entry.get(5).copied());
+    home.filter(|home| home.starts_with('/') && !home.contains('\0')).unwrap_or("/").to_owned()
+}
+
 fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().map(|line| line.split(':').collect())
 }
@@ -85,7 +93,7 @@ mod tests {
         }
         let write = |name: &str, text: &[u8]| fs::write(work.path().join(name), text);
         write("etc/group", b"app:x:11:\nextra:x:20:other,app\nnone:x:21:other\n").expect("written");
-        let users = b"root:x:0:0:\xe9:/:/bin/sh\napp:x:10:11::/:/bin/sh\n";
+        let users = b"root:x:0:0:\xe9:/:/bin/sh\napp:x:10:11::/home/app:/bin/sh\n";
         write("store/passwd", users).expect("written");
         // as in images that Nix has built
         symlink("/store/passwd", work.path().join("etc/passwd")).expect("a link");
@@ -95,6 +103,7 @@ mod tests {
             let found = found.as_ref().map(|it| (it.user, it.group, &it.groups[..]));
             assert_eq!(found, expected, "{wanted}");
         };
+        assert_eq!([10, 77].map(|user| home(user, &root)), ["/home/app", "/"]);
         check("app", Some((10, 11, &[11, 20])));
         check("10", Some((10, 11, &[11, 20])));
         check("app:extra", Some((10, 20, &[20])));

@@ -22,6 +22,7 @@ use super::spec::{Credentials, Limit, Spec};
 use super::streams::Ends;
 use super::{init, join, namespaces};
 use crate::cgroups::aside;
+use crate::images;
 use crate::kernel;
 use crate::rights::with_rights_here;
 use crate::root::{Root, mount_of};
@@ -222,6 +223,7 @@ fn switch_to(user: &Credentials) -> nix::Result<()> {
 
 /// Runs the program, which can make no other system calls than it may from here on.
 pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
+    let home = home(spec);
     for filter in &spec.seccomp {
         filter.apply().map_err(say("cannot filter system calls"))?;
     }
@@ -234,6 +236,7 @@ pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
     let environment: Vec<CString> = spec
         .environment
         .iter()
+        .chain(&home)
         .map(|(name, value)| text(&format!("{name}={value}")))
         .collect::<Result<_, _>>()?;
     let mut last = format!("cannot run '{name}': no such program in PATH");
@@ -247,6 +250,18 @@ pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
         }
     }
     Err(last)
+}
+
+/// The variable that programs in images count on, unless somebody has set it. This process has the image's files by now, and
+/// its user's rights.
+fn home(spec: &Spec) -> Option<(String, String)> {
+    const HOME: &str = "HOME";
+    let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
+    if !is_image || spec.environment.iter().any(|(name, _)| name == HOME) {
+        return None;
+    }
+    let root = Root::open(Path::new("/")).ok()?;
+    Some((HOME.to_owned(), images::user::home(Uid::current().as_raw(), &root)))
 }
 
 /// The files that a program's name may mean, as a shell looks for them.
