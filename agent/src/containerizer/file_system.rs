@@ -13,14 +13,15 @@ use nix::sys::stat::{self, mkdirat};
 use nix::unistd::symlinkat;
 use protocol::v1::volume::Mode;
 
+use super::docker::Parameters;
+use super::hidden::Hidden;
 use super::inside::Inside;
-use super::{Container, IsolateError, Isolator, environment, namespaces, volumes};
+use super::{Container, IsolateError, Isolator, environment, namespaces};
 use crate::config::Config;
 use crate::images;
 use crate::kernel;
-use crate::mountinfo;
 use crate::rights::with_rights_of;
-use crate::shim::file_system::FileSystem;
+use crate::shim::file_system::{FileSystem, Memory};
 use crate::shim::image_root::{self, Backend, ImageRoot, SANDBOX};
 use crate::shim::spec::{Credentials, Spec};
 
@@ -97,16 +98,28 @@ impl Isolator for OwnFileSystem {
         "filesystem/linux"
     }
 
+    fn reach(&self, _: &Container) -> Option<BoxFuture<'static, ()>> {
+        Some(self.hidden.clone().reach().boxed())
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let mut file_system = match &container.image {
-            None => FileSystem::without(self.hidden.clone()),
+            None => FileSystem::without(self.hidden.directories()),
             Some(image) => {
                 let changes = changes(&self.runtime_dir, &container.id);
                 let (store, layers) = (self.layers.clone(), image.layers.clone());
                 let root = ImageRoot { store, layers, changes, backend: self.backend };
-                FileSystem::of(root, self.hidden.clone())
+                FileSystem::of(root, self.hidden.directories())
             }
         };
+        if file_system.is_image() {
+            let asked = Parameters::of(container.info.as_ref()).map_err(IsolateError::Refused)?;
+            file_system.has_read_only_image = asked.is_read_only;
+            file_system.show_memory(Path::new("/dev/shm"), Memory::default());
+            for (target, memory) in asked.memories {
+                file_system.show_memory(&target, memory);
+            }
+        }
         let inside = if file_system.is_image() { Path::new(SANDBOX) } else { &container.sandbox };
         file_system.show(&container.sandbox, inside, false);
         if file_system.is_image() {

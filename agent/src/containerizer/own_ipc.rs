@@ -18,6 +18,7 @@ use protocol::v1::linux_info::IpcMode;
 
 use super::{Container, IsolateError, Isolator, container_id, namespaces};
 use crate::config::linux::LinuxFlags;
+use crate::shim::file_system::Memory;
 use crate::shim::spec::Spec;
 
 /// Directory of what tasks share, in the agent's.
@@ -103,7 +104,8 @@ impl Isolator for OwnIpc {
                 return Err(IsolateError::Refused(why));
             }
             (Whose::Own, Some(file_system)) => {
-                file_system.show_memory(memory, self.size_bytes(container.linux()));
+                let size_bytes = self.size_bytes(container.linux());
+                file_system.show_memory(memory, Memory { size_bytes, ..Memory::default() });
             }
             (Whose::Executor(id, linux), Some(file_system)) => {
                 let made = self.make(id, self.size_bytes(linux));

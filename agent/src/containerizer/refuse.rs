@@ -84,7 +84,10 @@ fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 6] {
             "port mappings in the machine's network",
         ),
         (docker.privileged(), "privileged containers: a task may ask for capabilities"),
-        (!docker.parameters.is_empty(), "parameters of Docker's command line"),
+        (
+            !docker.parameters.is_empty() && info.r#type() != v1::container_info::Type::Docker,
+            "parameters of Docker's command line in containers of another type",
+        ),
     ]
 }
 

@@ -32,6 +32,19 @@ pub(crate) struct FileSystem {
     /// The files of an image, which the container has instead of the machine's.
     #[serde(default)]
     image: Option<ImageRoot>,
+    /// Whether nothing of these can be changed, but what is mounted among them.
+    #[serde(default)]
+    pub(crate) has_read_only_image: bool,
+}
+
+/// An empty directory in memory, for everybody to write to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct Memory {
+    /// Half of the machine's memory if unset.
+    pub(crate) size_bytes: Option<u64>,
+    /// Whether nothing in there can be run.
+    #[serde(default)]
+    pub(crate) has_no_programs: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,20 +70,18 @@ enum Source {
     Shared(PathBuf),
     /// The files of an image, and what the container changes of them.
     Image(ImageRoot),
-    /// An empty directory in memory, for everybody to write to; half of the machine's memory if it has no
-    /// size.
-    Memory { size_bytes: Option<u64> },
+    Memory(Memory),
 }
 
 impl FileSystem {
     /// The machine's file system without these directories.
     pub(crate) fn without(hidden: Vec<PathBuf>) -> Self {
-        Self { hidden, mounts: Vec::new(), image: None }
+        Self { hidden, ..Self::default() }
     }
 
     /// An image's file system.
     pub(crate) fn of(image: ImageRoot, hidden: Vec<PathBuf>) -> Self {
-        Self { hidden, mounts: Vec::new(), image: Some(image) }
+        Self { hidden, image: Some(image), ..Self::default() }
     }
 
     /// Its images: that which it has instead of the machine's files, and those in volumes.
@@ -150,9 +161,9 @@ impl FileSystem {
     }
 
     /// Has an empty directory in memory be at `target`. Of two sizes the last counts.
-    pub(crate) fn show_memory(&mut self, target: &Path, size_bytes: Option<u64>) {
+    pub(crate) fn show_memory(&mut self, target: &Path, memory: Memory) {
         self.mounts.retain(|mount| mount.target != target);
-        self.add(Source::Memory { size_bytes }, target, false, None);
+        self.add(Source::Memory(memory), target, false, None);
     }
 
     /// Whether it has anything of the machine that the agent has not chosen.
@@ -219,6 +230,9 @@ impl FileSystem {
                 let to_share = to_share.iter().zip(shared);
                 let found = to_share.map(|(mount, source)| mount.find_in(root, Some(source)));
                 places = found.collect::<Result<_, _>>()?;
+                if self.has_read_only_image {
+                    make_mount_read_only(root, false).map_err(say("cannot close the image"))?;
+                }
                 Ok(())
             })?;
             return Ok(places);
@@ -282,7 +296,7 @@ impl Mount {
                 self.reach(path, user).map(Some)
             }
             Source::Image(image) => image.mount_nowhere().map(Some),
-            Source::Memory { .. } | Source::Shared(_) => Ok(None),
+            Source::Memory(_) | Source::Shared(_) => Ok(None),
         }
     }
 
@@ -319,9 +333,7 @@ impl Mount {
             (Source::Alone(path), Some(source)) => {
                 (path.display().to_string(), mounts::again(source, false))
             }
-            (Source::Memory { size_bytes }, _) => {
-                ("memory".to_owned(), mounts::memory("1777", *size_bytes))
-            }
+            (Source::Memory(memory), _) => ("memory".to_owned(), mounts::memory("1777", *memory)),
             (Source::Image(_), Some(source)) => ("an image's files".to_owned(), Ok(source)),
             (Source::Shared(_), _) | (_, None) => return Ok(()),
         };
@@ -364,7 +376,7 @@ pub(crate) fn by_number(descriptor: &impl AsRawFd) -> PathBuf {
 /// Has an empty directory be in the place of another, and gives it back, still open to be written to.
 fn hide(directory: &Path) -> Result<OwnedFd, String> {
     let hide = || {
-        let memory = mounts::memory("755", None)?;
+        let memory = mounts::memory("755", Memory::default())?;
         // Nothing can be mounted on a disk that does not answer.
         let detached = MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW;
         while umount2(directory, detached).is_ok() {}

@@ -9,6 +9,8 @@ use rustix::mount::{
     fsconfig_set_string, fsmount, fsopen, move_mount, open_tree,
 };
 
+use super::file_system::Memory;
+
 /// For files that are nobody's programs or devices.
 pub(super) const HARDENED: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
     .union(MountAttrFlags::MOUNT_ATTR_NODEV)
@@ -28,12 +30,14 @@ pub(super) fn new(
     Ok(fsmount(&made, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
 }
 
-/// Mounts an empty directory in memory with this mode; it may take half of the machine's if it has no size.
-pub(super) fn memory(mode: &str, size_bytes: Option<u64>) -> io::Result<OwnedFd> {
-    let size = size_bytes.map(|size| size.to_string());
+/// Mounts an empty directory in memory with this mode.
+pub(super) fn memory(mode: &str, memory: Memory) -> io::Result<OwnedFd> {
+    let size = memory.size_bytes.map(|size| size.to_string());
     let size = size.as_deref().map(|size| ("size", size));
     let options: Vec<_> = std::iter::once(("mode", mode)).chain(size).collect();
-    new("tmpfs", &options, MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV)
+    let mut attributes = HARDENED;
+    attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, memory.has_no_programs);
+    new("tmpfs", &options, attributes)
 }
 
 /// Mounts a file or directory once more, and what is mounted in it if `with_all_below`.
