@@ -81,6 +81,7 @@ def run(mesolith, dice):
             pipes(execute, dice)
             terminals(command)
             attach(command, client)
+            follow(command, execute, client)
             many(execute)
             death(cluster, command, execute)
         cluster.stop()
@@ -135,6 +136,17 @@ def attach(command, client):
     client.wait_state("shell-1", "TASK_FAILED")
     refused = subprocess.run(command("attach", "host-1"), capture_output=True, timeout=PATIENCE_SECONDS)
     assert refused.returncode == 1 and b"task log --follow" in refused.stderr, refused
+
+
+def follow(command, execute, client):
+    """Who follows a task's output sees what is written later, and comes to an end with it."""
+    client.run("talker-1", "echo first; until [ -e go ]; do sleep 0.02; done; echo second")
+    client.wait_state("talker-1", "TASK_RUNNING")
+    terminal = Terminal(command("log", "--follow", "talker-1"))
+    terminal.expect("first")
+    execute("talker-1", "touch go")
+    terminal.expect("second")
+    assert terminal.wait() == 0
 
 
 def many(execute):
