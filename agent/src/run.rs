@@ -25,7 +25,6 @@ use crate::checkpoint::state::State;
 use crate::collect;
 use crate::config::Config;
 use crate::containerizer::Containerizer;
-use crate::containerizer::file_system::own_directories;
 use crate::containerizer::isolation::{Isolation, IsolationError};
 use crate::containerizer::launcher::ShimLauncher;
 use crate::containerizer::mesos::MesosContainerizer;
@@ -325,10 +324,7 @@ fn containerizer(
     let web = Web::new(config.tls.ssl_ca_file.as_deref(), stall_timeout)?;
     let work_dir = &config.work_dir;
     let hadoop = Hadoop::new(launcher.clone(), work_dir, &config.fetcher);
-    let hidden = own_directories(config).map_err(|why| {
-        RunError::Isolation(IsolationError { what: "--resources".to_owned(), why })
-    })?;
-    let sources = Sources { web: web.clone(), hadoop, hidden };
+    let sources = Sources { web: web.clone(), hadoop, hidden: isolation.hidden.clone() };
     let fetcher = Fetcher::new(sources, &cache, config.fetcher.fetcher_cache_size)
         .map_err(|source| RunError::Directory { path: cache, source })?;
     let images = Images::new(work_dir, config.images.clone(), web)

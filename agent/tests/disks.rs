@@ -1,52 +1,23 @@
-//! Disks: what comes from others and would fill them, so that the agent would end and no task could write, and volumes on disks
-//! of their own. On a real agent process and small disks in memory. They need root, and say so where they are skipped.
+//! Disks: what comes from others and would fill them, so that the agent would end and no task could write. On a real agent
+//! process and small disks in memory. They need root, and say so where they are skipped.
 
 mod support;
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::statvfs;
 use protocol::v1;
-use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
-use serde_json::{Value, json};
+use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled};
 use support::busybox::{BUSYBOX, image, save};
-use support::containers::{can_make_namespaces, in_container, output, sandbox};
-use support::executor::{call, connect, custom, update};
-use support::http::{get, post};
+use support::containers::{can_make_namespaces, in_container, sandbox};
+use support::disk::{Disk, files};
+use support::http::get;
 use support::{connected, poll, task};
-
-/// A small disk, in memory.
-struct Disk(tempfile::TempDir);
-
-impl Disk {
-    fn mount(options: &str) -> Self {
-        let place = tempfile::tempdir().expect("a temporary directory");
-        let kind = Some("tmpfs");
-        mount(kind, place.path(), kind, MsFlags::empty(), Some(options)).expect("mounted");
-        Self(place)
-    }
-
-    /// Waits until it takes no more bytes, or no more files.
-    fn wait_full(&self) {
-        poll("a full disk", || {
-            let disk = statvfs(self.0.path()).expect("a disk");
-            (disk.blocks_available() == 0 || disk.files_available() == 0).then_some(())
-        });
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        let _ = umount2(self.0.path(), MntFlags::MNT_DETACH);
-    }
-}
 
 fn fetching(id: &str, uri: impl AsRef<Path>) -> v1::TaskInfo {
     let mut task = task(id, "true");
@@ -54,15 +25,6 @@ fn fetching(id: &str, uri: impl AsRef<Path>) -> v1::TaskInfo {
     let uris = vec![v1::command_info::Uri { value, ..Default::default() }];
     task.command.as_mut().expect("a command").uris = uris;
     task
-}
-
-/// The names in a task's sandbox.
-fn files(sandbox: &Path) -> Vec<String> {
-    let entries = fs::read_dir(sandbox).into_iter().flatten().flatten();
-    let mut names: Vec<_> =
-        entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
-    names.sort();
-    names
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,120 +65,6 @@ async fn what_is_fetched_never_fills_the_disk() {
         File::create(disk.0.path().join(number.to_string())).expect("made");
     }
     assert!(age() <= 0.0, "{}", age());
-}
-
-/// What one task does to the disk must not keep it and others from ending, nor end them with the agent.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_a_task_has_filled_is_empty_again_after_it() {
-    if !can_make_namespaces("a_disk_that_a_task_has_filled_is_empty_again_after_it") {
-        return;
-    }
-    for (options, fill) in [
-        ("size=60m", "cat /dev/zero > large"),
-        ("size=60m,nr_inodes=3000", "i=0; while : > $i; do i=$((i + 1)); done"),
-    ] {
-        let disk = Disk::mount(options);
-        let work = disk.0.path().join("agent");
-        let flags = ["--gc_delay=1secs", "--disk_watch_interval=1secs", "--isolation=posix/mem"];
-        let (master, mut agent) = connected(&work, &flags).await;
-        master.launch(task("other", "sleep 1000")).await;
-        master.wait_state("other", TaskRunning).await;
-        master.launch(task("fills", &format!("({fill}) 2> /dev/null; sleep 1000"))).await;
-        master.wait_state("fills", TaskRunning).await;
-        disk.wait_full();
-        agent.restart();
-        master.wait_connected(2).await;
-        for id in ["other", "fills"] {
-            master.kill(id, None).await;
-            master.wait_state(id, TaskKilled).await;
-        }
-        poll("room for others", || (files(&sandbox(&work, "fills")).is_empty()).then_some(()));
-        master.launch(task("next", "echo hello > file")).await;
-        master.wait_state("next", TaskFinished).await;
-    }
-}
-
-/// A task that writes whatever comes free leaves the agent what it needs to remember others by.
-#[tokio::test(flavor = "multi_thread")]
-async fn no_task_takes_the_room_of_the_checkpoint() {
-    if !can_make_namespaces("no_task_takes_the_room_of_the_checkpoint") {
-        return;
-    }
-    let disk = Disk::mount("size=60m");
-    let work = disk.0.path().join("agent");
-    let (master, mut agent) =
-        connected(&work, &["--gc_delay=1secs", "--disk_watch_interval=1secs"]).await;
-    let fill = "while :; do cat /dev/zero >> large; sleep 0.01; done 2> /dev/null";
-    master.launch(task("fills", fill)).await;
-    master.wait_state("fills", TaskRunning).await;
-    let mut refused = 0;
-    for round in 1..4 {
-        disk.wait_full();
-        let ids = (0..20).map(|number| format!("{round}.{number}"));
-        for id in ids.clone() {
-            let mut large = task(&id, "true");
-            let label = v1::Label { key: "x".repeat(1 << 20), value: None };
-            large.labels = Some(v1::Labels { labels: vec![label] });
-            master.launch(large).await;
-        }
-        agent.restart();
-        master.wait_connected(round + 1).await;
-        for id in ids {
-            let end = |heard: &support::Heard| {
-                let mut statuses = heard.statuses(&id).into_iter();
-                statuses.find(|status| status.state().is_terminal())
-            };
-            let status = master.wait_for(&format!("end of {id}"), end).await;
-            refused +=
-                usize::from(status.message() == "The agent's disk has no room to remember it");
-        }
-    }
-    assert!(refused > 0);
-    master.kill("fills", None).await;
-    master.wait_state("fills", TaskKilled).await;
-    poll("room for others", || files(&sandbox(&work, "fills")).is_empty().then_some(()));
-    master.launch(task("next", "true")).await;
-    master.wait_state("next", TaskFinished).await;
-}
-
-/// How tasks end has its room, whatever else is said of them.
-#[tokio::test(flavor = "multi_thread")]
-async fn ends_are_told_on_a_full_disk() {
-    if !can_make_namespaces("ends_are_told_on_a_full_disk") {
-        return;
-    }
-    let disk = Disk::mount("size=80m");
-    let work = disk.0.path().join("agent");
-    let (master, mut agent) = connected(&work, &[]).await;
-    master.acknowledge(false);
-    let ids: Vec<_> = (0..500).map(|number| number.to_string()).collect();
-    for id in &ids {
-        master.launch(custom(id, "sleep 1000")).await;
-    }
-    let executor = connect(&agent, &json!({}));
-    for _ in &ids {
-        executor.expect("LAUNCH");
-    }
-    master.launch(task("fills", "cat /dev/zero > large; sleep 1000")).await;
-    disk.wait_full();
-    let say = |id: &str, state: &str, bytes: usize| {
-        let (mut status, _) = update(id, state);
-        status["labels"] = json!({ "labels": [{ "key": "x".repeat(bytes) }] });
-        let call = call("UPDATE", &json!({ "update": { "status": status } }));
-        post(agent.port, "/api/v1/executor", &call).status
-    };
-    for id in &ids {
-        say(id, "TASK_RUNNING", 3300);
-        assert_eq!(say(id, "TASK_FINISHED", 7900), 202);
-    }
-    agent.restart();
-    master.wait_connected(2).await;
-    master.acknowledge(true);
-    for id in &ids {
-        master.wait_state(id, TaskFinished).await;
-    }
-    master.kill("fills", None).await;
-    master.wait_state("fills", TaskKilled).await;
 }
 
 /// An archive of empty files.
@@ -390,157 +238,4 @@ async fn who_has_no_client_is_told_so() {
     let status = master.wait_state("t", TaskFailed).await;
     let why = "cannot run '/no/hadoop/bin/hadoop'";
     assert!(status.message().contains(why), "{}", status.message());
-}
-
-/// Disks beside the work directory are hidden as that is, and all of one may be a volume.
-fn scalar(name: &str, value: u32) -> Value {
-    json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
-}
-
-fn source(kind: &str, root: &Path) -> Value {
-    json!({ "type": kind, kind.to_lowercase(): { "root": root } })
-}
-
-/// The flag by which an agent has these disks.
-fn with_disks(sources: &[Value]) -> String {
-    let disk = |source| {
-        let mut disk = scalar("disk", 64);
-        disk["disk"] = json!({ "source": source });
-        disk
-    };
-    let resources = [scalar("cpus", 4), scalar("mem", 4096)].into_iter();
-    let resources: Vec<_> = resources.chain(sources.iter().map(disk)).collect();
-    format!("--resources={}", json!(resources))
-}
-
-/// A task of nobody's with a volume at `data`.
-fn with_volume(id: &str, source: &Value, command: &str) -> v1::TaskInfo {
-    let mut volume = scalar("disk", 8);
-    volume["reservations"] = json!([{ "type": "DYNAMIC", "role": "r" }]);
-    volume["disk"] = json!({
-        "source": source,
-        "persistence": { "id": "v" },
-        "volume": { "container_path": "data", "mode": "RW" },
-    });
-    let volume = protocol::json::from_slice(volume.to_string().as_bytes());
-    let mut task = task(id, command);
-    task.resources.push(volume.expect("a volume"));
-    task.command.as_mut().expect("a command").user = Some("nobody".to_owned());
-    task
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn volumes_on_disks_of_their_own_are_their_tasks_alone() {
-    if !can_make_namespaces("volumes_on_disks_of_their_own_are_their_tasks_alone") {
-        return;
-    }
-    let [work, shared] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    let whole = Disk::mount("size=16m");
-    let roots = [whole.0.path(), shared.path()].map(|it| it.canonicalize().expect("a path"));
-    let sources = [source("MOUNT", &roots[0]), source("PATH", &roots[1])];
-    let flags = ["--isolation=filesystem/linux", &with_disks(&sources)];
-    let (master, _agent) = connected(work.path(), &flags).await;
-    for (id, source) in ["whole", "shared"].into_iter().zip(&sources) {
-        master.launch(with_volume(id, source, "echo mine > data/word; cat data/word")).await;
-        master.wait_state(id, TaskFinished).await;
-        assert_eq!(output(work.path(), id), "mine\n");
-        let thief = format!("thief-of-{id}");
-        let search = format!("find {} {} -name word", roots[0].display(), roots[1].display());
-        master.launch(task(&thief, &search)).await;
-        master.wait_state(&thief, TaskFinished).await;
-        assert_eq!(output(work.path(), &thief), "");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
-    if !can_make_namespaces("nobody_finds_volumes_on_a_disk_that_is_mounted_later") {
-        return;
-    }
-    let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
-    let none = None::<&str>;
-    mount(none, above.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
-    let root = above.0.path().canonicalize().expect("a path").join("disk");
-    fs::create_dir(&root).expect("made");
-    let source = source("PATH", &root);
-    let flags = ["--isolation=filesystem/linux", &with_disks(std::slice::from_ref(&source))];
-    let (master, _agent) = connected(work.path(), &flags).await;
-    let search =
-        format!("until [ -e go ]; do sleep 0.01; done; find {} -name word", root.display());
-    master.launch(task("thief", &search)).await;
-    master.wait_state("thief", TaskRunning).await;
-    let kind = Some("tmpfs");
-    mount(kind, &root, kind, MsFlags::empty(), none).expect("mounted");
-    master.launch(with_volume("owner", &source, "echo mine > data/word")).await;
-    master.wait_state("owner", TaskFinished).await;
-    assert!(root.join("volumes/roles/r/v/word").exists());
-    File::create(sandbox(work.path(), "thief").join("go")).expect("made");
-    master.wait_state("thief", TaskFinished).await;
-    assert_eq!(output(work.path(), "thief"), "");
-    umount2(&root, MntFlags::MNT_DETACH).expect("unmounted");
-}
-
-/// A file system whose server never answers.
-struct Hanging {
-    server: Option<File>,
-    place: tempfile::TempDir,
-}
-
-impl Hanging {
-    fn mount() -> Option<Self> {
-        let server = File::options().read(true).write(true).open("/dev/fuse").ok()?;
-        let place = tempfile::tempdir().expect("a temporary directory");
-        let number = server.as_raw_fd();
-        let options = format!("fd={number},rootmode=40000,user_id=0,group_id=0,allow_other");
-        let none = MsFlags::empty();
-        mount(Some("hangs"), place.path(), Some("fuse"), none, Some(&*options)).ok()?;
-        Some(Self { server: Some(server), place })
-    }
-}
-
-impl Drop for Hanging {
-    fn drop(&mut self) {
-        // Whoever waits gets an error.
-        drop(self.server.take());
-        let _ = umount2(self.place.path(), MntFlags::MNT_DETACH);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_does_not_answer_is_in_nobodys_way_but_its_tasks() {
-    let test = "a_disk_that_does_not_answer_is_in_nobodys_way_but_its_tasks";
-    if !can_make_namespaces(test) {
-        return;
-    }
-    let Some(mut disk) = Hanging::mount() else {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {test}: it needs /dev/fuse");
-        }
-        return;
-    };
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let source = source("PATH", disk.place.path());
-    let flags =
-        ["--isolation=filesystem/linux,disk/du", &with_disks(std::slice::from_ref(&source))];
-    let (master, mut agent) = connected(work.path(), &flags).await;
-    for number in 0..40 {
-        master.launch(with_volume(&format!("waits-{number}"), &source, "true")).await;
-    }
-    for round in 2..4 {
-        let id = format!("runs-{round}");
-        master.launch(task(&id, "echo hello")).await;
-        master.wait_state(&id, TaskFinished).await;
-        let path = format!(
-            "/files/read?path={}&offset=0",
-            sandbox(work.path(), &id).join("stdout").display()
-        );
-        assert_eq!(get(agent.port, &path).json()["data"], "hello\n");
-        agent.restart();
-        master.wait_connected(round).await;
-    }
-    master.kill("waits-7", None).await;
-    master.wait_state("waits-7", TaskKilled).await;
-    drop(disk.server.take());
-    master.wait_state("waits-8", TaskFailed).await;
 }

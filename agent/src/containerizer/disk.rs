@@ -7,10 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select_all};
 use protocol::v1;
 use protocol::v1::resource::disk_info::source::Type;
-use tokio::sync::Semaphore;
 
 use super::du::{self, Measured};
 use super::share::Share;
@@ -18,7 +17,7 @@ use super::volumes::Volume;
 use super::{
     Container, IsolateError, Isolator, Limitation, Limited, container_id, file_system, sandbox,
 };
-use crate::reach::in_turn;
+use crate::reach::{Queue, in_turn};
 use crate::shim::spec::{RuntimeDirectory, Spec};
 
 const MEBIBYTE: u64 = 1 << 20;
@@ -26,9 +25,6 @@ const MEBIBYTE: u64 = 1 << 20;
 const EXECUTOR: &str = "../..";
 /// Pause between two looks at a sandbox into which files are being fetched.
 const FETCHING_INTERVAL: Duration = Duration::from_secs(1);
-/// Containers that are looked at at the same time: each may take as many open files as its directories
-/// are deep, and all of them want the same disk.
-const LOOKS: usize = 4;
 
 /// See the module.
 #[derive(Debug, Clone)]
@@ -38,9 +34,6 @@ pub(crate) struct Disk {
     interval: Duration,
     is_enforced: bool,
     containers: Arc<Mutex<HashMap<String, Known>>>,
-    looks: Arc<Semaphore>,
-    /// For containers with volumes on other disks, one of which may not answer.
-    looks_elsewhere: Arc<Semaphore>,
 }
 
 /// What the agent process knows of a container's disk. It is told again, and measured again, when
@@ -62,8 +55,11 @@ pub(super) struct Quota {
 }
 
 impl Quota {
-    fn is_on_another_disk(&self) -> bool {
-        self.disk.as_ref().is_some_and(|disk| disk.source.is_some())
+    /// The disk that it is on, if that is not the work directory's.
+    fn other_disk(&self) -> Option<PathBuf> {
+        let source = self.disk.as_ref()?.source.as_ref()?;
+        let path = source.path.as_ref().and_then(|path| path.root.as_ref());
+        path.or(source.mount.as_ref().and_then(|mount| mount.root.as_ref())).map(PathBuf::from)
     }
 
     /// Whether the volume is a disk of its own, which is limit enough.
@@ -90,9 +86,7 @@ impl Disk {
         interval: Duration,
         is_enforced: bool,
     ) -> Self {
-        let containers = Arc::default();
-        let [looks, looks_elsewhere] = [(); 2].map(|()| Arc::new(Semaphore::new(LOOKS)));
-        Self { runtime_dir, work_dir, interval, is_enforced, containers, looks, looks_elsewhere }
+        Self { runtime_dir, work_dir, interval, is_enforced, containers: Arc::default() }
     }
 
     /// A panic elsewhere leaves the map whole: every change to it is one call.
@@ -145,36 +139,56 @@ impl Disk {
         all
     }
 
-    /// Looks again and again, until there is too much of something.
+    /// Looks again and again, until there is too much of something. Other disks are looked at apart: one may not answer.
     fn keep_looking(
         &self,
         container_id: &str,
-        sandbox: PathBuf,
+        sandbox: &Path,
         interval: Duration,
     ) -> BoxFuture<'static, Limitation> {
-        let (this, id) = (self.clone(), container_id.to_owned());
-        async move {
-            loop {
-                let (looking, id, sandbox) = (this.clone(), id.clone(), sandbox.clone());
-                let is_elsewhere = this.quotas(&id).values().any(Quota::is_on_another_disk);
-                let looks = if is_elsewhere { &this.looks_elsewhere } else { &this.looks };
-                let look = move || looking.look(&id, &sandbox);
-                // A look that broke is made again.
-                if let Some(Some(limitation)) = in_turn(Arc::clone(looks), look).await {
-                    return limitation;
+        let looks = [false, true].map(|is_elsewhere| {
+            let (this, id, sandbox) = (self.clone(), container_id.to_owned(), sandbox.to_owned());
+            async move {
+                loop {
+                    if let Some(limitation) = this.look_in_turn(&id, &sandbox, is_elsewhere).await {
+                        return limitation;
+                    }
+                    tokio::time::sleep(interval).await;
                 }
-                tokio::time::sleep(interval).await;
             }
-        }
-        .boxed()
+            .boxed()
+        });
+        select_all(looks).map(|(limitation, ..)| limitation).boxed()
     }
 
-    /// Measures all of a container's once. What there is too much of, if that is to end it.
-    fn look(&self, container_id: &str, sandbox: &Path) -> Option<Limitation> {
-        let mut quotas = self.quotas(container_id);
-        let of_sandbox = quotas.remove(Path::new(""));
+    /// A few at a time on each disk: each may take as many open files as its directories are deep. A look that broke finds nothing.
+    async fn look_in_turn(
+        &self,
+        id: &str,
+        sandbox: &Path,
+        is_elsewhere: bool,
+    ) -> Option<Limitation> {
+        let mut quotas = self.quotas(id);
+        quotas.retain(|_, quota| quota.other_disk().is_some() == is_elsewhere);
+        if is_elsewhere && quotas.is_empty() {
+            return None;
+        }
+        let turns = Queue::Usage(quotas.values().filter_map(Quota::other_disk).collect()).turns();
+        let of_sandbox = (!is_elsewhere).then(|| (PathBuf::new(), quotas.remove(Path::new(""))));
         let volumes = quotas.into_iter().map(|(place, quota)| (place, Some(quota)));
-        std::iter::once((PathBuf::new(), of_sandbox)).chain(volumes).find_map(|(place, quota)| {
+        let places = of_sandbox.into_iter().chain(volumes).collect();
+        let (this, id, sandbox) = (self.clone(), id.to_owned(), sandbox.to_owned());
+        in_turn(turns, move || this.look(&id, &sandbox, places)).await?
+    }
+
+    /// Measures these places of a container once. What there is too much of, if that is to end it.
+    fn look(
+        &self,
+        container_id: &str,
+        sandbox: &Path,
+        places: Vec<(PathBuf, Option<Quota>)>,
+    ) -> Option<Limitation> {
+        places.into_iter().find_map(|(place, quota)| {
             let (is_own, path) = (place.as_os_str().is_empty(), sandbox.join(&place));
             let mut measured = match du::measure(&path) {
                 Ok(measured) => measured,
@@ -220,11 +234,11 @@ impl Isolator for Disk {
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
         let directory = RuntimeDirectory(self.runtime_dir.join(container_id));
         let sandbox = directory.read_spec().ok()?.directory;
-        Some(self.keep_looking(container_id, sandbox, self.interval))
+        Some(self.keep_looking(container_id, &sandbox, self.interval))
     }
 
     fn watch_fetching(&self, container: &Container) -> Option<BoxFuture<'static, Limitation>> {
-        Some(self.keep_looking(&container.id, container.sandbox.clone(), FETCHING_INTERVAL))
+        Some(self.keep_looking(&container.id, &container.sandbox, FETCHING_INTERVAL))
     }
 
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
@@ -316,8 +330,8 @@ mod tests {
     }
 
     /// A task has one volume, its executor another.
-    #[test]
-    fn volumes_of_an_executor_are_looked_at_with_one_of_its_tasks() {
+    #[tokio::test]
+    async fn volumes_of_an_executor_are_looked_at_with_one_of_its_tasks() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let all = [volume("task", 1.0), volume("executor", 1.0), v1::Resource::scalar("disk", 9.0)];
         for (directory, size) in [("task", 100_000), ("executor", 200_000)] {
@@ -335,7 +349,7 @@ mod tests {
         disk.set_share("e.b", &share(&all[..1]));
         let sandbox = tempfile::tempdir().expect("a temporary directory");
         for (id, expected) in [("e.a", 1), ("e.b", 1)] {
-            assert_eq!(disk.look(id, sandbox.path()), None);
+            assert_eq!(disk.look_in_turn(id, sandbox.path(), false).await, None);
             let volumes = disk.quotas(id).into_values().filter(|quota| quota.disk.is_some());
             assert_eq!(volumes.count(), expected, "{id}");
         }

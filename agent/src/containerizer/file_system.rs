@@ -7,6 +7,8 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat, readlinkat};
 use nix::sys::stat::{self, mkdirat};
@@ -31,7 +33,7 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct OwnFileSystem {
-    hidden: Vec<PathBuf>,
+    hidden: Hidden,
     layers: PathBuf,
     backend: Backend,
     runtime_dir: PathBuf,
@@ -41,7 +43,7 @@ pub(crate) struct OwnFileSystem {
 
 impl OwnFileSystem {
     /// Errors say in words what is missing.
-    pub(crate) fn new(config: &Config) -> Result<Self, String> {
+    pub(crate) fn new(config: &Config, hidden: &[PathBuf]) -> Result<Self, String> {
         namespaces::check("mnt")?;
         namespaces::check_root()?;
         let no_mount = io::pipe().map_err(|error| error.to_string())?.0;
@@ -50,7 +52,7 @@ impl OwnFileSystem {
         {
             return Err("the kernel is older than Linux 5.12".to_owned());
         }
-        let hidden = own_directories(config)?;
+        let hidden = Hidden::new(&config.work_dir, hidden);
         let layers = images::layers(&config.work_dir);
         image_root::prepare(&layers)
             .map_err(|error| format!("cannot make {}: {error}", layers.display()))?;
@@ -80,17 +82,6 @@ impl OwnFileSystem {
             }
         }
     }
-}
-
-/// What is the agent's alone, wherever it is mounted. Errors say in words what is wrong.
-pub(crate) fn own_directories(config: &Config) -> Result<Vec<PathBuf>, String> {
-    let mut own = vec![config.work_dir.clone()];
-    let others = [Some(config.runtime_dir()), config.fetcher.fetcher_cache_dir.clone()];
-    let others = others.into_iter().flatten().chain(volumes::disks(config)?);
-    own.extend(others.filter(|directory| !directory.starts_with(&config.work_dir)));
-    let elsewhere = mountinfo::elsewhere(&own);
-    own.extend(elsewhere.map_err(|error| format!("cannot read what is mounted: {error}"))?);
-    Ok(own)
 }
 
 impl Isolator for OwnFileSystem {
@@ -125,7 +116,6 @@ impl Isolator for OwnFileSystem {
         if file_system.is_image() {
             // Who chooses the image would be root by a setuid program in there.
             spec.no_new_privileges |= !spec.is_root();
-            file_system.show_memory(Path::new("/dev/shm"), None);
             for file in ["/etc/hosts", "/etc/resolv.conf"] {
                 if let Ok(source) = fs::canonicalize(file) {
                     file_system.show(&source, Path::new(file), true);

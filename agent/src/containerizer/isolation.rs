@@ -2,6 +2,7 @@
 //! machine can have.
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Isolator;
@@ -16,6 +17,7 @@ use super::cgroups::pids::Pids;
 use super::disk::Disk;
 use super::file_system::OwnFileSystem;
 use super::gpus::Gpus;
+use super::hidden::own_directories;
 use super::host_paths::HostPaths;
 use super::hostname::Hostname;
 use super::image_volumes::ImageVolumes;
@@ -56,6 +58,8 @@ pub(crate) struct Isolation {
     pub(crate) isolators: Vec<Box<dyn Isolator>>,
     /// Those among them that need something of the kernel.
     pub(crate) optional: Vec<Optional>,
+    /// The directories that are the agent's alone.
+    pub(crate) hidden: Vec<PathBuf>,
 }
 
 impl Isolation {
@@ -81,9 +85,11 @@ impl Isolation {
         if let Ok(cgroups) = cgroups {
             isolators.push(Box::new(Trees::new(Arc::clone(cgroups), keeps_together)));
         }
+        let hidden = own_directories(config)
+            .map_err(|why| IsolationError { what: "--resources".to_owned(), why })?;
         let mut optional = Vec::new();
         for kind in config.isolation.wanted() {
-            match make(kind, config, cgroups, &optional) {
+            match make(kind, config, cgroups, &optional, &hidden) {
                 Ok(isolator) => {
                     isolators.push(isolator);
                     optional.push(kind);
@@ -107,7 +113,7 @@ impl Isolation {
         }
         let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
         tracing::info!(isolators = names.join(","), "containers are isolated");
-        Ok(Self { isolators, optional })
+        Ok(Self { isolators, optional, hidden })
     }
 
     pub(crate) fn has(&self, kind: Optional) -> bool {
@@ -157,11 +163,12 @@ fn make(
     config: &Config,
     cgroups: &Result<Arc<Cgroups>, String>,
     others: &[Optional],
+    hidden: &[PathBuf],
 ) -> Result<Box<dyn Isolator>, String> {
     let flags = &config.isolation;
     let cgroups = cgroups.clone();
     Ok(match kind {
-        Optional::FileSystem => Box::new(OwnFileSystem::new(config)?),
+        Optional::FileSystem => Box::new(OwnFileSystem::new(config, hidden)?),
         Optional::OwnIpc => Box::new(OwnIpc::new(
             &config.linux,
             &config.work_dir,

@@ -111,7 +111,7 @@ mod tests {
         let is_taken = |container, holds_limits| {
             let optional =
                 if holds_limits { vec![Optional::Cpu, Optional::Memory] } else { Vec::new() };
-            let isolation = Isolation { isolators: Vec::new(), optional };
+            let isolation = Isolation { isolators: Vec::new(), optional, hidden: Vec::new() };
             refuse_unsupported(&container, &isolation).is_ok()
         };
         assert!(is_taken(of(Docker, None), true));

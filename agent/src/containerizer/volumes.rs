@@ -20,7 +20,6 @@ use super::share::Share;
 use super::user::SwitchUser;
 use super::{Container, IsolateError, Isolator, Parent, sandbox};
 use crate::config::Config;
-use crate::root::Root;
 use crate::shim::spec::{Credentials, Spec};
 use crate::volume_directories::VolumeDirectories;
 
@@ -43,7 +42,7 @@ pub(crate) struct Volume {
 }
 
 /// How long the way to a disk is looked for.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Where volumes are kept (Mesos's page on multiple disks). Paths may be relative to the work directory.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -80,7 +79,8 @@ impl DiskSource {
     /// The agent's own directory there, in which all volumes are. The root itself would belong to who has the volume.
     pub(crate) fn volumes(&self, work_dir: &Path) -> PathBuf {
         let (Self::Shared(root) | Self::Whole(root)) = self;
-        straight(work_dir, root).join("volumes")
+        let (Ok(root) | Err(root)) = straight(work_dir, root);
+        root.join("volumes")
     }
 }
 
@@ -115,44 +115,37 @@ pub(super) fn disks(config: &Config) -> Result<Vec<PathBuf>, String> {
     let given = protocol::resource::parse(&config.resources, &config.default_role);
     let given = given.map_err(|error| error.to_string())?;
     let of_others = given.iter().filter_map(DiskSource::of).filter(|disk| !disk.is_work_dirs());
-    let root = |disk: DiskSource| {
-        let (DiskSource::Shared(root) | DiskSource::Whole(root)) = disk;
-        straight(&config.work_dir, &root)
-    };
-    let roots: BTreeSet<PathBuf> = of_others.map(root).collect();
-    for root in &roots {
+    let mut roots = BTreeSet::new();
+    for DiskSource::Shared(root) | DiskSource::Whole(root) in of_others {
+        if let Err(missing) = straight(&config.work_dir, &root)
+            && let Err(error) = fs::create_dir_all(&missing)
+        {
+            tracing::warn!(disk = %missing.display(), %error, "a disk for volumes cannot be used");
+        }
+        let (Ok(root) | Err(root)) = straight(&config.work_dir, &root);
         if root.parent().is_none() {
             return Err("the root of a disk for volumes cannot be '/'".to_owned());
         }
-        // Opened in this way it is asked nothing.
-        if Root::open(root).is_err()
-            && let Err(error) = fs::create_dir_all(root)
-        {
-            tracing::warn!(disk = %root.display(), %error, "a disk for volumes cannot be used");
-        }
+        roots.insert(root);
     }
     Ok(roots.into_iter().collect())
 }
 
-/// Where a disk is. Links on the way to it are the operator's; those below could be anybody's, and are not followed. It is looked
-/// for once: what it is in may not answer later.
-fn straight(work_dir: &Path, root: &Path) -> PathBuf {
+/// Where a disk is, or else where it would be. Links on the way to it are the operator's; those below could be anybody's, and are
+/// not followed. It is looked for once: what it is in may not answer later.
+fn straight(work_dir: &Path, root: &Path) -> Result<PathBuf, PathBuf> {
     static FOUND: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
     let path = work_dir.join(root);
     let found = || FOUND.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(found) = found().get(&path) {
-        return found.clone();
+        return Ok(found.clone());
     }
     let (looked_for, (sender, answer)) = (path.clone(), mpsc::channel());
     thread::spawn(move || sender.send(looked_for.canonicalize()));
-    match answer.recv_timeout(ANSWER_LIMIT) {
-        Ok(Err(_)) => path,
-        answered => {
-            // One that does not answer is taken to be where it says.
-            let real = answered.ok().and_then(Result::ok).unwrap_or_else(|| path.clone());
-            found().insert(path, real.clone());
-            real
-        }
+    // One that does not answer is taken to be where it says.
+    match answer.recv_timeout(ANSWER_LIMIT).unwrap_or_else(|_| Ok(path.clone())) {
+        Ok(real) => Ok(found().entry(path).or_insert(real).clone()),
+        Err(_) => Err(path),
     }
 }
 

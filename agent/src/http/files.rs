@@ -21,7 +21,6 @@ use protocol::access::Action;
 use protocol::files::{self, FileError, Part, Wanted};
 use protocol::v1;
 use serde_json::Value;
-use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 use tokio_util::codec::{BytesCodec, FramedRead};
 
@@ -31,29 +30,30 @@ use super::reply::{self, Reply};
 use super::request::Query;
 use crate::containerizer::sandbox::STANDALONE;
 use crate::containerizer::volumes::Volume;
+use crate::reach::{Queue, disk_on_the_way};
 use crate::shim::file_system::{self, by_number};
 
 /// The name of the agent's own log, if there is a file of it.
 const LOG: &str = "/slave/log";
-/// What is looked up at the same time.
-static LOOKUPS: Semaphore = Semaphore::const_new(4);
 
 /// What is shown, and how many names further begins what belongs to one user: the container of an executor, a standalone
 /// one, a volume.
 const SHOWN: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), ("volumes/roles", 2)];
 
-/// Opens what a path leads to: a real one below the work directory's sandboxes, or a virtual one for an executor's newest
+/// Opens what a path leads to, by its [`place`]: a real one below the work directory's sandboxes, or a virtual one for an executor's newest
 /// sandbox. Links are followed, but not out of the sandboxes and volumes, nor any that comes meanwhile.
-fn resolve(api: &Api, asker: &Asker, path: &str) -> Result<OwnedFd, FileError> {
+fn resolve(
+    api: &Api,
+    asker: &Asker,
+    path: &str,
+    place: Option<&Path>,
+) -> Result<OwnedFd, FileError> {
     let open = |path: &Path| file_system::open(path).map_err(|_| FileError::NotFound);
     if let Some(log) = api.config.logs.shown_log().filter(|_| path == LOG) {
         asker.permit(Action::AccessMesosLogs, None)?;
         return open(&log.canonicalize()?);
     }
-    let agent_id = api.known.read().state.agent_id().to_owned();
-    let work_dir = &api.config.work_dir;
-    let place = place(work_dir, &agent_id, path).ok_or(FileError::NotFound)?;
-    let real = follow(&place)?;
+    let real = follow(place.ok_or(FileError::NotFound)?)?;
     // directories of executors whose tasks have their own are the agent's, and what is written there is not
     let owned = |own: &PathBuf| own.join("stdout").symlink_metadata().or(own.symlink_metadata());
     let own = own_part(api, &real)?;
@@ -141,8 +141,14 @@ async fn with<T>(
     path: &str,
     work: impl FnOnce(&Path) -> Result<T, FileError>,
 ) -> Result<T, FileError> {
-    let _turn = LOOKUPS.acquire().await;
-    block_in_place(|| work(&by_number(&resolve(api, asker, path)?)))
+    let work_dir = &api.config.work_dir;
+    let place = place(work_dir, api.known.read().state.agent_id(), path);
+    let disk = {
+        let _turn = Queue::Files(work_dir.clone()).turns().acquire_owned().await;
+        block_in_place(|| disk_on_the_way(place.as_ref().unwrap_or(work_dir), work_dir))
+    };
+    let _turn = Queue::Files(disk).turns().acquire_owned().await;
+    block_in_place(|| work(&by_number(&resolve(api, asker, path, place.as_deref())?)))
 }
 
 /// What is in a directory, by name; the paths shown begin with the one asked for.

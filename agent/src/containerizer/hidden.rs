@@ -1,0 +1,120 @@
+//! The agent's directories, which containers are not to see. Each container has to go to them to hide them, and on the way may
+//! be a disk that does not answer: then it hides that disk instead, of which it could have had nothing.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::join_all;
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::volumes::{self, ANSWER_LIMIT};
+use crate::config::Config;
+use crate::mountinfo;
+use crate::root::Root;
+
+/// See the module.
+#[derive(Debug, Clone)]
+pub(super) struct Hidden {
+    work_dir: PathBuf,
+    ways: Vec<Arc<Way>>,
+}
+
+/// The way to one directory.
+#[derive(Debug)]
+struct Way {
+    directory: PathBuf,
+    /// Whoever tries it does so for all: each would take a thread until the disk answers.
+    attempt: Mutex<Option<Attempt>>,
+}
+
+#[derive(Debug, Clone)]
+struct Attempt {
+    due: Instant,
+    /// How far it has come.
+    reached: PathBuf,
+    done: CancellationToken,
+}
+
+/// What is the agent's alone, wherever it is mounted. Errors say in words what is wrong.
+pub(super) fn own_directories(config: &Config) -> Result<Vec<PathBuf>, String> {
+    let mut own = vec![config.work_dir.clone()];
+    let others = [Some(config.runtime_dir()), config.fetcher.fetcher_cache_dir.clone()];
+    let others = others.into_iter().flatten().chain(volumes::disks(config)?);
+    own.extend(others.filter(|directory| !directory.starts_with(&config.work_dir)));
+    let elsewhere = mountinfo::elsewhere(&own);
+    own.extend(elsewhere.map_err(|error| format!("cannot read what is mounted: {error}"))?);
+    Ok(own)
+}
+
+impl Hidden {
+    pub(super) fn new(work_dir: &Path, directories: &[PathBuf]) -> Self {
+        let way = |directory: &PathBuf| {
+            Arc::new(Way { directory: directory.clone(), attempt: Mutex::default() })
+        };
+        Self { work_dir: work_dir.to_owned(), ways: directories.iter().map(way).collect() }
+    }
+
+    /// Waits until each way has answered, or is overdue.
+    pub(super) async fn reach(self) {
+        let unknown = self.ways.iter().filter(|way| !is_remembered(&way.directory));
+        let wait = |Attempt { due, done, .. }| timeout_at(due, done.cancelled_owned());
+        join_all(unknown.map(Way::attempt).map(wait)).await;
+    }
+
+    /// What a container that is made now has to hide.
+    pub(super) fn directories(&self) -> Vec<PathBuf> {
+        let overdue = self.ways.iter().filter_map(|way| way.lock().clone());
+        let overdue = overdue.filter(|attempt| attempt.due <= Instant::now());
+        let mut all: Vec<_> = self.ways.iter().map(|way| way.directory.clone()).collect();
+        for disk in overdue.filter_map(|attempt| self.disk_of(&attempt.reached)) {
+            tracing::warn!(disk = %disk.display(), "a container does not see a disk that does not answer");
+            all.retain(|directory| !directory.starts_with(&disk));
+            all.push(disk);
+        }
+        all
+    }
+
+    /// Where the disk of a directory is mounted, unless no container can do without it.
+    fn disk_of(&self, directory: &Path) -> Option<PathBuf> {
+        let places = mountinfo::all().ok()?.into_iter().map(|mount| mount.place);
+        let innermost = places.filter(|place| directory.starts_with(place)).max()?;
+        (!self.work_dir.starts_with(&innermost)).then_some(innermost)
+    }
+}
+
+impl Way {
+    fn lock(&self) -> MutexGuard<'_, Option<Attempt>> {
+        self.attempt.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The attempt that is under way, or a new one.
+    fn attempt(self: &Arc<Self>) -> Attempt {
+        let begin = || {
+            let this = Arc::clone(self);
+            tokio::task::spawn_blocking(move || this.go());
+            let (due, done) = (Instant::now() + ANSWER_LIMIT, CancellationToken::new());
+            Attempt { due, reached: PathBuf::from("/"), done }
+        };
+        self.lock().get_or_insert_with(begin).clone()
+    }
+
+    fn go(&self) {
+        let steps: Vec<_> = self.directory.ancestors().collect();
+        for reached in steps.into_iter().rev().take_while(|step| Root::open(step).is_ok()) {
+            if let Some(attempt) = &mut *self.lock() {
+                reached.clone_into(&mut attempt.reached);
+            }
+        }
+        if let Some(attempt) = self.lock().take() {
+            attempt.done.cancel();
+        }
+    }
+}
+
+/// Whether the kernel finds a directory without asking any disk, as it nearly always does (`RESOLVE_CACHED`, openat2(2)).
+fn is_remembered(directory: &Path) -> bool {
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    openat2(CWD, directory, flags, Mode::empty(), ResolveFlags::CACHED).is_ok()
+}

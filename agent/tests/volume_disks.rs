@@ -1,0 +1,189 @@
+//! Volumes on disks of their own, which may be mounted late, or never answer. On a real agent process. They need root, and say
+//! so where they are skipped.
+
+mod support;
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::net::TcpStream;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use protocol::v1;
+use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
+use serde_json::{Value, json};
+use support::containers::{can_make_namespaces, output, sandbox};
+use support::disk::Disk;
+use support::http::get;
+use support::{connected, task};
+
+fn scalar(name: &str, value: u32) -> Value {
+    json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })
+}
+
+fn source(kind: &str, root: &Path) -> Value {
+    json!({ "type": kind, kind.to_lowercase(): { "root": root } })
+}
+
+/// The flag by which an agent has these disks.
+fn with_disks(sources: &[Value]) -> String {
+    let disk = |source| {
+        let mut disk = scalar("disk", 64);
+        disk["disk"] = json!({ "source": source });
+        disk
+    };
+    let resources = [scalar("cpus", 4), scalar("mem", 4096)].into_iter();
+    let resources: Vec<_> = resources.chain(sources.iter().map(disk)).collect();
+    format!("--resources={}", json!(resources))
+}
+
+/// A task of nobody's with a volume at `data`.
+fn with_volume(id: &str, source: &Value, command: &str) -> v1::TaskInfo {
+    let mut volume = scalar("disk", 8);
+    volume["reservations"] = json!([{ "type": "DYNAMIC", "role": "r" }]);
+    volume["disk"] = json!({
+        "source": source,
+        "persistence": { "id": "v" },
+        "volume": { "container_path": "data", "mode": "RW" },
+    });
+    let volume = protocol::json::from_slice(volume.to_string().as_bytes());
+    let mut task = task(id, command);
+    task.resources.push(volume.expect("a volume"));
+    task.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    task
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volumes_on_disks_of_their_own_are_their_tasks_alone() {
+    if !can_make_namespaces("volumes_on_disks_of_their_own_are_their_tasks_alone") {
+        return;
+    }
+    let [work, shared] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let whole = Disk::mount("size=16m");
+    let roots = [whole.0.path(), shared.path()].map(|it| it.canonicalize().expect("a path"));
+    let sources = [source("MOUNT", &roots[0]), source("PATH", &roots[1])];
+    let flags = ["--isolation=filesystem/linux", &with_disks(&sources)];
+    let (master, _agent) = connected(work.path(), &flags).await;
+    for (id, source) in ["whole", "shared"].into_iter().zip(&sources) {
+        master.launch(with_volume(id, source, "echo mine > data/word; cat data/word")).await;
+        master.wait_state(id, TaskFinished).await;
+        assert_eq!(output(work.path(), id), "mine\n");
+        let thief = format!("thief-of-{id}");
+        let search = format!("find {} {} -name word", roots[0].display(), roots[1].display());
+        master.launch(task(&thief, &search)).await;
+        master.wait_state(&thief, TaskFinished).await;
+        assert_eq!(output(work.path(), &thief), "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
+    if !can_make_namespaces("nobody_finds_volumes_on_a_disk_that_is_mounted_later") {
+        return;
+    }
+    let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
+    let none = None::<&str>;
+    mount(none, above.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
+    let root = above.0.path().canonicalize().expect("a path").join("disk");
+    fs::create_dir(&root).expect("made");
+    let source = source("PATH", &root);
+    let flags = ["--isolation=filesystem/linux", &with_disks(std::slice::from_ref(&source))];
+    let (master, _agent) = connected(work.path(), &flags).await;
+    let search =
+        format!("until [ -e go ]; do sleep 0.01; done; find {} -name word", root.display());
+    master.launch(task("thief", &search)).await;
+    master.wait_state("thief", TaskRunning).await;
+    let kind = Some("tmpfs");
+    mount(kind, &root, kind, MsFlags::empty(), none).expect("mounted");
+    master.launch(with_volume("owner", &source, "echo mine > data/word")).await;
+    master.wait_state("owner", TaskFinished).await;
+    assert!(root.join("volumes/roles/r/v/word").exists());
+    File::create(sandbox(work.path(), "thief").join("go")).expect("made");
+    master.wait_state("thief", TaskFinished).await;
+    assert_eq!(output(work.path(), "thief"), "");
+    umount2(&root, MntFlags::MNT_DETACH).expect("unmounted");
+}
+
+/// A file system whose server never answers.
+struct Hanging {
+    server: Option<File>,
+    place: tempfile::TempDir,
+}
+
+impl Hanging {
+    fn mount() -> Option<Self> {
+        let server = File::options().read(true).write(true).open("/dev/fuse").ok()?;
+        let place = tempfile::tempdir().expect("a temporary directory");
+        let number = server.as_raw_fd();
+        let options = format!("fd={number},rootmode=40000,user_id=0,group_id=0,allow_other");
+        let none = MsFlags::empty();
+        mount(Some("hangs"), place.path(), Some("fuse"), none, Some(&*options)).ok()?;
+        Some(Self { server: Some(server), place })
+    }
+}
+
+impl Drop for Hanging {
+    fn drop(&mut self) {
+        // Whoever waits gets an error.
+        drop(self.server.take());
+        let _ = umount2(self.place.path(), MntFlags::MNT_DETACH);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_does_not_answer_is_in_nobodys_way_but_its_tasks() {
+    check_hanging("").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nor_is_one_whose_root_lies_below_what_does_not_answer() {
+    check_hanging("a/b").await;
+}
+
+/// The root of a disk is at this path in a file system that hangs.
+async fn check_hanging(below: &str) {
+    let test = "a disk that does not answer";
+    if !can_make_namespaces(test) {
+        return;
+    }
+    let Some(mut disk) = Hanging::mount() else {
+        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
+        {
+            eprintln!("SKIPPED {test}: it needs /dev/fuse");
+        }
+        return;
+    };
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let source = source("PATH", &disk.place.path().join(below));
+    let flags =
+        ["--isolation=filesystem/linux,disk/du", &with_disks(std::slice::from_ref(&source))];
+    let (master, mut agent) = connected(work.path(), &flags).await;
+    for number in 0..40 {
+        master.launch(with_volume(&format!("waits-{number}"), &source, "true")).await;
+    }
+    for round in 2..4 {
+        let id = format!("runs-{round}");
+        master.launch(task(&id, "echo hello")).await;
+        master.wait_state(&id, TaskFinished).await;
+        let link = sandbox(work.path(), &id).join("link");
+        std::os::unix::fs::symlink(disk.place.path().join("file"), &link).expect("a link");
+        let _waiting = [(); 20].map(|()| {
+            let mut stream = TcpStream::connect(("127.0.0.1", agent.port)).expect("connected");
+            let line = format!("GET /files/read?path={}&offset=0 HTTP/1.1", link.display());
+            write!(stream, "{line}\r\nHost: a\r\n\r\n").expect("sent");
+            stream
+        });
+        let path = format!(
+            "/files/read?path={}&offset=0",
+            sandbox(work.path(), &id).join("stdout").display()
+        );
+        assert_eq!(get(agent.port, &path).json()["data"], "hello\n");
+        agent.restart();
+        master.wait_connected(round).await;
+    }
+    master.kill("waits-7", None).await;
+    master.wait_state("waits-7", TaskKilled).await;
+    drop(disk.server.take());
+    master.wait_state("waits-8", TaskFailed).await;
+}
