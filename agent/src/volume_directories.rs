@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use disk::Disk;
@@ -64,6 +65,8 @@ pub(crate) struct VolumeDirectories {
     wanted: Mutex<Option<Arc<Since>>>,
     disks: Mutex<BTreeMap<DiskSource, Arc<Work>>>,
     books: Mutex<Books>,
+    /// See [`VolumeDirectories::close`].
+    is_closed: AtomicBool,
 }
 
 /// What goes on on one disk.
@@ -98,7 +101,27 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl VolumeDirectories {
     pub(crate) fn new(work_dir: &Path) -> Self {
         let (wanted, disks, books) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { work_dir: work_dir.to_owned(), wanted, disks, books }
+        Self {
+            work_dir: work_dir.to_owned(),
+            wanted,
+            disks,
+            books,
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    /// Containers have their volumes mounted, and need no way to them: nobody but the agent is to pass its directory on other
+    /// disks. What hides a disk from a container is gone when that is mounted anew.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    fn open(&self, source: &DiskSource) -> io::Result<Disk> {
+        let disk = Disk::open(source, &self.work_dir)?;
+        if !source.is_work_dirs() {
+            disk.set_closed(self.is_closed.load(Ordering::Relaxed))?;
+        }
+        Ok(disk)
     }
 
     /// Has there be these volumes and no others, soon. What one of the same name has held before is gone, unless it is older
@@ -156,6 +179,10 @@ impl VolumeDirectories {
             wanted.get(volume).is_some_and(|since| [0, known.since].contains(since))
         };
         let mut there = self.there(disk);
+        if disk.volumes(&self.work_dir).exists() {
+            // An earlier agent may have left it open. If this fails, so does all else there, which says why.
+            let _ = self.open(disk);
+        }
         let mut is_done = true;
         there.retain(|volume, known| {
             let stays = is_right(volume, known) || !self.discard(volume, known);
@@ -226,7 +253,7 @@ impl VolumeDirectories {
 
     /// Makes a volume, if it is not there, and opens it.
     fn settle(&self, volume: &Volume, since: u64, there: &mut There) -> io::Result<File> {
-        let disk = Disk::open(&volume.disk, &self.work_dir)?;
+        let disk = self.open(&volume.disk)?;
         let directory = disk.place(volume);
         let known = there.get(volume).filter(|known| [0, known.since].contains(&since));
         match known.map(|known| &known.disk) {
@@ -252,7 +279,7 @@ impl VolumeDirectories {
     /// Whether nothing is left of a volume. One whose disk is not there has to wait for that.
     fn discard(&self, volume: &Volume, known: &Known) -> bool {
         let discard = || {
-            let disk = Disk::open(&volume.disk, &self.work_dir)?;
+            let disk = self.open(&volume.disk)?;
             if known.disk.as_ref().is_some_and(|id| *id != disk.id) {
                 return Err(io::Error::other("its disk is not mounted"));
             }

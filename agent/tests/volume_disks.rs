@@ -105,6 +105,40 @@ async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
     umount2(&root, MntFlags::MNT_DETACH).expect("unmounted");
 }
 
+/// What hides a disk goes when that is unmounted.
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_finds_volumes_on_a_disk_that_is_mounted_anew() {
+    if !can_make_namespaces("nobody_finds_volumes_on_a_disk_that_is_mounted_anew") {
+        return;
+    }
+    let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
+    let none = None::<&str>;
+    mount(none, above.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
+    let [place, content] = ["place", "content"].map(|name| above.0.path().join(name));
+    for directory in [&place, &content.join("root")] {
+        fs::create_dir_all(directory).expect("made");
+    }
+    let bind = || mount(Some(&content), &place, none, MsFlags::MS_BIND, none).expect("mounted");
+    let source = source("PATH", &place.join("root"));
+    let flags = ["--isolation=filesystem/linux", &with_disks(std::slice::from_ref(&source))];
+    bind();
+    let (master, _agent) = connected(work.path(), &flags).await;
+    master.launch(with_volume("owner", &source, "echo mine > data/word")).await;
+    master.wait_state("owner", TaskFinished).await;
+    umount2(&place, MntFlags::MNT_DETACH).expect("unmounted");
+    let root = place.join("root").display().to_string();
+    let search = format!(
+        "until [ -e {root} ]; do sleep 0.01; done; ls {root}; cat {root}/volumes/roles/r/v/word"
+    );
+    let mut thief = task("thief", &search);
+    thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    master.launch(thief).await;
+    master.wait_state("thief", TaskRunning).await;
+    bind();
+    master.wait_state("thief", TaskFailed).await;
+    assert_eq!(output(work.path(), "thief"), "volumes\n");
+}
+
 /// A file system whose server never answers.
 struct Hanging {
     server: Option<File>,

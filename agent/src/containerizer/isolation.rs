@@ -100,6 +100,9 @@ impl Isolation {
                 Err(why) => warn(&kind, &why),
             }
         }
+        if optional.contains(&Optional::FileSystem) {
+            volumes.close();
+        }
         // They need to know whether containers have file systems of their own.
         isolators.push(Box::new(PersistentVolumes::new(config, volumes)));
         isolators.push(Box::new(SandboxPaths::new(&config.work_dir)));

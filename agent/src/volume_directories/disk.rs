@@ -56,6 +56,15 @@ impl Disk {
         Ok(Self { volumes, id: id? })
     }
 
+    /// Whether other users than the agent's are kept from all volumes.
+    pub(super) fn set_closed(&self, is_closed: bool) -> io::Result<()> {
+        let place = by_number(&self.volumes);
+        if (place.metadata()?.mode() & 0o011 == 0) == is_closed {
+            return Ok(());
+        }
+        fs::set_permissions(place, Permissions::from_mode(if is_closed { 0o700 } else { 0o755 }))
+    }
+
     pub(super) fn place(&self, volume: &Volume) -> PathBuf {
         by_number(&self.volumes).join(volume.place())
     }
