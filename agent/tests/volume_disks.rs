@@ -220,4 +220,7 @@ async fn check_hanging(below: &str) {
     master.wait_state("waits-7", TaskKilled).await;
     drop(disk.server.take());
     master.wait_state("waits-8", TaskFailed).await;
+    // Now it answers with errors.
+    master.launch(task("last", "true")).await;
+    master.wait_state("last", TaskFinished).await;
 }

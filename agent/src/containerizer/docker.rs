@@ -49,8 +49,12 @@ fn memory(text: &str) -> Result<(PathBuf, Memory), &'static str> {
     let (path, options) = text.split_once(':').unwrap_or((text, ""));
     let path = PathBuf::from(path);
     let is_straight = path.components().all(|part| part != Component::ParentDir);
-    if !path.is_absolute() || !is_straight || path.parent().is_none() || path.starts_with(SANDBOX) {
-        return Err("needs an absolute path without '..' that is neither '/' nor in the sandbox");
+    let is_taken =
+        path.parent().is_none() || [SANDBOX, "/proc"].iter().any(|it| path.starts_with(it));
+    if !path.is_absolute() || !is_straight || is_taken {
+        return Err(
+            "needs an absolute path without '..' that is not '/', and neither in /proc nor in the sandbox",
+        );
     }
     let mut memory = Memory { size_bytes: None, has_no_programs: true };
     for option in options.split(',') {
@@ -142,6 +146,7 @@ mod tests {
             "run",
             "/a/..",
             "/mnt/mesos/sandbox/a",
+            "/proc",
             "/a:suid",
             "/a:size=0",
             "/a:size=m",

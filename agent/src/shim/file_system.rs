@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -20,7 +20,7 @@ use super::spec::{Credentials, Spec};
 use super::streams::Ends;
 use crate::kernel::make_mount_read_only;
 use crate::rights::with_rights_here;
-use crate::root::{Root, is_directory};
+use crate::root::{Root, is_directory, mount_of};
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -307,7 +307,16 @@ impl Mount {
             Some(Err(error)) => Err(error),
             _ => root.make_directory(&self.target),
         };
-        place.map_err(say(&format!("cannot make {}", self.target.display())))
+        let place = place.map_err(say(&format!("cannot make {}", self.target.display())))?;
+        let identity =
+            |file: BorrowedFd<'_>| Some((mount_of(file).ok()?, fstat(file).ok()?.st_ino));
+        if identity(place.as_fd()) == identity(root.as_fd()) {
+            return Err(format!(
+                "nothing can be mounted at {}, which leads to '/'",
+                self.target.display()
+            ));
+        }
+        Ok(place)
     }
 
     /// Makes it there.
@@ -375,18 +384,28 @@ pub(crate) fn by_number(descriptor: &impl AsRawFd) -> PathBuf {
 
 /// Has an empty directory be in the place of another, and gives it back, still open to be written to.
 fn hide(directory: &Path) -> Result<OwnedFd, String> {
-    let hide = || {
-        let memory = mounts::memory("755", Memory::default())?;
-        // Nothing can be mounted on a disk that does not answer.
-        let detached = MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW;
-        while umount2(directory, detached).is_ok() {}
-        match Root::open(directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            place => attach(&memory, place?)?,
-        }
-        Ok::<_, io::Error>(memory)
+    let memory = mounts::memory("755", Memory::default());
+    let covered = memory.and_then(|memory| cover(directory, &memory).map(|()| memory));
+    covered.map_err(say(&format!("cannot hide {}", directory.display())))
+}
+
+fn cover(directory: &Path, memory: &OwnedFd) -> io::Result<()> {
+    use Errno::{ECONNABORTED, ECONNREFUSED, EHOSTDOWN, EIO, ENOTCONN, ESTALE, ETIMEDOUT};
+    const BROKEN: [Errno; 7] =
+        [ECONNABORTED, ECONNREFUSED, EHOSTDOWN, EIO, ENOTCONN, ESTALE, ETIMEDOUT];
+    // Nothing can be mounted on a disk that does not answer.
+    let detached = MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW;
+    while umount2(directory, detached).is_ok() {}
+    let Err(error) = Root::open(directory).and_then(|place| attach(memory, place)) else {
+        return Ok(());
     };
-    hide().map_err(say(&format!("cannot hide {}", directory.display())))
+    let is_broken = BROKEN.contains(&Errno::from_raw(error.raw_os_error().unwrap_or_default()));
+    match directory.parent().filter(|above| is_broken && above.parent().is_some()) {
+        // Of a disk that answers with errors the container could have had nothing.
+        Some(above) => cover(above, memory),
+        None if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        None => Err(error),
+    }
 }
 
 fn close(hidden: &OwnedFd) -> Result<(), String> {
