@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1;
-use protocol::v1::task_status::Source;
+use protocol::v1::task_status::{Reason, Source};
 
 use super::event::{Event, GroupLaunched, GuestChange, TaskLaunched};
 use super::state::{Executor, ExecutorKey, Guest, Identity, STATUS_LIMIT, State, Task, TaskKey};
@@ -267,6 +267,9 @@ fn store(state: &mut State, framework_id: &str, status: &Wire<v1::TaskStatus>) {
     let task = state.tasks.entry(key).or_insert_with(|| Task { executor_id, ..Task::default() });
     if task.statuses.len() == STATUS_LIMIT {
         task.statuses.remove(0);
+    }
+    if status.reason() == Reason::TaskHealthCheckStatusUpdated {
+        task.failures = if status.healthy() { 0 } else { task.failures.saturating_add(1) };
     }
     // All of it is kept until it is acknowledged, and then what views show.
     let mut brief = status.clone();

@@ -77,6 +77,7 @@ fn state() -> State {
         is_command: true,
         group: Some(3),
         is_doomed: true,
+        failures: 0,
         statuses: vec![status()],
         unacknowledged: VecDeque::from([status()]).into(),
     };

@@ -160,6 +160,9 @@ pub(crate) struct Task {
     /// Another of its group failed or was killed, and so this one is to be killed, too.
     #[serde(default)]
     pub(crate) is_doomed: bool,
+    /// How often in a row its health check was told to have failed.
+    #[serde(default)]
+    pub(crate) failures: u32,
     /// The latest updates, oldest first, acknowledged or not; at most [`STATUS_LIMIT`].
     pub(crate) statuses: Vec<Wire<v1::TaskStatus>>,
     pub(crate) unacknowledged: Unacknowledged,

@@ -18,9 +18,6 @@ pub(crate) struct Checked {
     /// Unset before the first result that counts.
     pub(super) healthy: Option<bool>,
     pub(super) check_status: Option<v1::CheckStatusInfo>,
-    failures: u32,
-    /// It failed often enough to be killed: nothing more is to be found out.
-    is_lost: bool,
     began: Option<Instant>,
 }
 
@@ -29,18 +26,12 @@ impl Checked {
     /// epoch.
     fn told_of(task: &Task, now: Instant, clock: f64) -> Self {
         let newest = task.statuses.last();
-        let results = task.statuses.iter().rev();
-        let results = results.filter(|it| it.reason() == Reason::TaskHealthCheckStatusUpdated);
-        let failures = results.take_while(|result| !result.healthy()).count() as u32;
-        let health = task.info.as_ref().and_then(|info| info.health_check.as_ref());
         let running = task.statuses.iter().find(|it| it.state() == v1::TaskState::TaskRunning);
         let age = running.map(|running| seconds(clock - running.timestamp()));
         let healthy = newest.and_then(|status| status.healthy);
         Self {
             healthy,
             check_status: newest.and_then(|status| status.check_status),
-            failures,
-            is_lost: health.is_some_and(|health| failures >= health.consecutive_failures().max(1)),
             began: now.checked_sub(age.unwrap_or_default()),
         }
     }
@@ -67,7 +58,7 @@ impl Turn<'_> {
         }
         let mut checked = Checked::told_of(known, self.now, self.clock);
         checked.check_status = checked.check_status.or(general);
-        let is_lost = checked.is_lost;
+        let is_lost = is_lost(known);
         self.live.containers.entry(container_id.to_owned()).or_default().checked = checked;
         if is_lost {
             // The agent before this one may not have got to it.
@@ -88,10 +79,8 @@ impl Turn<'_> {
     ) {
         let task = self.state.task_in(key, container_id);
         let known = task.as_ref().and_then(|task| self.state.tasks.get(task));
-        let state = known.map(Task::state);
-        let is_lost =
-            self.live.containers.get(container_id).is_some_and(|live| live.checked.is_lost);
-        let goes_on = state == Some(v1::TaskState::TaskRunning) && !is_lost;
+        let goes_on =
+            known.is_some_and(|it| it.state() == v1::TaskState::TaskRunning && !is_lost(it));
         if let Some(task) = task.filter(|_| goes_on) {
             let subject = Subject { key, task: &task, container_id };
             match kind {
@@ -118,13 +107,10 @@ impl Turn<'_> {
         }
         let has_changed = checked.healthy != Some(is_healthy);
         checked.healthy = Some(is_healthy);
-        checked.failures = if is_healthy { 0 } else { checked.failures + 1 };
-        checked.is_lost = checked.failures >= health.consecutive_failures().max(1);
-        let is_lost = checked.is_lost;
         if has_changed || !is_healthy {
             self.report_check(key, task, Reason::TaskHealthCheckStatusUpdated);
         }
-        if is_lost {
+        if self.state.tasks.get(task).is_some_and(is_lost) {
             self.kill_own(task, key, None);
         }
     }
@@ -146,6 +132,12 @@ impl Turn<'_> {
         let news = News::of_command(v1::TaskState::TaskRunning);
         self.report(task, Some(&key.executor_id), News { reason: Some(reason), ..news });
     }
+}
+
+/// Whether its health check has failed often enough for it to be killed: nothing more is to be found out.
+fn is_lost(task: &Task) -> bool {
+    let health = task.info.as_ref().and_then(|info| info.health_check.as_ref());
+    health.is_some_and(|health| task.failures >= health.consecutive_failures().max(1))
 }
 
 /// A result on the wire; nothing found is an empty one.
