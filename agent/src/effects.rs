@@ -109,6 +109,7 @@ impl Effects {
                 self.containerizer.share(&container_id, &share);
             }
             Effect::Tell { executor, stream, event } => self.tell(executor, &stream, *event),
+            Effect::Again(message) => drop(self.inputs.try_send(Input::Directive(message))),
             Effect::Volumes(wanted) => self.volumes.want(wanted),
             Effect::Stop(end) => self.stopped = Some(end),
         }

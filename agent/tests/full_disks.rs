@@ -3,6 +3,9 @@
 
 mod support;
 
+use std::fs;
+
+use nix::mount::{MsFlags, mount};
 use protocol::agents::{Launch, Reconcile, Resources, to_agent};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskDropped, TaskFinished, TaskKilled, TaskRunning};
@@ -134,7 +137,7 @@ async fn ends_are_told_on_a_full_disk() {
     master.wait_state("fills", TaskKilled).await;
 }
 
-/// What cannot be taken takes no room either, however much of it comes; what cannot be refused takes little.
+/// What cannot be taken takes no room either, however much of it comes; what cannot be refused waits for room.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
     const TASKS: usize = 10_000;
@@ -143,9 +146,7 @@ async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
     }
     let disk = Disk::mount("size=60m");
     let (master, mut agent) = connected(&disk.0.path().join("agent"), &[]).await;
-    master.launch(task("fills", "cat /dev/zero > large; sleep 1000")).await;
-    master.wait_state("fills", TaskRunning).await;
-    disk.wait_full();
+    fs::write(disk.0.path().join("large"), vec![1; 60 << 20]).expect_err("it is full");
     master.acknowledge(false);
     let id = |number: usize| format!("{number:0>200}");
     for number in 0..TASKS {
@@ -163,16 +164,17 @@ async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
     master
         .say(to_agent::Message::Resources(Resources { index, total, destroyed: Vec::new() }))
         .await;
+    master.launch(task("last", "true")).await;
     poll("all of it taken", || {
         assert!(!agent.has_ended());
-        (master.heard.lock().expect("heard").confirmed == index).then_some(())
+        master.heard.lock().expect("heard").has_ended("last").then_some(())
     });
     master.wait_state(&id(TASKS - 1), TaskDropped).await;
-    master.acknowledge(true);
-    agent.restart();
-    master.wait_connected(2).await;
-    master.kill("fills", None).await;
-    master.wait_state("fills", TaskKilled).await;
+    assert!(master.heard.lock().expect("heard").confirmed < index);
+    // The operator makes room.
+    let none = None::<&str>;
+    mount(none, disk.0.path(), none, MsFlags::MS_REMOUNT, Some("size=900m")).expect("larger");
+    master.wait_for("its confirmation", |heard| (heard.confirmed == index).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

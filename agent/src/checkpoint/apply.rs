@@ -83,6 +83,10 @@ pub(crate) fn apply(state: &mut State, event: &Event) -> Forgotten {
             state.last_directive_index = state.last_directive_index.max(*directive_index);
             set_total(state, total, renewed, *directive_index);
         }
+        Event::VolumesDestroyed { volumes } => {
+            state.total.retain(|it| Volume::of(it).is_none_or(|volume| !volumes.contains(&volume)));
+            state.renewed.retain(|(volume, _)| !volumes.contains(volume));
+        }
         Event::Guest { container_id, change } => change_guest(state, container_id, change),
         Event::Unregistered => {
             // what frameworks have stored here stays theirs, whatever the agent's next id

@@ -1,5 +1,7 @@
 //! What can happen to an agent that it must not forget.
 
+use std::collections::BTreeSet;
+
 use protocol::v1;
 use protocol::v1::agent::call::LaunchContainer;
 use protocol::v1::agent::response::WaitContainer;
@@ -59,6 +61,8 @@ pub(crate) enum Event {
         #[serde(default)]
         renewed: Vec<Volume>,
     },
+    /// These are gone, and there is no room to remember what else has changed with that.
+    VolumesDestroyed { volumes: BTreeSet<Volume> },
     /// Something has become of a container that a client launched.
     Guest { container_id: String, change: GuestChange },
     /// The agent has left its cluster for good: the next run of it registers as a new one, with the reservations and

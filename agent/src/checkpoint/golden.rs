@@ -12,6 +12,7 @@ use protocol::v1::agent::response::WaitContainer;
 use super::event::{Event, GroupLaunched, GroupedTask, GuestChange, TaskLaunched};
 use super::state::{Executor, ExecutorKey, Guest, Identity, State, Task, TaskKey};
 use super::wire::Wire;
+use crate::containerizer::volumes::{DiskSource, Volume};
 
 const GOLDEN: &str = "tests/golden/checkpoint.txt";
 
@@ -153,6 +154,7 @@ fn changes() -> Vec<Event> {
 
 fn examples() -> Vec<Event> {
     let guest = |change| Event::Guest { container_id: text("c.g"), change };
+    let volume = Volume { role: text("r"), id: text("v"), disk: DiskSource::Whole("/d".into()) };
     let begun = [
         Event::Started { boot_id: text("b"), info: agent() },
         Event::Welcomed { cluster_id: text("cl"), agent_id: text("a"), term: 1 },
@@ -165,6 +167,7 @@ fn examples() -> Vec<Event> {
         Event::Gone,
         Event::Compacted(Box::new(state())),
         Event::LaunchPassed { index: 3, task: task_key() },
+        Event::VolumesDestroyed { volumes: BTreeSet::from([volume]) },
     ];
     begun.into_iter().chain(launches()).chain(changes()).chain(others).collect()
 }

@@ -31,7 +31,7 @@ impl Turn<'_> {
             let is_default = executor.r#type() == v1::executor_info::Type::Default;
             let order = Order {
                 framework: &framework,
-                executor: executor.command.as_ref(),
+                executor: &executor,
                 key,
                 kind: if is_default { Kind::Default } else { Kind::Custom },
                 tasks: tasks.iter().collect(),

@@ -38,8 +38,7 @@ pub(super) type Refusal = (Reason, &'static str);
 #[derive(Debug)]
 pub(super) struct Order<'a> {
     pub(super) framework: &'a v1::FrameworkInfo,
-    /// What its executor runs, if that is a program of its own.
-    pub(super) executor: Option<&'a v1::CommandInfo>,
+    pub(super) executor: &'a v1::ExecutorInfo,
     pub(super) key: ExecutorKey,
     pub(super) kind: Kind,
     pub(super) tasks: Vec<&'a v1::TaskInfo>,
@@ -81,7 +80,7 @@ impl Turn<'_> {
             let launched = describe(index, framework, task);
             let order = Order {
                 framework: &launched.framework,
-                executor: launched.executor.command.as_ref(),
+                executor: &launched.executor,
                 key: executor_key(&launched.framework, &launched.executor),
                 kind: if launched.is_command { Kind::Command } else { Kind::Custom },
                 tasks: vec![&launched.task],
@@ -118,7 +117,8 @@ impl Turn<'_> {
         let principal = order.framework.principal.as_deref().map(Into::into);
         let rights = Rights::new(self.settings.acls.clone(), principal);
         let user = &order.framework.user;
-        let executor = order.executor.map_or(Ok(()), |it| rights.check_command(user, Some(it)));
+        let program = order.executor.command.as_ref();
+        let executor = program.map_or(Ok(()), |it| rights.check_command(user, Some(it)));
         if executor.is_err() || order.tasks.iter().any(|it| rights.check_task(user, it).is_err()) {
             return Some((Reason::TaskUnauthorized, "Not authorized on this agent: 'run_tasks'"));
         }
@@ -129,6 +129,10 @@ impl Turn<'_> {
             Some(Shortage::Disk) => return Some((Reason::GcError, NO_ROOM)),
             Some(Shortage::Share) => return Some((Reason::GcError, NO_SHARE)),
             None => {}
+        }
+        let of_tasks = order.tasks.iter().flat_map(|task| &task.resources);
+        if self.awaits_volume(of_tasks.chain(&order.executor.resources)) {
+            return Some((Reason::GcError, "The agent's disk has no room to remember its volume"));
         }
         if order.kind != Kind::Custom
             && let Some(problem) = order.tasks.iter().find_map(|task| Check::all_of(task).err())
@@ -374,7 +378,7 @@ mod tests {
             let task = v1::TaskInfo { task_id: "t".into(), limits, ..Default::default() };
             let order = Order {
                 framework: &v1::FrameworkInfo::default(),
-                executor: None,
+                executor: &v1::ExecutorInfo::default(),
                 key: ExecutorKey { framework_id: "f".into(), executor_id: "t".into() },
                 kind: Kind::Command,
                 tasks: vec![&task],

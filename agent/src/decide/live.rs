@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::agents::Draining;
+use protocol::agents::{Draining, Resources};
 use protocol::v1;
 use protocol::v1::executor;
 use tokio::sync::mpsc;
@@ -54,6 +54,8 @@ pub(crate) struct Live {
     pub(crate) timers: Timers,
     /// Why the checkpoint has no room for what the input at hand would have remembered, if it has none.
     pub(crate) shortage: Option<Shortage>,
+    /// The newest reservations and volumes, while there is no room to remember them.
+    pub(crate) postponed: Option<Resources>,
     /// Frameworks that the leader wants to hear the end of.
     pub(crate) stopping: BTreeSet<String>,
     /// The agent ends once its containers have.
@@ -183,6 +185,8 @@ pub(crate) enum Timer {
     Linger { executor: ExecutorKey, container_id: String },
     /// The end of this session has been there to be asked for.
     Forget { container_id: String },
+    /// There may be room for [`Live::postponed`] now.
+    Postponed,
     /// The master has not said that the agent is unregistered.
     Farewell,
     /// An agent on its way out has not cleaned up after all containers.

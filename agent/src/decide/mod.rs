@@ -245,6 +245,8 @@ pub(crate) enum Effect {
         event: Box<executor::Event>,
     },
     Answer(oneshot::Sender<Answer>, Answer),
+    /// Hear this of the leader once more.
+    Again(Box<to_agent::Message>),
     /// These volumes there are to be, and no others.
     Volumes(Since),
     /// The agent is to end.
@@ -357,6 +359,7 @@ impl<'a> Turn<'a> {
     }
 
     fn confirm(&mut self, index: u64) {
+        let index = self.done_with(index);
         self.send(from_agent::Message::Confirm(protocol::agents::Confirm { index }));
     }
 }

@@ -1,42 +1,87 @@
 //! The master's view of reservations and volumes changes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use protocol::agents::Resources;
+use protocol::agents::{Resources, to_agent};
 use protocol::v1;
 
+use super::live::Timer;
 use super::{Effect, Turn};
 use crate::checkpoint::event::Event;
 use crate::checkpoint::wire::Wire;
 use crate::containerizer::volumes::Volume;
 use crate::volume_directories::Since;
 
+/// Pause between two tries to find room for it.
+const POSTPONEMENT: Duration = Duration::from_secs(1);
+
 impl Turn<'_> {
     pub(super) fn resources(&mut self, resources: Resources) {
-        let Resources { index, mut total, destroyed } = resources;
-        let known = self.state.last_directive_index;
-        if index > known {
-            let before = self.volumes();
-            // some may be there again, by the same name: an agent that was away hears only of what came of it
-            let is_destroyed = |volume: &&Volume| {
-                let mut news = destroyed.iter().filter(|it| it.index > known);
-                news.any(|it| (&it.role, &it.id) == (&volume.role, &volume.id))
-            };
+        let index = resources.index;
+        if self.live.postponed.as_ref().is_some_and(|newer| newer.index > index) {
+            return;
+        }
+        if index > self.state.last_directive_index {
+            let (after, staying) = self.volumes_after(&resources);
             if self.live.shortage.is_some() {
-                // It cannot be refused. Labels are for views alone, and come again with each change and each new stream.
-                total.iter_mut().for_each(forget_labels);
+                return self.postpone(resources, &staying);
             }
-            let total: Vec<_> = total.into_iter().map(Wire).collect();
-            let after: BTreeSet<_> = total.iter().filter_map(|it| Volume::of(it)).collect();
-            let is_new = |volume: &&Volume| !before.contains(volume) || is_destroyed(volume);
-            let renewed = after.iter().filter(is_new).cloned().collect();
+            let total = resources.total.into_iter().map(Wire).collect();
+            let renewed = after.difference(&staying).cloned().collect();
             self.record(Event::ResourcesChanged { total, directive_index: index, renewed });
             self.effect(Effect::Volumes(self.volumes_since()));
+            self.live.postponed = None;
         }
         self.confirm(index);
     }
 
-    /// The same, with the directive that each began with. One that is new must not show what an earlier one of its name may
+    /// The volumes that there are to be, and those of them that the agent has already.
+    fn volumes_after(&self, resources: &Resources) -> (BTreeSet<Volume>, BTreeSet<Volume>) {
+        let after: BTreeSet<_> = resources.total.iter().filter_map(Volume::of).collect();
+        // some may be there again, by the same name: an agent that was away hears only of what came of it
+        let news =
+            resources.destroyed.iter().filter(|it| it.index > self.state.last_directive_index);
+        let destroyed: BTreeSet<_> = news.map(|it| (&it.role, &it.id)).collect();
+        let mut staying = self.volumes();
+        staying.retain(|it| after.contains(it) && !destroyed.contains(&(&it.role, &it.id)));
+        (after, staying)
+    }
+
+    /// It cannot be refused, and there is no room for it: its operations stay pending until there is. What was destroyed goes at
+    /// once, which may be what makes room.
+    fn postpone(&mut self, resources: Resources, staying: &BTreeSet<Volume>) {
+        let volumes = &self.volumes() - staying;
+        if !volumes.is_empty() {
+            self.record(Event::VolumesDestroyed { volumes });
+            self.effect(Effect::Volumes(self.volumes_since()));
+        }
+        if self.live.postponed.replace(resources).is_none() {
+            self.live.timers.set(self.now + POSTPONEMENT, Timer::Postponed);
+        }
+    }
+
+    pub(super) fn try_postponed(&mut self) {
+        let Some(resources) = self.live.postponed.clone() else { return };
+        self.effect(Effect::Again(Box::new(to_agent::Message::Resources(resources))));
+        self.live.timers.set(self.now + POSTPONEMENT, Timer::Postponed);
+    }
+
+    /// Whether there is a volume among these that the agent has had no room to remember.
+    pub(super) fn awaits_volume<'r>(
+        &self,
+        resources: impl Iterator<Item = &'r v1::Resource>,
+    ) -> bool {
+        let mut volumes = resources.filter_map(Volume::of);
+        self.live.postponed.is_some() && volumes.any(|volume| !self.volumes().contains(&volume))
+    }
+
+    /// Up to where all directives are done, once this one is.
+    pub(super) fn done_with(&self, index: u64) -> u64 {
+        if self.live.postponed.is_some() { self.state.last_directive_index } else { index }
+    }
+
+    /// The persistent volumes that the agent has, with the directive that each began with. One that is new must not show what an earlier one of its name may
     /// have left.
     pub(super) fn volumes_since(&self) -> Since {
         let since = |volume: &Volume| {
@@ -49,11 +94,5 @@ impl Turn<'_> {
     /// The persistent volumes that the agent has.
     pub(super) fn volumes(&self) -> BTreeSet<Volume> {
         self.state.total.iter().filter_map(|resource| Volume::of(resource)).collect()
-    }
-}
-
-fn forget_labels(resource: &mut v1::Resource) {
-    for reservation in resource.reservations.iter_mut().chain(&mut resource.reservation) {
-        reservation.labels = None;
     }
 }

@@ -20,7 +20,7 @@ impl Turn<'_> {
         };
         // its index may lie below that of a directive which was taken meanwhile
         if self.state.executors.get(&executor).is_some_and(|known| !known.is_shut_down) {
-            let directive_index = shutdown.index;
+            let directive_index = self.done_with(shutdown.index);
             self.record(Event::ExecutorShutDown { executor: executor.clone(), directive_index });
             self.end(&executor);
         }
@@ -34,7 +34,7 @@ impl Turn<'_> {
             && self.state.executors_of(framework_id).all(|(_, executor)| is_over(executor));
         self.live.stopping.insert(framework_id.clone());
         if !is_told {
-            self.end_framework(framework_id, shutdown.index);
+            self.end_framework(framework_id, self.done_with(shutdown.index));
         }
         self.tell_stopped(framework_id);
         self.confirm(shutdown.index);

@@ -27,6 +27,7 @@ impl Turn<'_> {
                 }
             }
             Timer::Forget { container_id } => self.forget_guest(container_id),
+            Timer::Postponed => self.try_postponed(),
             Timer::Farewell => self.farewell(Farewell::Needless),
             Timer::Leave => self.leave_behind(),
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use protocol::agents::{self, to_agent};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskLost, TaskRunning};
 use protocol::v1::check_status_info::Command;
@@ -87,6 +88,47 @@ fn what_is_refused_for_want_of_room_takes_none_and_never_runs() {
         world.run(&step);
     }
     assert!(world.asked.is_empty());
+}
+
+/// One volume is destroyed, and another made under its name, beside one that stays.
+#[test]
+fn resources_wait_for_room_but_what_is_destroyed_goes_at_once() {
+    let volume = |id: &str| {
+        let text = format!(
+            r#"{{"name":"disk","type":"SCALAR","reservations":[{{"role":"r"}}],"disk":{{"persistence":{{"id":"{id}"}}}}}}"#
+        );
+        protocol::json::from_slice::<v1::Resource>(text.as_bytes()).expect("a volume")
+    };
+    let total = |index, destroyed| {
+        let total = vec![volume("old"), volume("again")];
+        to_agent::Message::Resources(agents::Resources { index, total, destroyed })
+    };
+    let since = |world: &World| {
+        let renewed = world.state.renewed.iter();
+        renewed.map(|(volume, since)| format!("{} {since}", volume.id)).collect::<Vec<_>>()
+    };
+    let mut world = World::new();
+    world.say(total(1, Vec::new()));
+    world.run(&Step::Shortage(Some(Shortage::Disk)));
+    let destroyed = agents::DestroyedVolume { role: "r".into(), id: "again".into(), index: 2 };
+    world.say(total(3, vec![destroyed]));
+    assert_eq!(since(&world), ["old 1"]);
+    world.run(&Step::Shortage(None));
+    for (id, is_taken) in [("old", true), ("again", false)] {
+        world.index += 4;
+        let task =
+            v1::TaskInfo { task_id: id.into(), resources: vec![volume(id)], ..Default::default() };
+        world.launch_task(task, true);
+        assert_eq!(world.newest(id).state() != TaskLost, is_taken, "{id}");
+    }
+    let framework_id = super::FRAMEWORK.to_owned();
+    world.say(to_agent::Message::ShutdownFramework(agents::ShutdownFramework {
+        framework_id,
+        index: 9,
+    }));
+    assert_eq!(world.state.last_directive_index, 1);
+    world.run(&Step::Wait);
+    assert_eq!(since(&world), ["old 1", "again 3"]);
 }
 
 /// semantics 255

@@ -116,6 +116,7 @@ impl World {
             }
             Effect::AnswerGuest(reply, answer) => drop(reply.send(answer)),
             Effect::Send(message) => self.hear(*message),
+            Effect::Again(message) => self.say(*message),
             Effect::Greet(_, hello) => self.greeted(&hello),
             Effect::Stop(_) => {
                 assert_eq!(self.uncleaned, BTreeSet::new(), "nothing but sandboxes is left");
