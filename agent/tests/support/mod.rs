@@ -8,9 +8,12 @@ pub(crate) mod containers;
 pub(crate) mod disk;
 pub(crate) mod executor;
 pub(crate) mod http;
+pub(crate) mod layout;
 mod master;
 pub(crate) mod networks;
 pub(crate) mod oci;
+pub(crate) mod outcome;
+pub(crate) mod server;
 pub(crate) mod session;
 
 use std::path::Path;

@@ -1,0 +1,51 @@
+//! Tasks that are run to their end, whichever that is.
+
+use std::path::Path;
+
+use protocol::v1;
+use protocol::v1::TaskState::{TaskFailed, TaskFinished};
+use serde_json::Value;
+
+use super::containers::{in_container, output};
+use super::{FakeMaster, task};
+
+/// A task that leaves it to its image what to run.
+pub(crate) fn of_image(id: &str, container: &Value) -> v1::TaskInfo {
+    let mut task = task(id, "");
+    task.command = Some(v1::CommandInfo { shell: Some(false), ..Default::default() });
+    in_container(task, container)
+}
+
+/// A task that runs a script once it has this file.
+pub(crate) fn with_uri(id: &str, script: &str, uri: &str) -> v1::TaskInfo {
+    let mut task = task(id, script);
+    let uri = v1::command_info::Uri { value: uri.to_owned(), ..Default::default() };
+    task.command.as_mut().expect("a command").uris = vec![uri];
+    task
+}
+
+/// The last update of a task.
+pub(crate) async fn end(master: &FakeMaster, id: &str) -> v1::TaskStatus {
+    let last = |heard: &super::Heard| heard.statuses(id).pop();
+    let ended = |heard: &_| last(heard).filter(|status| status.state().is_terminal());
+    master.wait_for(&format!("end of {id}"), ended).await
+}
+
+/// Runs a task that must finish; what it has said.
+pub(crate) async fn said(master: &FakeMaster, work: &Path, task: v1::TaskInfo) -> String {
+    let id = task.task_id.value.clone();
+    master.launch(task).await;
+    let status = end(master, &id).await;
+    assert_eq!(status.state(), TaskFinished, "{id}: {}", status.message());
+    output(work, &id)
+}
+
+/// Launches a task whose container cannot be made; why.
+pub(crate) async fn refusal(master: &FakeMaster, task: v1::TaskInfo) -> String {
+    let id = task.task_id.value.clone();
+    master.launch(task).await;
+    let status = end(master, &id).await;
+    let expected = (TaskFailed, v1::task_status::Reason::ContainerLaunchFailed);
+    assert_eq!((status.state(), status.reason()), expected, "{id}: {}", status.message());
+    status.message().to_owned()
+}
