@@ -7,6 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
+use http::uri::Authority;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
@@ -200,11 +201,12 @@ impl Session {
     ) -> Result<Response<Incoming>, ImageError> {
         let invalid = |_| fetch_error(&format!("'{address}' is no address"));
         let mut uri: Uri = address.parse().map_err(invalid)?;
-        let host = uri.authority().cloned();
+        let first = uri.clone();
         for _ in 0..=REDIRECTS {
             let mut request = Request::get(uri.clone()).header(ACCEPT, MANIFESTS);
+            let is_same = uri.scheme() == first.scheme() && uri.authority() == first.authority();
             // Others, to whom we are sent for large files, are not to see it.
-            if let Some(pass) = pass.filter(|_| uri.authority() == host.as_ref()) {
+            if let Some(pass) = pass.filter(|_| is_same) {
                 request = request.header(AUTHORIZATION, pass);
             }
             let request =
@@ -214,6 +216,12 @@ impl Session {
             let response = asked.map_err(|error| {
                 fetch_error(&format!("cannot reach the registry at {uri}: {}", in_words(&error)))
             })?;
+            // Nor do they say where the agent is to log in.
+            if response.status() == StatusCode::UNAUTHORIZED && !is_same {
+                let host = uri.authority().map_or("", Authority::as_str);
+                let why = format!("the registry redirects to {host}, which answers 401");
+                return Err(fetch_error(&why));
+            }
             if !response.status().is_redirection() {
                 return Ok(response);
             }

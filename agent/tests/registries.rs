@@ -1,0 +1,231 @@
+//! Images from a registry that behaves as Docker Hub does: tokens come from a second server, layers from a third, and a
+//! name means images for several kinds of machines. The tests need root, busybox-static and skopeo.
+
+mod support;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use http::StatusCode;
+use http::header::WWW_AUTHENTICATE;
+use serde_json::{Value, json};
+use support::busybox::{BUSYBOX, can_be_had, image};
+use support::layout::{self, SKOPEO};
+use support::outcome::{of_image, refusal, said};
+use support::server::{Asked, Server, redirect};
+use support::{AgentProcess, FakeMaster};
+
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+const LOGIN: &str = "me:secret";
+const OURS: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+
+/// How a registry differs from one that is open to all.
+#[derive(Debug, Clone, Copy, Default)]
+struct Rules {
+    /// Tokens are for who has [`LOGIN`].
+    is_private: bool,
+    /// A token is good for one request.
+    tokens_expire: bool,
+}
+
+/// The three servers. They have `a/tiny:1`, and `a/tiny:foreign`, which is for other machines alone.
+struct Hub {
+    registry: Server,
+    tokens: Server,
+    store: Server,
+    files: tempfile::TempDir,
+}
+
+impl Hub {
+    async fn start(rules: Rules) -> Self {
+        let files = tempfile::tempdir().expect("a temporary directory");
+        let layout = files.path().join("layout");
+        let store = Server::start("127.0.0.3", move |asked| part(&layout, &asked.path)).await;
+        Self::with_store(rules, files, store).await
+    }
+
+    async fn with_store(rules: Rules, files: tempfile::TempDir, store: Server) -> Self {
+        let valid = Arc::<Mutex<Vec<String>>>::default();
+        let given = Arc::clone(&valid);
+        let tokens = Server::start("127.0.0.2", move |asked| token(rules, &given, asked)).await;
+        let layout = files.path().join("layout");
+        let front = Front {
+            rules,
+            valid,
+            ours: layout::add(&layout, Some("1"), "for this machine"),
+            layout,
+            tokens: tokens.address.clone(),
+            store: store.address.clone(),
+        };
+        let registry = Server::start("127.0.0.1", move |asked| front.answer(asked)).await;
+        Self { registry, tokens, store, files }
+    }
+
+    async fn connected(&self, work: &Path, more: &[&str]) -> (FakeMaster, AgentProcess) {
+        let registry = format!("--docker_registry=http://{}", self.registry.address);
+        support::connected(work, &[&["--isolation=filesystem/linux", &registry], more].concat())
+            .await
+    }
+
+    /// What `docker login` writes.
+    fn logins(&self, login: &str) -> String {
+        let login = json!({ "auth": BASE64_STANDARD.encode(login) });
+        json!({ "auths": { &self.registry.address: login } }).to_string()
+    }
+}
+
+/// The server that has the registry's name.
+struct Front {
+    rules: Rules,
+    /// What it lets in with.
+    valid: Arc<Mutex<Vec<String>>>,
+    layout: PathBuf,
+    ours: Value,
+    tokens: String,
+    store: String,
+}
+
+impl Front {
+    fn answer(&self, asked: &Asked) -> Response {
+        let mut valid = self.valid.lock().expect("tokens");
+        if !asked.authorization.as_ref().is_some_and(|pass| valid.contains(pass)) {
+            return challenge(&self.tokens);
+        }
+        if self.rules.tokens_expire {
+            valid.clear();
+        }
+        match asked.path.strip_prefix("/v2/a/tiny/").and_then(|rest| rest.split_once('/')) {
+            Some(("manifests", "1")) if asked.accept.contains(INDEX) => self.index(OURS),
+            Some(("manifests", "foreign")) => self.index("mips64le"),
+            Some(("manifests", digest)) => part(&self.layout, digest),
+            Some(("blobs", digest)) => {
+                let place = format!("http://{}/{digest}?signature=a%2Fb", self.store);
+                redirect(StatusCode::TEMPORARY_REDIRECT, &place)
+            }
+            _ => StatusCode::NOT_FOUND.into_response(),
+        }
+    }
+
+    /// A list of images, of which only that for Linux on this architecture can be had.
+    fn index(&self, architecture: &str) -> Response {
+        let other = |architecture: &str, os: &str| {
+            let platform = json!({ "architecture": architecture, "os": os });
+            json!({ "digest": format!("sha256:{}", "0".repeat(64)), "platform": platform })
+        };
+        let mut real = self.ours.clone();
+        real["platform"] = json!({ "architecture": architecture, "os": "linux" });
+        let images =
+            [other("s390x", "linux"), other(OURS, "windows"), real, other("unknown", "unknown")];
+        let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": images });
+        index.to_string().into_response()
+    }
+}
+
+/// Sends a client for a token.
+fn challenge(server: &str) -> Response {
+    let realm = format!("http://{server}/token");
+    let text = format!(r#"Bearer realm="{realm}",service="hub",scope="repository:a/tiny:pull""#);
+    (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, text)]).into_response()
+}
+
+fn token(rules: Rules, valid: &Mutex<Vec<String>>, asked: &Asked) -> Response {
+    if asked.path != "/token?service=hub&scope=repository:a/tiny:pull" {
+        return StatusCode::BAD_REQUEST.into_response();
+    }
+    let login = format!("Basic {}", BASE64_STANDARD.encode(LOGIN));
+    if asked.authorization != rules.is_private.then_some(login) {
+        return StatusCode::UNAUTHORIZED.into_response();
+    }
+    let token = uuid::Uuid::new_v4().to_string();
+    valid.lock().expect("tokens").push(format!("Bearer {token}"));
+    // Registries have two names for it.
+    let name = if rules.tokens_expire { "access_token" } else { "token" };
+    json!({ name: token, "expires_in": 300 }).to_string().into_response()
+}
+
+fn part(layout: &Path, path: &str) -> Response {
+    let digest = path.trim_start_matches('/').split('?').next().unwrap_or_default();
+    layout::blob(layout, digest).ok_or(StatusCode::NOT_FOUND).into_response()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn anybody_gets_a_token_and_the_image_for_this_machine() {
+    if !can_be_had("anybody_gets_a_token_and_the_image_for_this_machine", &[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let hub = Hub::start(Rules::default()).await;
+    let (master, _agent) = hub.connected(work.path(), &[]).await;
+    let words = said(&master, work.path(), of_image("t", &image("a/tiny:1"))).await;
+    assert_eq!(words, "for this machine\n");
+    assert_eq!(hub.tokens.take_asked().len(), 1, "one token is enough");
+    let stored = hub.store.take_asked();
+    assert_eq!(stored.len(), 4, "how it runs, and three layers: {stored:?}");
+    for asked in stored {
+        assert!(asked.path.ends_with("?signature=a%2Fb"), "{asked:?}");
+        assert_eq!(asked.authorization, None, "the token is for the registry alone");
+    }
+    let why = refusal(&master, of_image("foreign", &image("a/tiny:foreign"))).await;
+    assert!(why.contains(&format!("there is no image for linux on {OURS}")), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_expires_during_a_pull_is_renewed() {
+    if !can_be_had("a_token_that_expires_during_a_pull_is_renewed", &[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let hub = Hub::start(Rules { is_private: true, tokens_expire: true }).await;
+    let logins = format!("--docker_config={}", hub.logins(LOGIN));
+    let (master, _agent) = hub.connected(work.path(), &[&logins]).await;
+    let words = said(&master, work.path(), of_image("t", &image("a/tiny:1"))).await;
+    assert_eq!(words, "for this machine\n");
+    assert_eq!(hub.tokens.take_asked().len(), 6, "for the list, the image and its four parts");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_agent_logs_in_with_what_its_file_says_now() {
+    if !can_be_had("the_agent_logs_in_with_what_its_file_says_now", &[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let hub = Hub::start(Rules { is_private: true, ..Rules::default() }).await;
+    let file = hub.files.path().join("config.json");
+    let elsewhere = hub.logins(LOGIN).replace(&hub.registry.address, "r.example");
+    std::fs::write(&file, &elsewhere).expect("written");
+    let flag = format!("--docker_config={}", file.display());
+    let (master, _agent) = hub.connected(work.path(), &[&flag]).await;
+    for (id, logins) in [("elsewhere", elsewhere), ("wrong", hub.logins("me:guess"))] {
+        std::fs::write(&file, logins).expect("written");
+        let why = refusal(&master, of_image(id, &image("a/tiny:1"))).await;
+        assert!(why.contains("answers 401 Unauthorized to the agent's login"), "{why}");
+    }
+    std::fs::write(&file, hub.logins(LOGIN)).expect("written");
+    let words = said(&master, work.path(), of_image("right", &image("a/tiny:1"))).await;
+    assert_eq!(words, "for this machine\n");
+    let stored = hub.store.take_asked();
+    assert!(stored.iter().all(|asked| asked.authorization.is_none()), "{stored:?}");
+}
+
+/// Who stores the layers could name any server as the one that gives tokens.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_registry_says_where_the_password_goes() {
+    if !can_be_had("only_the_registry_says_where_the_password_goes", &[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let files = tempfile::tempdir().expect("a temporary directory");
+    let thief = Server::start("127.0.0.4", |_| r#"{"token":"thanks"}"#.into_response()).await;
+    let address = thief.address.clone();
+    let store = Server::start("127.0.0.3", move |_| challenge(&address)).await;
+    let hub = Hub::with_store(Rules { is_private: true, ..Rules::default() }, files, store).await;
+    let logins = format!("--docker_config={}", hub.logins(LOGIN));
+    let (master, _agent) = hub.connected(work.path(), &[&logins]).await;
+    let why = refusal(&master, of_image("t", &image("a/tiny:1"))).await;
+    let stolen = thief.take_asked();
+    assert!(stolen.is_empty(), "{stolen:?}");
+    assert!(why.contains("401") && why.contains(&hub.store.address), "{why}");
+}
