@@ -1,0 +1,92 @@
+//! URIs whose servers send the agent elsewhere, or keep it waiting.
+
+mod support;
+
+use std::convert::Infallible;
+use std::net::TcpListener;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, stream};
+use http::StatusCode;
+use support::containers::sandbox;
+use support::outcome::{refusal, said, with_uri};
+use support::server::{Asked, Server, redirect};
+use support::{connected, task};
+
+/// `/<n>/file` is so many redirects away.
+fn count_down(asked: &Asked) -> Response {
+    match asked.path.split('/').nth(1).and_then(|left| left.parse::<u32>().ok()) {
+        Some(0) => "content".into_response(),
+        Some(left) => redirect(StatusCode::FOUND, &format!("/{}/file", left - 1)),
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redirects_are_followed_and_the_password_stays_with_its_server() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let other = Server::start("127.0.0.2", count_down).await;
+    let elsewhere = format!("http://{}/1/file", other.address);
+    let first = Server::start("127.0.0.1", move |asked| match &*asked.path {
+        "/named" => redirect(StatusCode::MOVED_PERMANENTLY, "/a/b"),
+        "/a/b" => redirect(StatusCode::SEE_OTHER, "c?d=e"),
+        "/a/c?d=e" => redirect(StatusCode::PERMANENT_REDIRECT, &elsewhere),
+        _ => StatusCode::NOT_FOUND.into_response(),
+    })
+    .await;
+    let (master, _agent) = connected(work.path(), &[]).await;
+    // The file has the name that the task knows it by.
+    let fetches = with_uri("t", "cat named", &format!("http://me:secret@{}/named", first.address));
+    assert_eq!(said(&master, work.path(), fetches).await, "content");
+    let logins = |server: &Server| -> Vec<bool> {
+        server.take_asked().iter().map(|asked| asked.authorization.is_some()).collect()
+    };
+    assert_eq!((logins(&first), logins(&other)), (vec![true; 3], vec![false; 2]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redirects_without_an_end_fail_the_task() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let server = Server::start("127.0.0.1", |asked| match &*asked.path {
+        "/here" => redirect(StatusCode::FOUND, "/there"),
+        "/there" => redirect(StatusCode::FOUND, "/here"),
+        "/nowhere" => StatusCode::FOUND.into_response(),
+        _ => count_down(asked),
+    })
+    .await;
+    let (master, _agent) = connected(work.path(), &[]).await;
+    for (id, path, expected, requests) in [
+        ("circle", "here", "the server redirects more than 10 times", 11),
+        ("far", "11/file", "the server redirects more than 10 times", 11),
+        ("nowhere", "nowhere", "the server redirects to nowhere", 1),
+    ] {
+        let uri = format!("http://{}/{path}", server.address);
+        let why = refusal(&master, with_uri(id, "true", &uri)).await;
+        assert!(why.contains(&format!("cannot fetch '{uri}': {expected}")), "{why}");
+        assert_eq!(server.take_asked().len(), requests, "{id}");
+    }
+    let near = with_uri("near", "cat file", &format!("http://{}/10/file", server.address));
+    assert_eq!(said(&master, work.path(), near).await, "content");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_that_stands_still_fails_the_task() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    // The kernel takes the connection, and nobody answers.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let silent_address = silent.local_addr().expect("an address").to_string();
+    let halting = Server::start("127.0.0.1", |_| {
+        let beginning = stream::iter([Ok::<_, Infallible>(vec![b'x'; 4096])]);
+        Body::from_stream(beginning.chain(stream::pending())).into_response()
+    })
+    .await;
+    let (master, _agent) = connected(work.path(), &["--fetcher_stall_timeout=1secs"]).await;
+    for (id, address) in [("silent", &silent_address), ("halting", &halting.address)] {
+        let uri = format!("http://{address}/file");
+        let why = refusal(&master, with_uri(id, "true", &uri)).await;
+        assert!(why.contains(&format!("cannot fetch '{uri}': nothing came for 1 s")), "{why}");
+        assert!(!sandbox(work.path(), id).join("file").exists(), "half a file helps nobody");
+    }
+    assert_eq!(said(&master, work.path(), task("next", "echo on")).await, "on\n");
+}
