@@ -66,7 +66,7 @@ fn is_excused(path: &str) -> bool {
     // A command task has no program beside its own here.
     let executors = ["executor_info.command"];
     // Metrics of parts that this agent does not have.
-    let metrics = ["resource_provider_manager", "fetcher/cache", "provisioner/", ".get_metrics"];
+    let metrics = ["resource_provider_manager", "provisioner/"];
     // One of the recorded tasks was checked, and one ran for too long.
     let checks = ["health", "check_status", "statuses[].reason"];
     let all = flags.iter().chain(&executors).chain(&metrics).chain(&checks);

@@ -1,0 +1,71 @@
+//! What the agent's metrics say after real tasks.
+
+mod support;
+
+use std::collections::BTreeMap;
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use protocol::v1::TaskState::{TaskKilled, TaskRunning};
+use serde_json::json;
+use support::http::{get, post};
+use support::outcome::{refusal, said, with_uri};
+use support::server::Server;
+use support::{AgentProcess, connected, poll, task};
+
+/// All that `GET_METRICS` says.
+fn called(agent: &AgentProcess) -> BTreeMap<String, f64> {
+    let call = json!({ "type": "GET_METRICS", "get_metrics": {} });
+    let answer = post(agent.port, "/api/v1", &call).json();
+    let metrics = answer["get_metrics"]["metrics"].as_array().expect("a list").iter();
+    let read = |it: &serde_json::Value| Some((it["name"].as_str()?.into(), it["value"].as_f64()?));
+    metrics.map(|metric| read(metric).expect("a name and a number")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_count_tasks_and_what_was_fetched_for_them() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let server = Server::start("127.0.0.1", |asked| match &*asked.path {
+        "/file" => vec![b'x'; 5000].into_response(),
+        _ => StatusCode::NOT_FOUND.into_response(),
+    })
+    .await;
+    let (master, agent) = connected(work.path(), &["--fetcher_cache_size=1MB"]).await;
+    for id in ["first", "second", "third"] {
+        let mut fetches = with_uri(id, "wc -c < file", &format!("http://{}/file", server.address));
+        fetches.command.as_mut().expect("a command").uris[0].cache = Some(true);
+        assert_eq!(said(&master, work.path(), fetches).await, "5000\n");
+    }
+    assert_eq!(server.take_asked().len(), 1, "the others have it from the cache");
+    refusal(&master, with_uri("fails", "true", &format!("http://{}/moon", server.address))).await;
+    for id in ["killed", "runs"] {
+        master.launch(task(id, "sleep 1000")).await;
+        master.wait_state(id, TaskRunning).await;
+    }
+    master.kill("killed", None).await;
+    master.wait_state("killed", TaskKilled).await;
+    let used = || called(&agent)["slave/mem_used"];
+    poll("the end of all executors but one", || (used() <= 64.0).then_some(()));
+    let (called, snapshot) = (called(&agent), get(agent.port, "/metrics/snapshot").json());
+    let prometheus = get(agent.port, "/metrics").text();
+    for (name, value) in [
+        ("containerizer/fetcher/cache_size_total_bytes", 1_048_576.0),
+        ("containerizer/fetcher/cache_size_used_bytes", 5000.0),
+        ("containerizer/fetcher/task_fetches_succeeded", 3.0),
+        ("containerizer/fetcher/task_fetches_failed", 1.0),
+        ("slave/container_launch_errors", 1.0),
+        ("slave/tasks_finished", 3.0),
+        ("slave/tasks_failed", 1.0),
+        ("slave/tasks_killed", 1.0),
+        ("slave/tasks_running", 1.0),
+        ("slave/executors_running", 1.0),
+        ("slave/mem_total", 4096.0),
+        ("slave/mem_used", 64.0),
+    ] {
+        assert_eq!(called.get(name), Some(&value), "{name}");
+        assert_eq!(snapshot[name].as_f64(), Some(value), "{name}");
+        let name = name.replace("slave/", "agent/").replace('/', "_");
+        let line = format!("mesolith_{name} {value}");
+        assert!(prometheus.lines().any(|it| it == line), "no {line}");
+    }
+}
