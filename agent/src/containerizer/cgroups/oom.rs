@@ -25,8 +25,10 @@ pub(super) fn has_killed(directory: &Path, is_unified: bool) -> bool {
     is_any(own, "oom") && is_any(count("memory.events"), "oom_kill")
 }
 
+/// Where swap counts as memory, the limit of both together is asked first, and is the only one that refuses (v1).
 fn has_reached_limit(directory: &Path) -> bool {
-    files::number(directory, "memory.failcnt") > Some(0)
+    let refusals = ["memory.failcnt", "memory.memsw.failcnt"];
+    refusals.into_iter().any(|file| files::number(directory, file) > Some(0))
 }
 
 /// Whether a process was killed (v1), here or in a group below that had kept to its own limit.
