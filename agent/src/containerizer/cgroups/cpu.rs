@@ -29,6 +29,8 @@ const UNIFIED_BOUNDS: (f64, f64) = (1.0, 10_000.0);
 const PERIOD_US: f64 = 100_000.0;
 /// Least quota that the kernel takes, in microseconds.
 const LEAST_QUOTA_US: f64 = 1_000.0;
+/// The most that it takes: beyond it a limit is none.
+const MOST_QUOTA_US: f64 = ((1_u64 << 44) - 1) as f64;
 const MICROSECONDS: f64 = 1e6;
 const NANOSECONDS: f64 = 1e9;
 
@@ -160,8 +162,8 @@ fn weight(resources: &[v1::Resource], is_unified: bool) -> u64 {
 
 /// Time in a period that a group may use; -1 for any.
 fn quota_us(limit: Option<f64>) -> i64 {
-    match limit {
-        Some(limit) if limit.is_finite() => (limit * PERIOD_US).max(LEAST_QUOTA_US) as i64,
+    match limit.map(|limit| limit * PERIOD_US) {
+        Some(quota) if quota <= MOST_QUOTA_US => quota.max(LEAST_QUOTA_US) as i64,
         _ => -1,
     }
 }
