@@ -1,12 +1,15 @@
 //! An agent as a real process, with all that it leaves.
 
+use std::fs::File;
 use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use nix::mount::{MntFlags, umount2};
+use nix::unistd::User;
 use rand::RngExt;
 
 use super::{FakeMaster, cgroups, poll};
@@ -31,13 +34,25 @@ impl AgentProcess {
 
     /// Starts one with flags of the test's own.
     pub(crate) fn start_with(master: &FakeMaster, work_dir: &Path, flags: &[&str]) -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let (master, port) = (master.port, free_port());
-        let cgroups_root = format!("mesolith-test-{}-{number}", std::process::id());
+        let (master, port, cgroups_root) = (master.port, free_port(), new_cgroups_root());
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let child = spawn(master, work_dir, port, &cgroups_root, &flags);
         Self { child, port, work_dir: work_dir.to_owned(), cgroups_root, master, flags }
+    }
+
+    /// Starts one as another user, in a directory of his. Its warnings go to the file `log` there.
+    pub(crate) fn start_as(master: &FakeMaster, home: &Path, user: &User) -> Self {
+        let (master, port, cgroups_root) = (master.port, free_port(), new_cgroups_root());
+        let (work_dir, flags) = (home.join("work"), vec!["--tell-warnings".to_owned()]);
+        let agent = command(master, &work_dir, port, &cgroups_root, &flags);
+        // Where it was built he may not be let in.
+        let (built, program) = (agent.get_program(), home.join("agent"));
+        let copied = |_| std::fs::copy(built, &program).map(drop);
+        std::fs::hard_link(built, &program).or_else(copied).expect("a program");
+        let mut own = Command::new(program);
+        own.args(agent.get_args()).current_dir(home).uid(user.uid.as_raw()).gid(user.gid.as_raw());
+        own.stdout(Stdio::null()).stderr(File::create(home.join("log")).expect("a log"));
+        Self { child: own.spawn().expect("an agent"), port, work_dir, cgroups_root, master, flags }
     }
 
     /// Starts another one below the same cgroup.
@@ -110,6 +125,11 @@ impl AgentProcess {
     pub(crate) fn has_ended(&mut self) -> bool {
         self.child.try_wait().expect("asked").is_some()
     }
+}
+
+fn new_cgroups_root() -> String {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    format!("mesolith-test-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
 fn spawn(master: u16, work_dir: &Path, port: u16, cgroups_root: &str, flags: &[String]) -> Child {
