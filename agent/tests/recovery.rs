@@ -122,7 +122,8 @@ async fn what_ran_is_not_run_again_without_its_runtime_directory() {
     let mut agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     let run = work.path().join("run");
-    for (round, id) in [(2, "moved"), (3, "emptied")] {
+    let rounds = [(2, "moved", Reason::AgentRestarted), (3, "emptied", Reason::ExecutorTerminated)];
+    for (round, id, reason) in rounds {
         let ledger = work.path().join(format!("{id}.txt"));
         let script = format!("echo $$ >> {}; exec sleep 1000", ledger.display());
         master.launch(task(id, &script)).await;
@@ -137,7 +138,8 @@ async fn what_ran_is_not_run_again_without_its_runtime_directory() {
         }
         agent.restart();
         master.wait_connected(round).await;
-        master.wait_state(id, TaskFailed).await;
+        let status = master.wait_state(id, TaskFailed).await;
+        assert_eq!(status.reason(), reason, "{id}: {}", status.message());
         let ran = lines(&ledger);
         assert_eq!(ran.len(), 1, "it ran once");
         poll("its end", || (!Path::new(&format!("/proc/{}", ran[0])).exists()).then_some(()));
