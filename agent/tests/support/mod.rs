@@ -13,6 +13,7 @@ mod master;
 pub(crate) mod networks;
 pub(crate) mod oci;
 pub(crate) mod outcome;
+pub(crate) mod protobuf;
 pub(crate) mod server;
 pub(crate) mod session;
 

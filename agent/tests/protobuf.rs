@@ -1,0 +1,78 @@
+//! A custom executor that speaks protobuf: the container is a real process, and the test speaks for it.
+
+mod support;
+
+use protocol::v1;
+use protocol::v1::TaskState::{TaskKilled, TaskRunning};
+use protocol::v1::executor::event::Type::{Acknowledged, Kill, Launch, Subscribed};
+use protocol::v1::executor::{Call, call};
+use support::containers::sandbox;
+use support::executor::custom;
+use support::protobuf::{Events, post};
+use support::{FRAMEWORK, connected, poll};
+
+/// No text, and with what ends the length of a record.
+const DATA: &[u8] = b"\xff\0\n\x80";
+
+fn call(kind: call::Type) -> Call {
+    let (framework_id, executor_id) = (FRAMEWORK.into(), "e".into());
+    Call { r#type: Some(kind.into()), framework_id, executor_id, ..Default::default() }
+}
+
+fn subscribe(port: u16, unacknowledged_updates: Vec<call::Update>) -> Events {
+    let subscribe = Some(call::Subscribe { unacknowledged_updates, ..Default::default() });
+    let call = Call { subscribe, ..call(call::Type::Subscribe) };
+    let mut events = poll("executor", || Events::open(port, &call));
+    let told = events.expect(Subscribed).subscribed.expect("what it is");
+    assert_eq!(told.executor_info.executor_id, call.executor_id);
+    assert_eq!(told.framework_info.id, Some(call.framework_id));
+    assert_eq!(told.agent_info.id, Some("cluster-S0".into()));
+    events
+}
+
+fn update(state: v1::TaskState) -> call::Update {
+    let status = v1::TaskStatus {
+        task_id: "t".into(),
+        state: state.into(),
+        source: Some(v1::task_status::Source::Executor.into()),
+        uuid: Some(uuid::Uuid::new_v4().as_bytes().to_vec().into()),
+        data: Some(DATA.into()),
+        ..Default::default()
+    };
+    call::Update { status }
+}
+
+fn expect_acknowledged(events: &mut Events, call::Update { status }: &call::Update) {
+    let told = events.expect(Acknowledged).acknowledged.expect("what is acknowledged");
+    assert_eq!((&told.task_id, Some(&told.uuid)), (&status.task_id, status.uuid.as_ref()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_executor_hears_and_says_all_in_protobuf() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, mut agent) = connected(work.path(), &[]).await;
+    let task =
+        v1::TaskInfo { data: Some(DATA.into()), ..custom("t", "touch here; exec sleep 1000") };
+    master.launch(task.clone()).await;
+    let mut events = subscribe(agent.port, Vec::new());
+    let given = events.expect(Launch).launch.expect("a launch").task;
+    assert_eq!((given.task_id, given.data), (task.task_id, task.data));
+    let running = update(TaskRunning);
+    let answer =
+        post(agent.port, &Call { update: Some(running.clone()), ..call(call::Type::Update) });
+    assert_eq!(answer.status, 202, "{}", answer.text());
+    expect_acknowledged(&mut events, &running);
+    let status = master.wait_state("t", TaskRunning).await;
+    assert_eq!((status.uuid, status.data), (running.status.uuid, running.status.data));
+    master.kill("t", None).await;
+    assert_eq!(events.expect(Kill).kill.expect("a kill").task_id.value, "t");
+    // This executor, which the test plays, speaks before there is a container.
+    poll("the executor's program", || {
+        sandbox(work.path(), "e").join("here").exists().then_some(())
+    });
+    agent.restart();
+    master.wait_connected(2).await;
+    let killed = update(TaskKilled);
+    expect_acknowledged(&mut subscribe(agent.port, vec![killed.clone()]), &killed);
+    assert_eq!(master.wait_state("t", TaskKilled).await.uuid, killed.status.uuid);
+}
