@@ -1,0 +1,105 @@
+//! Checks that get no answer, and those of a container with a network of its own. The latter need root, and Debian's
+//! busybox-static and containernetworking-plugins; they say so where they are skipped.
+
+mod support;
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::path::Path;
+
+use protocol::v1;
+use protocol::v1::TaskState::{TaskKilled, TaskRunning};
+use serde_json::{Value, json};
+use support::busybox::{self, BUSYBOX};
+use support::containers::{in_container, sandbox};
+use support::networks::{self, Bridge, network};
+use support::{Heard, connected, poll, task};
+
+/// A check as JSON says, which begins at once and comes as often as any does.
+fn at_once(mut check: Value) -> Vec<u8> {
+    check["delay_seconds"] = json!(0);
+    check["interval_seconds"] = json!(0);
+    check.to_string().into_bytes()
+}
+
+/// A port of the machine that takes connections, and says nothing.
+fn silent() -> (TcpListener, u16) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let port = listener.local_addr().expect("an address").port();
+    (listener, port)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_takes_too_long_is_ended_and_tried_again() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), &[]).await;
+    let command = json!({ "command": { "value": "sleep 1000 & echo $$ $! >> tries; wait" } });
+    let check = at_once(json!({ "type": "COMMAND", "command": command, "timeout_seconds": 0.5 }));
+    let mut checked = task("checked", "exec sleep 1000");
+    checked.check = Some(protocol::json::from_slice(&check).expect("a check"));
+    master.launch(checked).await;
+    master.wait_state("checked", TaskRunning).await;
+    let file = sandbox(work.path(), "checked").join("tries");
+    let tries =
+        poll("a second try", || fs::read_to_string(&file).ok().filter(|it| it.lines().count() > 1));
+    for pid in tries.split_whitespace().take(2) {
+        poll("end of the first try", || (!Path::new("/proc").join(pid).exists()).then_some(()));
+    }
+    let told = master.heard.lock().expect("heard").statuses("checked");
+    let code = |status: &v1::TaskStatus| status.check_status?.command?.exit_code;
+    assert!(told.iter().all(|status| code(status).is_none()), "nothing was found: {told:?}");
+    assert_eq!(told.last().map(v1::TaskStatus::state), Some(TaskRunning));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_does_not_answer_in_time_is_not_healthy() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), &[]).await;
+    let (_listener, port) = silent();
+    for (id, mut check) in [
+        ("command", json!({ "type": "COMMAND", "command": { "value": "sleep 1000" } })),
+        ("http", json!({ "type": "HTTP", "http": { "port": port } })),
+    ] {
+        check["timeout_seconds"] = json!(0.1);
+        check["grace_period_seconds"] = json!(0);
+        check["consecutive_failures"] = json!(1);
+        let mut task = task(id, "exec sleep 1000");
+        task.health_check = Some(protocol::json::from_slice(&at_once(check)).expect("a check"));
+        master.launch(task).await;
+        assert_eq!(master.wait_state(id, TaskKilled).await.healthy, Some(false), "{id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_http_check_asks_the_container_and_not_the_machine() {
+    let name = "an_http_check_asks_the_container_and_not_the_machine";
+    if !networks::can_be_had(name) || !busybox::can_be_had(name, &[BUSYBOX]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let bridge = Bridge::new();
+    let (master, mut agent) = bridge.connected(work.path()).await;
+    let (machine, port) = silent();
+    let serve = format!("touch page; exec {BUSYBOX} httpd -f -p 127.0.0.1:{port}");
+    let mut serves = in_container(task("serves", &serve), &network(&json!({})));
+    let check = at_once(json!({ "type": "HTTP", "http": { "port": port, "path": "/page" } }));
+    serves.check = Some(protocol::json::from_slice(&check).expect("a check"));
+    master.launch(serves).await;
+    machine.set_nonblocking(true).expect("set");
+    let has_found = |code: u32| {
+        let machine = &machine;
+        move |heard: &Heard| {
+            let asked = machine.accept().map(drop).map_err(|error| error.kind());
+            assert_eq!(asked, Err(ErrorKind::WouldBlock), "nobody asks the machine");
+            let status = heard.statuses("serves").pop()?;
+            (status.check_status?.http?.status_code? == code).then_some(())
+        }
+    };
+    master.wait_for("the page", has_found(200)).await;
+    // The next agent finds the network, too.
+    agent.kill();
+    fs::remove_file(sandbox(work.path(), "serves").join("page")).expect("removed");
+    agent.restart();
+    master.wait_for("word that it is gone", has_found(404)).await;
+}
