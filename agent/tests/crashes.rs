@@ -7,21 +7,30 @@
 mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use protocol::agents::{Kill, Launch, LaunchGroup, to_agent};
+use protocol::agents::{DestroyedVolume, Kill, Launch, LaunchGroup, Resources, to_agent};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
+use support::busybox::{self, BUSYBOX, image};
 use support::cgroups::of_containers;
 use support::containers::in_container;
+use support::executor::custom;
+use support::http::post;
 use support::networks::{self, Bridge, network};
 use support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, framework, poll, task};
 
 /// How often the agent is killed in an ordinary run.
 const KILLS: u64 = 25;
+const PYTHON: &str = "/usr/bin/python3";
+const EXECUTOR: &str = include_str!("support/lasting_executor.py");
+const IMAGE: &str = "tiny:1";
+/// Where the volumes of their role are, in the work directory.
+const VOLUMES: &str = "volumes/roles/r";
 
 /// What is to become of a task.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -39,8 +48,13 @@ struct Leader {
     master: FakeMaster,
     tasks: BTreeMap<String, Fate>,
     killed: BTreeSet<String>,
+    /// Persistent volumes by their ids, each with the task that has it.
+    volumes: BTreeMap<String, String>,
+    work: PathBuf,
     /// Where each task writes its name when it runs.
-    ledger: String,
+    ledger: PathBuf,
+    /// Whether containers can have networks and images.
+    is_isolating: bool,
     /// What their sleeping processes are known by.
     seconds: String,
 }
@@ -57,37 +71,93 @@ impl Leader {
     /// A task of a random kind.
     fn task(&mut self, random: &mut StdRng, in_group: bool) -> v1::TaskInfo {
         let id = format!("t{}", self.tasks.len());
-        let (seconds, pause) = (&self.seconds, random.random_range(0..100));
-        let status = random.random_range(0..3);
-        let (fate, end) = match random.random_range(0..5) {
-            0 | 1 => (Fate::Ends(status), format!("exit {status}")),
-            2 => (Fate::Ends(status), format!("sleep 0.{pause:02}; exit {status}")),
-            // one that leaves a process behind in a session of its own
-            3 => (Fate::Ends(0), format!("setsid sleep {seconds} & exit 0")),
-            _ => (Fate::Runs, format!("trap '' TERM; sleep {seconds} & wait; wait")),
-        };
+        let has_executor = !in_group && random.random_range(0..5) == 0;
+        let has_image = self.is_isolating && !has_executor && random.random_range(0..3) == 0;
+        let has_network = self.is_isolating && !in_group && random.random_range(0..3) == 0;
+        let volume = (random.random_range(0..3) == 0).then(|| self.create_volume(&id));
+        let (fate, end) = self.end(random, if has_image { "busybox " } else { "" });
         self.tasks.insert(id.clone(), if in_group { Fate::Shared } else { fate });
-        task(&id, &format!("echo {id} >> {}; {end}", self.ledger))
+        let keep = volume
+            .as_ref()
+            .map_or(String::new(), |_| format!("echo {id} >> $MESOS_SANDBOX/data/names;"));
+        let script = format!("{keep} echo {id} >> {}; {end}", self.ledger.display());
+        let mut task = task(&id, &script);
+        task.resources.extend(volume);
+        let mut container = if has_network { network(&json!({})) } else { json!({}) };
+        if has_image {
+            let outside = self.ledger.parent();
+            container["mesos"] = image(IMAGE)["mesos"].take();
+            container["volumes"] =
+                json!([{ "mode": "RW", "container_path": outside, "host_path": outside }]);
+        }
+        if has_image || has_network {
+            task = in_container(task, &container);
+        }
+        if has_executor { on_own_executor(task) } else { task }
     }
 
-    fn launch(&mut self, random: &mut StdRng, has_networks: bool) {
-        let (index, framework) = (self.master.next_index(), Some(framework()));
+    /// The last words of a script, which says `before` before each program.
+    fn end(&self, random: &mut StdRng, before: &str) -> (Fate, String) {
+        let (seconds, pause) = (&self.seconds, random.random_range(0..100));
+        let (status, sleep) = (random.random_range(0..3), format!("{before}sleep"));
+        match random.random_range(0..5) {
+            0 | 1 => (Fate::Ends(status), format!("exit {status}")),
+            2 => (Fate::Ends(status), format!("{sleep} 0.{pause:02}; exit {status}")),
+            // one that leaves a process behind in a session of its own
+            3 => (Fate::Ends(0), format!("{before}setsid {sleep} {seconds} & exit 0")),
+            _ => (Fate::Runs, format!("trap '' TERM; {sleep} {seconds} & wait; wait")),
+        }
+    }
+
+    fn launch(&mut self, random: &mut StdRng) {
+        let framework = Some(framework());
         let launch = if random.random_range(0..4) == 0 {
             let tasks = (0..random.random_range(1..4)).map(|_| self.task(random, true)).collect();
+            let index = self.master.next_index();
             let executor = Some(default_executor(&format!("pod{index}")));
             let starts_executor = true;
             let group = LaunchGroup { index, framework, executor, tasks, starts_executor };
             to_agent::Message::LaunchGroup(group.into())
         } else {
-            let mut task = self.task(random, false);
-            if has_networks && random.random_range(0..3) == 0 {
-                task = in_container(task, &network(&json!({})));
-            }
-            let (task, starts_executor) = (Some(task), Some(true));
-            let launch = Launch { index, framework, task, starts_executor };
+            let (task, starts_executor) = (Some(self.task(random, false)), Some(true));
+            let launch =
+                Launch { index: self.master.next_index(), framework, task, starts_executor };
             to_agent::Message::Launch(launch.into())
         };
         self.master.heard.lock().expect("heard").say(launch);
+    }
+
+    /// Makes a volume for a task, by the name of a destroyed one if there is any.
+    fn create_volume(&mut self, task_id: &str) -> v1::Resource {
+        let mut ids = (0..=self.volumes.len()).map(|number| format!("v{number}"));
+        let id = ids.find(|id| !self.volumes.contains_key(id)).expect("a free id");
+        self.volumes.insert(id.clone(), task_id.to_owned());
+        self.say_volumes(Vec::new());
+        volume(&id)
+    }
+
+    /// Destroys the volumes of tasks that have ended. Each holds what its task wrote, and nothing of an earlier one.
+    fn destroy_volumes(&mut self) {
+        let heard = self.master.heard.lock().expect("heard");
+        let mut unused = self.volumes.clone();
+        unused.retain(|_, task_id| heard.has_ended(task_id));
+        drop(heard);
+        self.volumes.retain(|id, _| !unused.contains_key(id));
+        let ran = std::fs::read_to_string(&self.ledger).unwrap_or_default();
+        for (id, task_id) in unused.iter().filter(|(_, it)| ran.lines().any(|line| line == *it)) {
+            let names = std::fs::read_to_string(self.work.join(VOLUMES).join(id).join("names"));
+            assert_eq!(names.ok(), Some(format!("{task_id}\n")), "in the volume {id}");
+        }
+        self.say_volumes(unused.into_keys().collect());
+    }
+
+    fn say_volumes(&self, destroyed: Vec<String>) {
+        let index = self.master.next_index();
+        let total = self.volumes.keys().map(|id| volume(id)).collect();
+        let gone = |id| DestroyedVolume { role: "r".to_owned(), id, index };
+        let resources =
+            Resources { index, total, destroyed: destroyed.into_iter().map(gone).collect() };
+        self.master.heard.lock().expect("heard").say(to_agent::Message::Resources(resources));
     }
 
     /// Waits until every task has ended, and tells how each did that.
@@ -140,7 +210,7 @@ impl Leader {
         let line = format!("sleep\0{}\0", self.seconds);
         let entries = std::fs::read_dir("/proc").expect("processes").flatten();
         let lines = entries.map(|it| std::fs::read(it.path().join("cmdline")).unwrap_or_default());
-        lines.filter(|known| *known == line.as_bytes()).count()
+        lines.filter(|known| known.ends_with(line.as_bytes())).count()
     }
 }
 
@@ -149,6 +219,40 @@ fn kill(task_id: &str) -> to_agent::Message {
     let grace = v1::DurationInfo { nanoseconds: 20_000_000 };
     let kill_policy = Some(v1::KillPolicy { grace_period: Some(grace) });
     to_agent::Message::Kill(Kill { framework_id, task_id, kill_policy })
+}
+
+fn volume(id: &str) -> v1::Resource {
+    let volume = json!({
+        "name": "disk",
+        "type": "SCALAR",
+        "scalar": { "value": 1 },
+        "reservations": [{ "type": "DYNAMIC", "role": "r" }],
+        "disk": { "persistence": { "id": id }, "volume": { "container_path": "data", "mode": "RW" } },
+    });
+    protocol::json::from_slice(volume.to_string().as_bytes()).expect("a volume")
+}
+
+/// Leaves the script and the container of a task to a custom executor.
+fn on_own_executor(mut task: v1::TaskInfo) -> v1::TaskInfo {
+    let mut executor = custom("", "").executor.expect("an executor");
+    executor.executor_id = task.task_id.value.as_str().into();
+    executor.resources = vec![v1::Resource::scalar("mem", 64.0)];
+    executor.container = task.container.take();
+    executor.command = Some(v1::CommandInfo {
+        shell: Some(false),
+        value: Some(PYTHON.to_owned()),
+        arguments: ["python3", "-S", "-c", EXECUTOR].map(str::to_owned).to_vec(),
+        ..Default::default()
+    });
+    task.data = task.command.take().and_then(|command| command.value).map(Into::into);
+    v1::TaskInfo { executor: Some(executor), ..task }
+}
+
+/// Has the agent remove the layers that no container is made of: the next one needs them anew.
+fn prune(agent: &AgentProcess) {
+    poll("the agent's port", || TcpStream::connect(("127.0.0.1", agent.port)).ok());
+    let answer = post(agent.port, "/api/v1", &json!({ "type": "PRUNE_IMAGES" }));
+    assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
 /// A number that whoever runs the test may choose.
@@ -170,26 +274,41 @@ async fn crash(isolation: &str, bridge: Option<&Bridge>) {
     let work = tempfile::tempdir().expect("a temporary directory");
     // Containers do not see the agent's own.
     let outside = tempfile::tempdir().expect("a temporary directory");
+    let images = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
-    let flags = [format!("--isolation={isolation}"), bridge.map_or(String::new(), Bridge::flag)];
-    let flags: Vec<&str> = flags.iter().map(String::as_str).filter(|it| !it.is_empty()).collect();
+    let mut flags =
+        vec![format!("--isolation={isolation}"), "--http_executor_domain_sockets".to_owned()];
+    if let Some(bridge) = bridge {
+        busybox::save(&images.path().join(format!("{IMAGE}.tar")), |_| ());
+        flags.extend([bridge.flag(), format!("--docker_registry={}", images.path().display())]);
+    }
+    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let mut agent = AgentProcess::start_with(&master, work.path(), &flags);
     let mut leader = Leader {
         master,
         tasks: BTreeMap::new(),
         killed: BTreeSet::new(),
-        ledger: outside.path().join("ledger").display().to_string(),
+        volumes: BTreeMap::new(),
+        work: work.path().to_owned(),
+        ledger: outside.path().join("ledger"),
+        is_isolating: bridge.is_some(),
         seconds: format!("{}.{}", 100_000 + random.random_range(0..100_000), std::process::id()),
     };
     let mut agents = 0;
     for _ in 0..chosen("MESOLITH_KILLS").unwrap_or(KILLS) {
+        if random.random_range(0..2) == 0 {
+            leader.destroy_volumes();
+        }
         for _ in 0..random.random_range(0..6) {
-            leader.launch(&mut random, bridge.is_some());
+            leader.launch(&mut random);
         }
         leader.master.acknowledge(random.random_range(0..4) > 0);
         // Some agents die before anybody has heard of them.
         if random.random_range(0..4) > 0 {
             leader.master.wait_connected(agents + 1).await;
+            if leader.is_isolating && random.random_range(0..4) == 0 {
+                prune(&agent);
+            }
         }
         let ids: Vec<String> = leader.tasks.keys().cloned().collect();
         for id in ids {
@@ -205,19 +324,31 @@ async fn crash(isolation: &str, bridge: Option<&Bridge>) {
     leader.master.acknowledge(true);
     let ends = leader.wait();
     leader.check(&ends);
-    poll("end of what containers leave", || {
+    leader.destroy_volumes();
+    wait_until_nothing_is_left(&leader, &agent, bridge);
+}
+
+fn wait_until_nothing_is_left(leader: &Leader, agent: &AgentProcess, bridge: Option<&Bridge>) {
+    let work = &leader.work;
+    let wait = |what: &str, left: &dyn Fn() -> usize| {
+        poll(&format!("end of {what}"), || (left() == 0).then_some(()));
+    };
+    for name in ["run", "networks", "ipc", VOLUMES, "volumes/.trash"] {
+        wait(&format!("what is in {name}"), &|| count(&work.join(name)));
+    }
+    wait("cgroups", &|| of_containers(&agent.cgroups_root).len());
+    wait("mounts", &|| {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").expect("mounts");
-        let mounts = mounts.lines().filter(|it| it.contains(&*work.path().to_string_lossy()));
-        let left = [
-            count(&work.path().join("run")),
-            count(&work.path().join("networks")),
-            of_containers(&agent.cgroups_root).len(),
-            mounts.count(),
-            leader.processes(),
-            bridge.map_or(0, Bridge::taken),
-        ];
-        (left == [0; 6]).then_some(())
+        mounts.lines().filter(|it| it.contains(&*work.to_string_lossy())).count()
     });
+    wait("processes", &|| leader.processes());
+    wait("addresses", &|| bridge.map_or(0, Bridge::taken));
+    if leader.is_isolating {
+        wait("layers", &|| {
+            prune(agent);
+            count(&work.join("images/layers")) + count(&work.join("images/partial"))
+        });
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +358,8 @@ async fn nothing_is_lost_or_left_by_plain_containers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_or_left_by_containers_with_all_of_their_own() {
-    if !networks::can_be_had("nothing_is_lost_or_left_by_containers_with_all_of_their_own") {
+    let name = "nothing_is_lost_or_left_by_containers_with_all_of_their_own";
+    if !networks::can_be_had(name) || !busybox::can_be_had(name, &[BUSYBOX]) {
         return;
     }
     let isolators = "cgroups/all,filesystem/linux,namespaces/ipc,namespaces/pid,network/cni";

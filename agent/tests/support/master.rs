@@ -26,6 +26,8 @@ pub(crate) struct Heard {
     pub(crate) updates: Vec<Update>,
     /// When each of them came.
     pub(crate) times: Vec<Instant>,
+    /// The same by task, without repetitions.
+    statuses: BTreeMap<String, Vec<v1::TaskStatus>>,
     pub(crate) messages: Vec<from_agent::Message>,
     pub(crate) confirmed: u64,
     to_agent: Option<mpsc::Sender<Result<ToAgent, Status>>>,
@@ -100,6 +102,12 @@ impl Heard {
             from_agent::Message::Update(update) => {
                 self.updates.push(update.clone());
                 self.times.push(Instant::now());
+                if let Some(status) = &update.status {
+                    let known = self.statuses.entry(status.task_id.value.clone()).or_default();
+                    if known.iter().all(|known| known.uuid != status.uuid) {
+                        known.push(status.clone());
+                    }
+                }
                 let status = update.status.filter(|_| self.is_acknowledging);
                 let acknowledge = |status: v1::TaskStatus| {
                     to_agent::Message::Acknowledge(Acknowledge {
@@ -129,12 +137,13 @@ impl Heard {
         }
     }
 
-    /// What a leader repeats when an agent is back: launches that it had not made durable, and kills of tasks that have
-    /// not ended. Streams break on a slow machine, too.
+    /// What a leader repeats when an agent is back: launches and volumes that it had not made durable, and kills of tasks
+    /// that have not ended. Streams break on a slow machine, too.
     fn owed(&self, last_launch_index: u64) -> Vec<to_agent::Message> {
         let is_owed = |message: &&to_agent::Message| match message {
             to_agent::Message::Launch(launch) => launch.index > last_launch_index,
             to_agent::Message::LaunchGroup(launch) => launch.index > last_launch_index,
+            to_agent::Message::Resources(resources) => resources.index > last_launch_index,
             to_agent::Message::Kill(kill) => !self.has_ended(&kill.task_id),
             _ => false,
         };
@@ -170,14 +179,7 @@ impl Heard {
 
     /// Updates of a task without repetitions.
     pub(crate) fn statuses(&self, task_id: &str) -> Vec<v1::TaskStatus> {
-        let mut found: Vec<v1::TaskStatus> = Vec::new();
-        for status in self.updates.iter().filter_map(|update| update.status.as_ref()) {
-            let is_new = found.iter().all(|known| known.uuid != status.uuid);
-            if status.task_id.value == task_id && is_new {
-                found.push(status.clone());
-            }
-        }
-        found
+        self.statuses.get(task_id).cloned().unwrap_or_default()
     }
 }
 
