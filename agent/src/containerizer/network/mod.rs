@@ -168,7 +168,7 @@ impl Networks {
             resolver.push_str(&resolv_conf(&joined.result["dns"]));
         }
         let write = |file: &str, text: &str| {
-            fs::write(place.join(file), text)
+            write_whole(&place.join(file), text.as_bytes())
                 .map_err(|error| format!("cannot write {file}: {error}"))
         };
         if !resolver.is_empty() {
@@ -349,13 +349,20 @@ fn attach(
     let keep = |attachment: &Attachment| {
         serde_json::to_vec(attachment)
             .map_err(io::Error::other)
-            .and_then(|text| fs::write(&file, text))
+            .and_then(|text| write_whole(&file, &text))
             .map_err(|error| format!("cannot write {}: {error}", file.display()))
     };
     keep(&attachment)?;
     attachment.add(site)?;
     keep(&attachment)?;
     Ok(attachment)
+}
+
+/// An agent that is killed meanwhile leaves the file as it was, and never an empty one.
+fn write_whole(file: &Path, content: &[u8]) -> io::Result<()> {
+    let draft = file.with_file_name("draft");
+    fs::write(&draft, content)?;
+    fs::rename(&draft, file)
 }
 
 /// Waits until no plugin works for a container any more, also none of an agent that was killed.
