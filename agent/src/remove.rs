@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn what_is_mounted_there_stays() {
-        if !crate::rights::is_root("what_is_mounted_there_stays") {
+        if !crate::rights::is_root() {
             return;
         }
         let work = tempfile::tempdir().expect("a temporary directory");

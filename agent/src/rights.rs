@@ -56,13 +56,10 @@ fn take(user: &Credentials) -> io::Result<()> {
 
 /// Whether a test has the rights that it needs. Says loudly if not.
 #[cfg(test)]
-pub(crate) fn is_root(test: &str) -> bool {
+pub(crate) fn is_root() -> bool {
     let is_root = geteuid().is_root();
     if !is_root {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {test}: it needs root");
-        }
+        crate::skip::skip("it needs root");
     }
     is_root
 }

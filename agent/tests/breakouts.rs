@@ -39,7 +39,7 @@ async fn neighbour(master: &FakeMaster) -> u32 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_signal_reaches_a_neighbour_and_its_memory_is_closed() {
-    if !can_be_had("no_signal_reaches_a_neighbour_and_its_memory_is_closed", &[]) {
+    if !can_be_had(&[]) {
         return;
     }
     for (isolation, expected, state, signal) in [
@@ -64,7 +64,7 @@ async fn no_signal_reaches_a_neighbour_and_its_memory_is_closed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_neighbour_can_be_traced() {
-    if !can_be_had("no_neighbour_can_be_traced", &[PERL]) {
+    if !can_be_had(&[PERL]) {
         return;
     }
     for (isolation, error) in
@@ -93,7 +93,7 @@ fn limited(id: &str, script: &str, (kind, soft, hard): (&str, u64, u64)) -> v1::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_gets_past_a_resource_limit() {
-    if !can_be_had("nobody_gets_past_a_resource_limit", &[]) {
+    if !can_be_had(&[]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -115,7 +115,7 @@ async fn nobody_gets_past_a_resource_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn root_mounts_nothing_without_the_capability_or_the_system_call() {
-    if !can_be_had("root_mounts_nothing_without_the_capability_or_the_system_call", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -173,8 +173,7 @@ impl Drop for Disk {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_container_reads_and_writes_is_told_for_each_disk() {
-    let name = "what_a_container_reads_and_writes_is_told_for_each_disk";
-    if !cgroups::can_be_had(name) || !can_be_had(name, &[BUSYBOX, "/dev/loop-control"]) {
+    if !cgroups::can_be_had() || !can_be_had(&[BUSYBOX, "/dev/loop-control"]) {
         return;
     }
     let (work, disk) = (tempfile::tempdir().expect("a temporary directory"), Disk::new());
@@ -214,10 +213,9 @@ async fn what_a_container_reads_and_writes_is_told_for_each_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn swap_is_no_way_past_the_limit_of_memory() {
-    let name = "swap_is_no_way_past_the_limit_of_memory";
     let is_unified = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
     let counted = ["/sys/fs/cgroup/memory/memory.memsw.limit_in_bytes"];
-    if !cgroups::can_be_had(name) || !is_unified && !can_be_had(name, &counted) {
+    if !cgroups::can_be_had() || !is_unified && !can_be_had(&counted) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

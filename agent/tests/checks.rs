@@ -73,8 +73,7 @@ async fn who_does_not_answer_in_time_is_not_healthy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_http_check_asks_the_container_and_not_the_machine() {
-    let name = "an_http_check_asks_the_container_and_not_the_machine";
-    if !networks::can_be_had(name) || !busybox::can_be_had(name, &[BUSYBOX]) {
+    if !networks::can_be_had() || !busybox::can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

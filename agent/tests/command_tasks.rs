@@ -103,10 +103,7 @@ async fn a_missing_uri_or_user_fails_the_launch() {
     }
     let is_root = nix::unistd::geteuid().is_root();
     if !is_root {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("skipped in part: only root switches users");
-        }
+        support::skip("in part, since only root switches users");
     }
     let tasks = [
         (no_file, "/no/such/file", true, vec![TaskFailed]),
@@ -260,10 +257,7 @@ async fn a_task_killed_while_its_uri_hangs_never_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_run_as_their_user() {
     if !nix::unistd::geteuid().is_root() {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("skipped: only root switches users");
-        }
+        support::skip("only root switches users");
         return;
     }
     let work = tempfile::Builder::new().permissions(open_to_all()).tempdir().expect("a directory");

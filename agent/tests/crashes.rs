@@ -358,8 +358,7 @@ async fn nothing_is_lost_or_left_by_plain_containers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_or_left_by_containers_with_all_of_their_own() {
-    let name = "nothing_is_lost_or_left_by_containers_with_all_of_their_own";
-    if !networks::can_be_had(name) || !busybox::can_be_had(name, &[BUSYBOX]) {
+    if !networks::can_be_had() || !busybox::can_be_had(&[BUSYBOX]) {
         return;
     }
     let isolators = "cgroups/all,filesystem/linux,namespaces/ipc,namespaces/pid,network/cni";

@@ -29,7 +29,7 @@ fn fetching(id: &str, uri: impl AsRef<Path>) -> v1::TaskInfo {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_fetched_never_fills_the_disk() {
-    if !can_make_namespaces("what_is_fetched_never_fills_the_disk") {
+    if !can_make_namespaces() {
         return;
     }
     let disk = Disk::mount("size=200m,nr_inodes=10000");
@@ -81,8 +81,7 @@ fn pack(file: &Path, names: impl Iterator<Item = String>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_that_has_no_room_takes_none() {
-    if !can_make_namespaces("an_image_that_has_no_room_takes_none") || !Path::new(BUSYBOX).exists()
-    {
+    if !can_make_namespaces() || !Path::new(BUSYBOX).exists() {
         return;
     }
     let disk = Disk::mount("size=40m");
@@ -150,7 +149,7 @@ cp "$path" "$4" && id -un >> "$4"
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hadoops_client_brings_what_the_agent_does_not_know() {
-    if !can_make_namespaces("hadoops_client_brings_what_the_agent_does_not_know") {
+    if !can_make_namespaces() {
         return;
     }
     let disk = Disk::mount("size=200m");

@@ -16,7 +16,7 @@ fn docker(parameters: &[(&str, &str)]) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_may_be_read_only_and_have_directories_in_memory() {
-    if !can_be_had("an_image_may_be_read_only_and_have_directories_in_memory", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));

@@ -183,7 +183,7 @@ async fn an_executor_that_exits_fails_its_tasks() {
 /// No container in it keeps it from that, as one with a larger quota would. That has as much as can be had.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_executor_gets_as_much_of_the_processors_as_its_tasks() {
-    if !can_be_had("an_executor_gets_as_much_of_the_processors_as_its_tasks") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -455,8 +455,7 @@ async fn who_cannot_prove_it_is_no_executor() {
 /// Nothing can be written to `/dev/full`, which is mounted in the place of a limit here, until the cgroup is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_executor_that_cannot_be_held_to_what_its_tasks_asked_for_is_ended() {
-    let name = "an_executor_that_cannot_be_held_to_what_its_tasks_asked_for_is_ended";
-    if !can_be_had(name) {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -39,7 +39,7 @@ fn host_path(path: &Path, inside: &str, mode: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_finds_nothing_of_its_neighbours_and_the_agent() {
-    if !can_make_namespaces("a_container_finds_nothing_of_its_neighbours_and_the_agent") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -62,7 +62,7 @@ async fn a_container_finds_nothing_of_its_neighbours_and_the_agent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_of_the_machine_are_as_open_as_was_said() {
-    if !can_make_namespaces("directories_of_the_machine_are_as_open_as_was_said") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -127,7 +127,7 @@ impl Drop for Mounted<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_mounted_in_a_shared_directory_is_there_for_both() {
-    if !can_make_namespaces("what_is_mounted_in_a_shared_directory_is_there_for_both") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -162,7 +162,7 @@ async fn what_is_mounted_in_a_shared_directory_is_there_for_both() {
 /// What we mount in a container is not mounted on the machine, whatever the container's links and volumes are.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_of_a_container_comes_out_by_its_volumes() {
-    if !can_be_had("nothing_of_a_container_comes_out_by_its_volumes", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let [work, images, host] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
@@ -206,7 +206,7 @@ async fn nothing_of_a_container_comes_out_by_its_volumes() {
 /// By the machine's processes a task would find the files and secrets of its neighbours.
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_show_no_processes_but_the_containers_own() {
-    if !can_be_had("volumes_show_no_processes_but_the_containers_own", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
@@ -248,7 +248,7 @@ async fn volumes_show_no_processes_but_the_containers_own() {
 /// A fetched archive may hold links where volumes are to be.
 #[tokio::test(flavor = "multi_thread")]
 async fn links_in_place_of_volumes_are_not_followed() {
-    if !can_make_namespaces("links_in_place_of_volumes_are_not_followed") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -278,7 +278,7 @@ async fn links_in_place_of_volumes_are_not_followed() {
 /// Clients name standalone containers, and so choose the path at which one starts.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_container_starts_in_what_covers_its_sandbox() {
-    if !can_make_namespaces("no_container_starts_in_what_covers_its_sandbox") {
+    if !can_make_namespaces() {
         return;
     }
     let [work, machine] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -300,7 +300,7 @@ async fn no_container_starts_in_what_covers_its_sandbox() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_group_share_what_they_say_and_nothing_else() {
-    if !can_make_namespaces("tasks_of_a_group_share_what_they_say_and_nothing_else") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -326,7 +326,7 @@ async fn tasks_of_a_group_share_what_they_say_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_memory_and_names_are_the_containers_own() {
-    if !can_make_namespaces("shared_memory_and_names_are_the_containers_own") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -352,7 +352,7 @@ async fn shared_memory_and_names_are_the_containers_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_group_share_memory_and_queues_unless_they_want_their_own() {
-    if !can_make_namespaces("tasks_of_a_group_share_memory_and_queues") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -384,7 +384,7 @@ async fn tasks_of_a_group_share_memory_and_queues_unless_they_want_their_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_come_by_their_names_and_stay_with_their_task() {
-    if !can_make_namespaces("secrets_come_by_their_names_and_stay_with_their_task") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -423,7 +423,7 @@ async fn secrets_come_by_their_names_and_stay_with_their_task() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn persistent_volumes_may_be_for_reading_only() {
-    if !can_make_namespaces("persistent_volumes_may_be_for_reading_only") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -23,7 +23,7 @@ fn labels(bytes: usize) -> v1::Labels {
 /// What one task does to the disk must not keep it and others from ending, nor end them with the agent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_a_task_has_filled_is_empty_again_after_it() {
-    if !can_make_namespaces("a_disk_that_a_task_has_filled_is_empty_again_after_it") {
+    if !can_make_namespaces() {
         return;
     }
     for (options, fill) in [
@@ -54,7 +54,7 @@ async fn a_disk_that_a_task_has_filled_is_empty_again_after_it() {
 /// A task that writes whatever comes free leaves the agent what it needs to remember others by.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_task_takes_the_room_of_the_checkpoint() {
-    if !can_make_namespaces("no_task_takes_the_room_of_the_checkpoint") {
+    if !can_make_namespaces() {
         return;
     }
     let disk = Disk::mount("size=60m");
@@ -100,7 +100,7 @@ async fn no_task_takes_the_room_of_the_checkpoint() {
 /// How tasks end has its room, whatever else is said of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn ends_are_told_on_a_full_disk() {
-    if !can_make_namespaces("ends_are_told_on_a_full_disk") {
+    if !can_make_namespaces() {
         return;
     }
     let disk = Disk::mount("size=80m");
@@ -141,7 +141,7 @@ async fn ends_are_told_on_a_full_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
     const TASKS: usize = 10_000;
-    if !can_make_namespaces("nothing_that_the_master_says_ends_an_agent_on_a_full_disk") {
+    if !can_make_namespaces() {
         return;
     }
     let disk = Disk::mount("size=60m");
@@ -179,7 +179,7 @@ async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_framework_that_acknowledges_nothing_leaves_room_for_others() {
-    if !can_make_namespaces("a_framework_that_acknowledges_nothing_leaves_room_for_others") {
+    if !can_make_namespaces() {
         return;
     }
     let disk = Disk::mount("size=300m");

@@ -56,8 +56,7 @@ fn seen(work: &Path, id: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_asks_for_gpus_has_them_alone() {
-    let name = "who_asks_for_gpus_has_them_alone";
-    if !can_be_had(name) || !support::containers::can_make_namespaces(name) {
+    if !can_be_had() || !support::containers::can_make_namespaces() {
         return;
     }
     let _fakes = Fakes::make([90, 91]);
@@ -104,7 +103,7 @@ async fn who_asks_for_gpus_has_them_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_keeps_the_gpu_that_it_uses_when_another_ends() {
-    if !can_be_had("a_task_keeps_the_gpu_that_it_uses_when_another_ends") {
+    if !can_be_had() {
         return;
     }
     let _fakes = Fakes::make([92, 93]);

@@ -25,7 +25,7 @@ async fn connected(work: &Path, images: &Path, more: &[&str]) -> (FakeMaster, Ag
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_come_from_oci_layouts() {
-    if !can_be_had("images_come_from_oci_layouts", &[BUSYBOX, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -54,7 +54,7 @@ async fn images_come_from_oci_layouts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tag_that_has_changed_is_seen_by_who_asks_again() {
-    if !can_be_had("a_tag_that_has_changed_is_seen_by_who_asks_again", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -95,7 +95,7 @@ fn collecting(headroom: f64) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_that_nobody_needs_go_when_the_disk_is_short() {
-    if !can_be_had("images_that_nobody_needs_go_when_the_disk_is_short", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -20,8 +20,8 @@ struct Place {
 }
 
 /// Starts one whose image says this of how its programs run; none where it cannot be had.
-async fn start(test: &str, said: &Value) -> Option<Place> {
-    if !can_be_had(test, &[BUSYBOX]) {
+async fn start(said: &Value) -> Option<Place> {
+    if !can_be_had(&[BUSYBOX]) {
         return None;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -34,7 +34,7 @@ async fn start(test: &str, said: &Value) -> Option<Place> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_may_hold_images() {
-    let Some(place) = start("volumes_may_hold_images", &json!({})).await else { return };
+    let Some(place) = start(&json!({})).await else { return };
     let volume = |path: &str, mode: &str| {
         let mut volume = image("tiny:1")["mesos"].clone();
         (volume["container_path"], volume["mode"]) = (json!(path), json!(mode));
@@ -64,10 +64,7 @@ async fn volumes_may_hold_images() {
 /// Root prepares containers, and makes what their users name only where they could.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_in_a_directory_of_the_machine_is_no_way_to_make_files_there() {
-    let Some(place) =
-        start("a_volume_in_a_directory_of_the_machine_is_no_way_to_make_files_there", &json!({}))
-            .await
-    else {
+    let Some(place) = start(&json!({})).await else {
         return;
     };
     let machine = tempfile::tempdir().expect("a temporary directory");
@@ -95,12 +92,7 @@ async fn a_volume_in_a_directory_of_the_machine_is_no_way_to_make_files_there() 
 /// What is mounted at /dev is no part of the image.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_chooses_no_directory_to_be_made_on_the_machine() {
-    let Some(place) = start(
-        "an_image_chooses_no_directory_to_be_made_on_the_machine",
-        &json!({ "WorkingDir": "/dev/made" }),
-    )
-    .await
-    else {
+    let Some(place) = start(&json!({ "WorkingDir": "/dev/made" })).await else {
         return;
     };
     let machine = tempfile::tempdir().expect("a temporary directory");
@@ -129,9 +121,8 @@ async fn an_image_starts_in_no_directory_of_the_machine_that_is_closed() {
     for (directory, expected) in
         [("/bin/closed", TaskFinished), ("/machine/closed/open", TaskFailed)]
     {
-        let test = "an_image_starts_in_no_directory_of_the_machine_that_is_closed";
         let said = json!({ "WorkingDir": directory });
-        let Some(place) = start(test, &said).await else { return };
+        let Some(place) = start(&said).await else { return };
         let mut container = image("tiny:1");
         container["volumes"] = json!([
             { "mode": "RW", "container_path": "/machine", "host_path": machine.path() },
@@ -152,9 +143,7 @@ async fn an_image_starts_in_no_directory_of_the_machine_that_is_closed() {
 /// Who watches machines wants to see their files, and finds nothing of other tasks there.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_of_all_the_machine_shows_nothing_of_the_agent() {
-    let Some(place) =
-        start("a_volume_of_all_the_machine_shows_nothing_of_the_agent", &json!({})).await
-    else {
+    let Some(place) = start(&json!({})).await else {
         return;
     };
     let mut container = image("tiny:1");
@@ -170,8 +159,7 @@ async fn a_volume_of_all_the_machine_shows_nothing_of_the_agent() {
 /// Root opens the terminals of sessions, and volumes may have anything where those are made.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_opens_nothing_but_terminals_for_its_own() {
-    let Some(place) = start("a_session_opens_nothing_but_terminals_for_its_own", &json!({})).await
-    else {
+    let Some(place) = start(&json!({})).await else {
         return;
     };
     let machine = tempfile::tempdir().expect("a temporary directory");
@@ -193,7 +181,7 @@ async fn a_session_opens_nothing_but_terminals_for_its_own() {
 /// What hides the kernel's files is not to be found in volumes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_at_dev_opens_nothing_of_the_kernel() {
-    let Some(place) = start("a_volume_at_dev_opens_nothing_of_the_kernel", &json!({})).await else {
+    let Some(place) = start(&json!({})).await else {
         return;
     };
     let machine = tempfile::tempdir().expect("a temporary directory");

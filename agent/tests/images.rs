@@ -39,7 +39,7 @@ fn without_command(id: &str, arguments: &[&str]) -> v1::TaskInfo {
 /// semantics 267
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_finds_the_files_of_its_image_and_no_others() {
-    if can_be_had("a_task_finds_the_files_of_its_image_and_no_others", &[BUSYBOX]) {
+    if can_be_had(&[BUSYBOX]) {
         check_files("overlay", 2).await;
         check_files("copy", 1).await;
     }
@@ -83,7 +83,7 @@ async fn check_files(backend: &str, directories: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_may_be_closed_to_changes() {
-    if !can_be_had("images_may_be_closed_to_changes", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -102,8 +102,7 @@ async fn images_may_be_closed_to_changes() {
 /// Nor does its disk hold what overlayfs says of layers.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_whose_disk_is_an_overlay_copies_images() {
-    let name = "an_agent_whose_disk_is_an_overlay_copies_images";
-    if !can_be_had(name, &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -146,7 +145,7 @@ impl Drop for Overlay {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_was_cut_off_leaves_nothing() {
-    if !can_be_had("a_copy_that_was_cut_off_leaves_nothing", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -174,7 +173,7 @@ async fn a_copy_that_was_cut_off_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_an_image_shares_memory_with_its_group_too() {
-    if !can_be_had("who_has_an_image_shares_memory_with_its_group_too", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -193,7 +192,7 @@ async fn who_has_an_image_shares_memory_with_its_group_too() {
 /// Docker makes up to 127, and some of them twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_may_have_many_layers() {
-    if !can_be_had("an_image_may_have_many_layers", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -208,7 +207,7 @@ async fn an_image_may_have_many_layers() {
 /// gaps 66
 #[tokio::test(flavor = "multi_thread")]
 async fn images_know_what_they_run() {
-    if !can_be_had("images_know_what_they_run", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -288,7 +287,7 @@ fn push(files: &Path, address: &str, flags: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_come_from_registries() {
-    if !can_be_had("images_come_from_registries", &[BUSYBOX, REGISTRY, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, REGISTRY, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -309,7 +308,7 @@ async fn images_come_from_registries() {
 /// Those are described in another way ("schema 1").
 #[tokio::test(flavor = "multi_thread")]
 async fn old_images_come_from_registries_too() {
-    if !can_be_had("old_images_come_from_registries_too", &[BUSYBOX, REGISTRY, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, REGISTRY, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -333,7 +332,7 @@ async fn old_images_come_from_registries_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registries_let_in_who_has_the_password() {
-    if !can_be_had("registries_let_in_who_has_the_password", &[BUSYBOX, REGISTRY, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, REGISTRY, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -360,7 +359,7 @@ async fn registries_let_in_who_has_the_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_may_give_up_being_root() {
-    if !can_be_had("images_may_give_up_being_root", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -386,7 +385,7 @@ async fn images_may_give_up_being_root() {
 /// What a process has open may lead anywhere: whoever made it came from outside.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_process_in_an_image_leads_out_of_it() {
-    if !can_be_had("no_process_in_an_image_leads_out_of_it", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -413,7 +412,7 @@ async fn no_process_in_an_image_leads_out_of_it() {
 /// The first process of a container runs the agent's own program, and root may trace it.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_in_an_image_changes_the_program_of_the_agent() {
-    if !can_be_had("nobody_in_an_image_changes_the_program_of_the_agent", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -431,7 +430,7 @@ async fn nobody_in_an_image_changes_the_program_of_the_agent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_find_their_terminal_and_directory() {
-    if !can_be_had("programs_find_their_terminal_and_directory", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -453,7 +452,7 @@ async fn programs_find_their_terminal_and_directory() {
 /// gaps 65
 #[tokio::test(flavor = "multi_thread")]
 async fn checks_run_in_the_image_too() {
-    if !can_be_had("checks_run_in_the_image_too", &[BUSYBOX]) {
+    if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -482,8 +481,7 @@ async fn checks_run_in_the_image_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_that_the_operator_allows_are_found_in_images() {
-    let name = "devices_that_the_operator_allows_are_found_in_images";
-    if !can_be_had(name, &[BUSYBOX]) || !support::cgroups::can_be_had(name) {
+    if !can_be_had(&[BUSYBOX]) || !support::cgroups::can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -87,7 +87,7 @@ fn assert_out_of_memory(status: &v1::TaskStatus, limit_mb: u64) {
 /// semantics 258
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_too_much_memory_is_ended_and_told_the_numbers() {
-    if !can_be_had("who_takes_too_much_memory_is_ended_and_told_the_numbers") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -105,7 +105,7 @@ async fn who_takes_too_much_memory_is_ended_and_told_the_numbers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_memory_is_told_by_an_agent_that_did_not_see_it() {
-    if !can_be_had("the_end_of_memory_is_told_by_an_agent_that_did_not_see_it") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -124,7 +124,7 @@ async fn the_end_of_memory_is_told_by_an_agent_that_did_not_see_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_may_be_higher_than_requests() {
-    if !can_be_had("limits_may_be_higher_than_requests") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -149,7 +149,7 @@ async fn limits_may_be_higher_than_requests() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fork_bomb_gets_no_further_than_its_limit() {
-    if !can_be_had("a_fork_bomb_gets_no_further_than_its_limit") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -182,7 +182,7 @@ async fn a_fork_bomb_gets_no_further_than_its_limit() {
 /// Judged by the kernel's own count of the times at which the task had to wait, whatever the time was.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_too_much_of_the_processors_has_to_wait() {
-    if !can_be_had("who_takes_too_much_of_the_processors_has_to_wait") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -207,7 +207,7 @@ async fn who_takes_too_much_of_the_processors_has_to_wait() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_ends_with_its_task_even_if_its_shim_was_killed() {
-    if !can_be_had("a_daemon_ends_with_its_task_even_if_its_shim_was_killed") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -243,7 +243,7 @@ async fn a_daemon_ends_with_its_task_even_if_its_shim_was_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_group_share_cgroups_unless_they_want_their_own() {
-    if !can_be_had("tasks_of_a_group_share_cgroups_unless_they_want_their_own") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -284,7 +284,7 @@ async fn tasks_of_a_group_share_cgroups_unless_they_want_their_own() {
 /// Counters that fall are taken for those of another container.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_ended_task_has_used_stays_counted_for_its_executor() {
-    if !can_be_had("what_an_ended_task_has_used_stays_counted_for_its_executor") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -322,7 +322,7 @@ async fn what_an_ended_task_has_used_stays_counted_for_its_executor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_task_of_a_group_that_takes_too_much_ends_those_it_shares_with() {
-    if !can_be_had("one_task_of_a_group_that_takes_too_much_ends_those_it_shares_with") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -346,7 +346,7 @@ async fn one_task_of_a_group_that_takes_too_much_ends_those_it_shares_with() {
 /// In v2 the kernel has limits for all containers of an executor once one of them has its own.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_shares_cgroups_beside_one_that_does_not_has_the_limit_of_all() {
-    if !can_be_had("who_shares_cgroups_beside_one_that_does_not_has_the_limit_of_all") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -413,7 +413,7 @@ async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cgroups_of_nobody_are_removed_at_the_start_and_those_of_others_are_left() {
-    if !can_be_had("cgroups_of_nobody_are_removed_at_the_start_and_those_of_others_are_left") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

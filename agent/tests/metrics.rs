@@ -54,6 +54,7 @@ async fn metrics_count_tasks_and_what_was_fetched_for_them() {
         ("containerizer/fetcher/task_fetches_succeeded", 3.0),
         ("containerizer/fetcher/task_fetches_failed", 1.0),
         ("slave/container_launch_errors", 1.0),
+        ("slave/executors_terminated", 5.0),
         ("slave/tasks_finished", 3.0),
         ("slave/tasks_failed", 1.0),
         ("slave/tasks_killed", 1.0),

@@ -91,7 +91,7 @@ async fn resource_limits_that_cannot_be_fail_the_launch() {
 /// The kernel refuses numbers that are too large or too small for it, or takes them for others.
 #[tokio::test(flavor = "multi_thread")]
 async fn absurd_amounts_are_as_much_or_as_little_as_can_be_had() {
-    if !can_be_had("absurd_amounts_are_as_much_or_as_little_as_can_be_had") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -24,7 +24,7 @@ const SERVE: &str = "exec python3 -m http.server 8000";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_have_addresses_and_ports_of_their_own() {
-    if !can_be_had("containers_have_addresses_and_ports_of_their_own") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -84,7 +84,7 @@ async fn containers_have_addresses_and_ports_of_their_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
-    if !can_be_had("containers_know_their_names_and_tasks_of_a_group_share_a_network") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

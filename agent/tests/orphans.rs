@@ -83,7 +83,7 @@ async fn check_lost_directory(flags: &[&str], with_shims: bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_end_whose_agent_lost_its_directory() {
     check_lost_directory(PLAIN, false).await;
-    if can_be_had("containers_end_whose_agent_lost_its_directory") {
+    if can_be_had() {
         check_lost_directory(&[], false).await;
         check_lost_directory(&[], true).await;
         check_lost_directory(OWN_PIDS, true).await;
@@ -136,7 +136,7 @@ async fn containers_end_at_whose_agents_address_another_is() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn networks_are_left_of_which_nothing_is_written_down() {
-    if !networks::can_be_had("networks_are_left_of_which_nothing_is_written_down") {
+    if !networks::can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

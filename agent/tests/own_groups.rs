@@ -15,18 +15,11 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskRunning};
 use support::cgroups::can_be_had;
 use support::containers::sandbox;
-use support::{FakeMaster, connected, poll, task};
+use support::{FakeMaster, connected, poll, skip, task};
 
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// How many huge pages the machine may make when somebody wants one.
 const SPARE: &str = "/proc/sys/vm/nr_overcommit_hugepages";
-
-fn skip(test: &str, why: &str) {
-    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-    {
-        eprintln!("SKIPPED {test}: {why}");
-    }
-}
 
 /// The cgroup of a running task in a subsystem, whose hierarchy is at `mount` if it has one.
 async fn group_of(master: &FakeMaster, id: &str, mount: &Path, subsystem: &str) -> PathBuf {
@@ -60,11 +53,10 @@ async fn try_within(limit: (PathBuf, &str), master: &FakeMaster, work: &Path, go
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_has_no_processors_but_those_that_an_operator_leaves_it() {
-    let name = "a_task_has_no_processors_but_those_that_an_operator_leaves_it";
     let all = sched_getaffinity(Pid::from_raw(0)).expect("processors");
     let all: Vec<usize> = (0..CpuSet::count()).filter(|it| all.is_set(*it) == Ok(true)).collect();
-    let [left, .., taken] = all[..] else { return skip(name, "it needs two processors") };
-    if !can_be_had(name) {
+    let [left, .., taken] = all[..] else { return skip("it needs two processors") };
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -137,13 +129,12 @@ impl Drop for HugePages {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_has_no_more_huge_pages_than_an_operator_leaves_it() {
-    let name = "a_task_has_no_more_huge_pages_than_an_operator_leaves_it";
-    if !can_be_had(name) {
+    if !can_be_had() {
         return;
     }
     let huge = match HugePages::new() {
         Ok(huge) => huge,
-        Err(why) => return skip(name, &why),
+        Err(why) => return skip(&why),
     };
     let work = tempfile::tempdir().expect("a temporary directory");
     let go = work.path().join("go");

@@ -38,7 +38,7 @@ fn waiting(seconds: &str) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_sees_and_reaches_no_processes_but_its_own() {
-    if !can_be_had("a_container_sees_and_reaches_no_processes_but_its_own") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -59,7 +59,7 @@ async fn a_container_sees_and_reaches_no_processes_but_its_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_group_see_the_machines_processes_if_their_executor_does() {
-    if !can_be_had("tasks_of_a_group_see_the_machines_processes_if_their_executor_does") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -86,7 +86,7 @@ async fn tasks_of_a_group_see_the_machines_processes_if_their_executor_does() {
 /// By the namespace alone, without the help of cgroups.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_with_process_ids_of_its_own_ends_as_any_other() {
-    if !can_be_had("a_container_with_process_ids_of_its_own_ends_as_any_other") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -125,7 +125,7 @@ async fn a_container_with_process_ids_of_its_own_ends_as_any_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_left_of_a_check_that_ended_well() {
-    if !can_be_had("nothing_is_left_of_a_check_that_ended_well") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

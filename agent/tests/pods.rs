@@ -147,14 +147,11 @@ async fn links_in_a_sandbox_lead_no_container_elsewhere() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_in_others_have_images() {
-    if !can_make_namespaces("containers_in_others_have_images") {
+    if !can_make_namespaces() {
         return;
     }
     if !Path::new(BUSYBOX).exists() {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED containers_in_others_have_images: there is no {BUSYBOX}");
-        }
+        support::skip(format!("there is no {BUSYBOX}"));
         return;
     }
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -207,7 +204,7 @@ async fn containers_in_others_have_images() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_in_others_keep_to_the_limits_of_those() {
-    if !support::cgroups::can_be_had("containers_in_others_keep_to_the_limits_of_those") {
+    if !support::cgroups::can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -240,7 +237,7 @@ fn used(agent: &AgentProcess, own: &str) -> Value {
 /// semantics 281. A check of the host goes on in there, whatever else is.
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_in_others_may_have_limits_of_their_own() {
-    if !support::cgroups::can_be_had("containers_in_others_may_have_limits_of_their_own") {
+    if !support::cgroups::can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -329,7 +326,7 @@ async fn what_containers_in_others_write_counts_for_those() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_in_others_have_the_network_of_those_or_name_their_own() {
-    if !can_be_had("containers_in_others_have_the_network_of_those_or_name_their_own") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -35,7 +35,7 @@ fn update(state: v1::TaskState) -> call::Update {
         task_id: "t".into(),
         state: state.into(),
         source: Some(v1::task_status::Source::Executor.into()),
-        uuid: Some(uuid::Uuid::new_v4().as_bytes().to_vec().into()),
+        uuid: Some(uuid::Uuid::new_v4().as_bytes().to_vec()),
         data: Some(DATA.into()),
         ..Default::default()
     };

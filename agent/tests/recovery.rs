@@ -149,7 +149,7 @@ async fn what_ran_is_not_run_again_without_its_runtime_directory() {
 /// systemd kills all that is in a service's cgroup (gaps 71).
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_run_on_when_all_of_the_agents_service_is_killed() {
-    if !can_be_had("tasks_run_on_when_all_of_the_agents_service_is_killed") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

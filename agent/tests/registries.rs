@@ -153,7 +153,7 @@ fn part(layout: &Path, path: &str) -> Response {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn anybody_gets_a_token_and_the_image_for_this_machine() {
-    if !can_be_had("anybody_gets_a_token_and_the_image_for_this_machine", &[BUSYBOX, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -174,7 +174,7 @@ async fn anybody_gets_a_token_and_the_image_for_this_machine() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_that_expires_during_a_pull_is_renewed() {
-    if !can_be_had("a_token_that_expires_during_a_pull_is_renewed", &[BUSYBOX, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -188,7 +188,7 @@ async fn a_token_that_expires_during_a_pull_is_renewed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_agent_logs_in_with_what_its_file_says_now() {
-    if !can_be_had("the_agent_logs_in_with_what_its_file_says_now", &[BUSYBOX, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -213,7 +213,7 @@ async fn the_agent_logs_in_with_what_its_file_says_now() {
 /// Who stores the layers could name any server as the one that gives tokens.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_registry_says_where_the_password_goes() {
-    if !can_be_had("only_the_registry_says_where_the_password_goes", &[BUSYBOX, SKOPEO]) {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -45,7 +45,7 @@ const RIGHTS: &str = "for name in CapEff CapBnd NoNewPrivs Seccomp; do \
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_have_the_capabilities_that_they_ask_for() {
-    if !can_make_namespaces("containers_have_the_capabilities_that_they_ask_for") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -70,7 +70,7 @@ async fn containers_have_the_capabilities_that_they_ask_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn system_calls_are_those_of_the_profile() {
-    if !can_make_namespaces("system_calls_are_those_of_the_profile") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -129,7 +129,7 @@ fn ask_as_root(directory: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn setuid_programs_give_nothing_away() {
-    if !can_make_namespaces("setuid_programs_give_nothing_away") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -148,7 +148,7 @@ async fn setuid_programs_give_nothing_away() {
 /// Who enters a container as another user has that one's rights, a sandbox of his own, and no way to more (gaps 68).
 #[tokio::test(flavor = "multi_thread")]
 async fn guests_of_another_user_have_the_rights_of_that_one() {
-    if !can_make_namespaces("guests_of_another_user_have_the_rights_of_that_one") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -191,7 +191,7 @@ async fn guests_of_another_user_have_the_rights_of_that_one() {
 /// write to a file.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_program_of_the_agent_listens_to_a_tasks_environment() {
-    if !can_make_namespaces("no_program_of_the_agent_listens_to_a_tasks_environment") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -240,7 +240,7 @@ fn public_files() -> (tempfile::TempDir, [PathBuf; 2]) {
 /// What is fetched may bring links, and another URI's file may be meant to go through them.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_link_leads_what_is_fetched_out_of_the_sandbox() {
-    if !can_make_namespaces("no_link_leads_what_is_fetched_out_of_the_sandbox") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -285,7 +285,7 @@ async fn no_link_leads_what_is_fetched_out_of_the_sandbox() {
 /// Tasks put links into volumes, and later ones find them there.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_link_leads_out_of_a_volume() {
-    if !can_make_namespaces("no_link_leads_out_of_a_volume") {
+    if !can_make_namespaces() {
         return;
     }
     let roots = tempfile::tempdir().expect("a temporary directory");
@@ -334,7 +334,7 @@ async fn no_link_leads_out_of_a_volume() {
 /// Not what everybody might read if it were elsewhere.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_fetch_nothing_from_directories_that_are_closed_to_them() {
-    if !can_make_namespaces("users_fetch_nothing_from_directories_that_are_closed_to_them") {
+    if !can_make_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -364,18 +364,14 @@ async fn users_fetch_nothing_from_directories_that_are_closed_to_them() {
 /// On cgroups of either kind, where the machine has them mounted.
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_are_closed_to_root_too() {
-    let name = "devices_are_closed_to_root_too";
     let mounts = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
     let has_devices = |mount: &&str| {
         let has = |file| Path::new(mount).join(file).exists();
         has("devices/tasks") || has("cgroup.controllers")
     };
     let mounts: Vec<&str> = mounts.into_iter().filter(has_devices).collect();
-    if !can_make_namespaces(name) || mounts.is_empty() {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {name}: it needs root and cgroups");
-        }
+    if !can_make_namespaces() || mounts.is_empty() {
+        support::skip("it needs root and cgroups");
         return;
     }
     for mount in mounts {

@@ -99,13 +99,9 @@ fn same() -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_finds_what_it_finds_in_other_runtimes() {
-    let name = "a_task_finds_what_it_finds_in_other_runtimes";
     let runtimes = runtimes();
-    if !can_make_namespaces(name) || runtimes.is_empty() || !Path::new(BUSYBOX).exists() {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {name}: it needs root, busybox-static, and crun or runc");
-        }
+    if !can_make_namespaces() || runtimes.is_empty() || !Path::new(BUSYBOX).exists() {
+        support::skip("it needs root, busybox-static, and crun or runc");
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -96,7 +96,7 @@ async fn a_session_ends_with_its_connection_and_with_its_agent() {
 /// Whatever containers have to themselves, and whoever their parent is.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_has_what_its_task_has() {
-    if !can_make_namespaces("a_session_has_what_its_task_has") {
+    if !can_make_namespaces() {
         return;
     }
     let all = "filesystem/linux,namespaces/pid,namespaces/ipc,linux/seccomp,linux/capabilities";

@@ -35,8 +35,7 @@ fn task_in(id: &str, container: &Value) -> v1::TaskInfo {
 /// surface 17
 #[tokio::test(flavor = "multi_thread")]
 async fn executors_reach_each_agent_by_its_socket() {
-    let name = "executors_reach_each_agent_by_its_socket";
-    if !can_be_had(name, &[BUSYBOX, PYTHON]) {
+    if !can_be_had(&[BUSYBOX, PYTHON]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -80,7 +80,7 @@ fn traffic(agent: &AgentProcess) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_container_sends_and_receives_is_told_from_its_side() {
-    if !can_be_had("what_a_container_sends_and_receives_is_told_from_its_side") {
+    if !can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -114,7 +114,7 @@ async fn what_a_container_sends_and_receives_is_told_from_its_side() {
 /// The kernel counts this in cgroups of v1 only.
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_that_the_kernel_takes_back_is_pressure() {
-    if !support::cgroups::can_be_had("memory_that_the_kernel_takes_back_is_pressure") {
+    if !support::cgroups::can_be_had() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -14,7 +14,7 @@ use support::{AgentProcess, DEADLINE, FakeMaster, task};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_of_another_user_says_what_it_lacks_and_runs_tasks_as_him() {
-    if !can_be_had("an_agent_of_another_user_says_what_it_lacks_and_runs_tasks_as_him") {
+    if !can_be_had() {
         return;
     }
     let home = tempfile::tempdir().expect("a temporary directory");

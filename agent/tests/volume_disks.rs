@@ -56,7 +56,7 @@ fn with_volume(id: &str, source: &Value, command: &str) -> v1::TaskInfo {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_on_disks_of_their_own_are_their_tasks_alone() {
-    if !can_make_namespaces("volumes_on_disks_of_their_own_are_their_tasks_alone") {
+    if !can_make_namespaces() {
         return;
     }
     let [work, shared] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -79,7 +79,7 @@ async fn volumes_on_disks_of_their_own_are_their_tasks_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
-    if !can_make_namespaces("nobody_finds_volumes_on_a_disk_that_is_mounted_later") {
+    if !can_make_namespaces() {
         return;
     }
     let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
@@ -108,7 +108,7 @@ async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
 /// What hides a disk goes when that is unmounted.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_finds_volumes_on_a_disk_that_is_mounted_anew() {
-    if !can_make_namespaces("nobody_finds_volumes_on_a_disk_that_is_mounted_anew") {
+    if !can_make_namespaces() {
         return;
     }
     let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
@@ -177,15 +177,11 @@ async fn nor_is_one_whose_root_lies_below_what_does_not_answer() {
 
 /// The root of a disk is at this path in a file system that hangs.
 async fn check_hanging(below: &str) {
-    let test = "a disk that does not answer";
-    if !can_make_namespaces(test) {
+    if !can_make_namespaces() {
         return;
     }
     let Some(mut disk) = Hanging::mount() else {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {test}: it needs /dev/fuse");
-        }
+        support::skip("it needs /dev/fuse");
         return;
     };
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -204,8 +200,8 @@ async fn check_hanging(below: &str) {
         std::os::unix::fs::symlink(disk.place.path().join("file"), &link).expect("a link");
         let _waiting = [(); 20].map(|()| {
             let mut stream = TcpStream::connect(("127.0.0.1", agent.port)).expect("connected");
-            let line = format!("GET /files/read?path={}&offset=0 HTTP/1.1", link.display());
-            write!(stream, "{line}\r\nHost: a\r\n\r\n").expect("sent");
+            let request = format!("GET /files/read?path={}&offset=0 HTTP/1.1", link.display());
+            write!(stream, "{request}\r\nHost: a\r\n\r\n").expect("sent");
             stream
         });
         let path = format!(

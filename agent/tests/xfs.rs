@@ -31,7 +31,7 @@ struct Disk {
 
 impl Disk {
     /// None, and a loud word, if this machine cannot have one.
-    fn new(test: &str) -> Option<Self> {
+    fn new() -> Option<Self> {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (file, place) = (directory.path().join("disk"), directory.path().join("mounted"));
         fs::create_dir(&place).expect("made");
@@ -44,10 +44,7 @@ impl Disk {
         match made.and_then(|()| mount()) {
             Ok(()) => Some(Self { place, _directory: directory }),
             Err(error) => {
-                #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-                {
-                    eprintln!("SKIPPED {test}: there is no XFS with project quotas here: {error}");
-                }
+                support::skip(format!("there is no XFS with project quotas here: {error}"));
                 None
             }
         }
@@ -102,7 +99,7 @@ fn assert_full(used: &Value, megabytes: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_kernel_refuses_more_than_was_asked_for() {
-    let Some(disk) = Disk::new("the_kernel_refuses_more_than_was_asked_for") else { return };
+    let Some(disk) = Disk::new() else { return };
     let (master, mut agent) = connected(&disk, &[ISOLATION, "--xfs_project_range=[5-6]"]).await;
     for (id, megabytes) in [("small", 4), ("large", 8)] {
         master.launch(sized(id, f64::from(megabytes), &fill("file", 16))).await;
@@ -149,8 +146,7 @@ async fn the_kernel_refuses_more_than_was_asked_for() {
 /// Directories pass on what limits a task's files, and it owns both.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_seccomp_profile_keeps_files_in_their_project() {
-    let name = "only_a_seccomp_profile_keeps_files_in_their_project";
-    let Some(disk) = Disk::new(name) else { return };
+    let Some(disk) = Disk::new() else { return };
     let (master, agent) = connected(&disk, &["--isolation=disk/xfs,linux/seccomp"]).await;
     let leave = "xfs_io -r -c 'chattr -P' .; touch file; xfs_io -c 'chproj 0' file";
     let unconfined = json!({ "linux_info": { "seccomp": { "unconfined": true } } });
@@ -166,7 +162,7 @@ async fn only_a_seccomp_profile_keeps_files_in_their_project() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_have_limits_of_their_own() {
-    let Some(disk) = Disk::new("volumes_have_limits_of_their_own") else { return };
+    let Some(disk) = Disk::new() else { return };
     let (master, agent) = connected(&disk, &[ISOLATION]).await;
     let volume = json!({
         "name": "disk",
@@ -196,7 +192,7 @@ async fn volumes_have_limits_of_their_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_of_a_group_have_a_limit_together() {
-    let Some(disk) = Disk::new("tasks_of_a_group_have_a_limit_together") else { return };
+    let Some(disk) = Disk::new() else { return };
     let (master, agent) = connected(&disk, &[ISOLATION]).await;
     // 32 of the executor, too
     let tasks = ["a", "b"].map(|id| sized(id, 4.0, &fill("file", 30)));
@@ -211,7 +207,7 @@ async fn tasks_of_a_group_have_a_limit_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_changed_of_an_image_counts() {
-    let Some(disk) = Disk::new("what_is_changed_of_an_image_counts") else { return };
+    let Some(disk) = Disk::new() else { return };
     assert!(Path::new(BUSYBOX).exists(), "Debian's busybox-static is needed");
     let images = tempfile::tempdir().expect("a temporary directory");
     save(&images.path().join("tiny:1.tar"), |_| ());
@@ -229,7 +225,7 @@ async fn what_is_changed_of_an_image_counts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_to_be_ended_for_it_is_told_the_numbers() {
-    let Some(disk) = Disk::new("who_is_to_be_ended_for_it_is_told_the_numbers") else { return };
+    let Some(disk) = Disk::new() else { return };
     let flags = [ISOLATION, "--xfs_kill_containers", "--container_disk_watch_interval=20ms"];
     let (master, _agent) = connected(&disk, &flags).await;
     let ends = "dd if=/dev/zero of=file bs=1M count=32";

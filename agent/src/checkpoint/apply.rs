@@ -20,6 +20,7 @@ pub(crate) struct Forgotten {
 }
 
 /// Folds one event into the state.
+#[expect(clippy::too_many_lines, reason = "a few lines for each kind of event")]
 pub(crate) fn apply(state: &mut State, event: &Event) -> Forgotten {
     let mut forgotten = Forgotten::default();
     match event {

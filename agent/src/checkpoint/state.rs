@@ -79,6 +79,10 @@ pub(crate) struct Identity {
 
 /// One executor and its container.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "facts that come in any order, as older checkpoints have them"
+)]
 pub(crate) struct Executor {
     pub(crate) info: Wire<v1::ExecutorInfo>,
     pub(crate) is_command: bool,

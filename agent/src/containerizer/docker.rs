@@ -61,7 +61,7 @@ fn memory(text: &str) -> Result<(PathBuf, Memory), &'static str> {
         match option.strip_prefix("size=") {
             Some(size) => memory.size_bytes = Some(bytes(size).ok_or("has a size such as 64m")?),
             None if ["exec", "noexec"].contains(&option) => {
-                memory.has_no_programs = option != "exec"
+                memory.has_no_programs = option != "exec";
             }
             None if ["", "rw", "nosuid", "nodev", "mode=1777"].contains(&option) => {}
             None => {

@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn what_its_user_cannot_reach_is_refused() {
-        if !crate::rights::is_root("what_its_user_cannot_reach_is_refused") {
+        if !crate::rights::is_root() {
             return;
         }
         let closed = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();

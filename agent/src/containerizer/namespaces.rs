@@ -99,10 +99,7 @@ mod tests {
     fn an_agent_in_a_chroot_is_told_so() {
         assert_eq!(check_root(), Ok(()));
         if !nix::unistd::geteuid().is_root() {
-            #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-            {
-                eprintln!("SKIPPED in part: only root enters a chroot");
-            }
+            crate::skip::skip("in part, since only root enters a chroot");
             return;
         }
         let inside = std::thread::spawn(|| {

@@ -422,10 +422,7 @@ mod tests {
             let mut tar = std::process::Command::new("tar");
             tar.arg(format!("-c{flag}f")).args([name, "inside"]).current_dir(&directory);
             if !tar.status().expect("tar").success() {
-                #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-                {
-                    eprintln!("SKIPPED every_packing_is_undone of {name}: tar cannot make it");
-                }
+                crate::skip::skip("tar cannot make it");
                 continue;
             }
             fs::write(directory.path().join("inside"), "overwritten").expect("written");

@@ -177,7 +177,7 @@ mod tests {
     /// Needs root, and says so.
     #[test]
     fn users_fetch_only_what_they_may_read() {
-        if !crate::rights::is_root("users_fetch_only_what_they_may_read") {
+        if !crate::rights::is_root() {
             return;
         }
         let directory = tempfile::tempdir().expect("a temporary directory");

@@ -94,10 +94,7 @@ mod tests {
                 Some(rest.split_once(',')?.0.to_owned())
             });
             let Some(address) = address else {
-                #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-                {
-                    eprintln!("SKIPPED: there is no python3-pyftpdlib");
-                }
+                crate::skip::skip("there is no python3-pyftpdlib");
                 return None;
             };
             Some(Self { process, address, directory, _log: log })

@@ -80,12 +80,7 @@ mod tests {
         let mut names = [0; 64];
         match llistxattr(&copied, &mut names[..]) {
             Ok(0) | Err(Errno::NOTSUP) => {
-                #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-                {
-                    eprintln!(
-                        "SKIPPED files_keep_what_is_theirs: this file system has no such attributes"
-                    );
-                }
+                crate::skip::skip("this file system has no such attributes");
             }
             length => assert_eq!(&names[..length.expect("listed")], b"user.note\0"),
         }

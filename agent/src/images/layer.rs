@@ -324,7 +324,7 @@ mod tests {
     /// Needs root, and says so.
     #[test]
     fn whiteouts_are_those_of_overlayfs() {
-        if !crate::rights::is_root("whiteouts_are_those_of_overlayfs") {
+        if !crate::rights::is_root() {
             return;
         }
         let work = tempfile::tempdir().expect("a temporary directory");
@@ -339,7 +339,7 @@ mod tests {
     /// Needs root, and says so.
     #[test]
     fn what_a_layer_hides_it_may_have_itself() {
-        if !crate::rights::is_root("what_a_layer_hides_it_may_have_itself") {
+        if !crate::rights::is_root() {
             return;
         }
         let work = tempfile::tempdir().expect("a temporary directory");

@@ -9,15 +9,12 @@ use super::containers::can_make_namespaces;
 pub(crate) const BUSYBOX: &str = "/bin/busybox";
 
 /// Whether a test can make images and run containers in them, which takes these programs; says so if not.
-pub(crate) fn can_be_had(test: &str, programs: &[&str]) -> bool {
+pub(crate) fn can_be_had(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| !Path::new(program).exists());
     if let Some(missing) = missing {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {test}: there is no {missing}");
-        }
+        super::skip(format!("there is no {missing}"));
     }
-    missing.is_none() && can_make_namespaces(test)
+    missing.is_none() && can_make_namespaces()
 }
 
 /// A tar archive of files and directories (`name/`), each with its mode, and links, which have none.

@@ -71,7 +71,7 @@ pub(crate) fn remove(root: &str) {
 }
 
 /// Whether this machine lets the test's agent hold containers to anything. Says loudly if not.
-pub(crate) fn can_be_had(test: &str) -> bool {
+pub(crate) fn can_be_had() -> bool {
     let root = nix::unistd::geteuid().is_root();
     let hierarchies = ["memory", "cpu", "pids", "freezer"];
     let v1 = hierarchies.iter().all(|name| Path::new(MOUNT).join(name).join("tasks").exists());
@@ -80,12 +80,7 @@ pub(crate) fn can_be_had(test: &str) -> bool {
     let v2 = ["memory", "cpu", "pids"].iter().all(|name| unified.contains(name));
     let can = root && (v1 || v2);
     if !can {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!(
-                "SKIPPED {test}: it needs root, and cgroups of memory, cpu, pids and freezer"
-            );
-        }
+        super::skip("it needs root, and cgroups of memory, cpu, pids and freezer");
     }
     can
 }

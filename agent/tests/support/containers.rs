@@ -9,13 +9,10 @@ use super::AgentProcess;
 use super::http::post;
 
 /// Whether this machine lets the test's agent give namespaces to containers. Says loudly if not.
-pub(crate) fn can_make_namespaces(test: &str) -> bool {
+pub(crate) fn can_make_namespaces() -> bool {
     let can = nix::unistd::geteuid().is_root();
     if !can {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {test}: it needs root");
-        }
+        super::skip("it needs root");
     }
     can
 }

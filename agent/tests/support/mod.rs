@@ -16,6 +16,8 @@ pub(crate) mod outcome;
 pub(crate) mod protobuf;
 pub(crate) mod server;
 pub(crate) mod session;
+#[path = "../../src/skip.rs"]
+mod skip;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -25,6 +27,7 @@ use protocol::v1::framework_info::{Capability, capability};
 
 pub(crate) use agent::{AgentProcess, free_port};
 pub(crate) use master::{FakeMaster, Heard};
+pub(crate) use skip::skip;
 
 /// How long any test waits for anything: longer than the busiest machine takes, since no test has
 /// to see it pass.

@@ -65,15 +65,12 @@ impl Drop for Bridge {
     }
 }
 
-pub(crate) fn can_be_had(test: &str) -> bool {
+pub(crate) fn can_be_had() -> bool {
     let has_plugins = Path::new(PLUGINS).join("bridge").exists();
     if !has_plugins {
-        #[expect(clippy::print_stderr, reason = "a skipped test says so")]
-        {
-            eprintln!("SKIPPED {test}: it needs Debian's containernetworking-plugins");
-        }
+        super::skip("it needs Debian's containernetworking-plugins");
     }
-    has_plugins && can_make_namespaces(test)
+    has_plugins && can_make_namespaces()
 }
 
 /// A container in the network that every [`Bridge`] makes.
