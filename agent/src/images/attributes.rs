@@ -6,11 +6,14 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use rustix::buffer::spare_capacity;
 use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lsetxattr};
 use rustix::io::Errno;
 
 /// How archives name them (PAX records).
 const RECORD: &[u8] = b"SCHILY.xattr.";
+/// Longest value, and longest list of names (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
+const BYTES_MAX: usize = 64 << 10;
 
 fn is_kept(name: &[u8]) -> bool {
     name == b"security.capability" || name.starts_with(b"user.")
@@ -29,16 +32,14 @@ pub(super) fn set<R: Read>(entry: &mut tar::Entry<'_, R>, path: &Path) -> io::Re
 
 /// Gives a file those that another one has.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let none: &mut [u8] = &mut [];
-    // without room for them they say how much they need
-    let mut names = match llistxattr(from, &mut *none) {
+    let mut names = Vec::with_capacity(BYTES_MAX);
+    match llistxattr(from, spare_capacity(&mut names)) {
         Err(Errno::NOTSUP) => return Ok(()),
-        length => vec![0; length?],
+        listed => listed?,
     };
-    llistxattr(from, &mut names[..])?;
     for name in names.split(|byte| *byte == 0).filter(|name| is_kept(name)) {
-        let mut value = vec![0; lgetxattr(from, OsStr::from_bytes(name), &mut *none)?];
-        lgetxattr(from, OsStr::from_bytes(name), &mut value[..])?;
+        let mut value = Vec::with_capacity(BYTES_MAX);
+        lgetxattr(from, OsStr::from_bytes(name), spare_capacity(&mut value))?;
         set_one(to, name, &value)?;
     }
     Ok(())
@@ -77,12 +78,15 @@ mod tests {
         set(&mut entry, &unpacked).expect("set");
         std::fs::write(&copied, "").expect("written");
         copy(&unpacked, &copied).expect("copied");
-        let mut names = [0; 64];
-        match llistxattr(&copied, &mut names[..]) {
-            Ok(0) | Err(Errno::NOTSUP) => {
-                crate::skip::skip("this file system has no such attributes");
-            }
-            length => assert_eq!(&names[..length.expect("listed")], b"user.note\0"),
+        if lsetxattr(work.path(), "user.note", b"x", XattrFlags::empty()) == Err(Errno::NOTSUP) {
+            return crate::skip::skip("this file system has no such attributes");
         }
+        let mut found = [0; 64];
+        let length = llistxattr(&copied, &mut found[..]).expect("listed");
+        let own =
+            found[..length].split(|byte| *byte == 0).filter(|name| !name.starts_with(b"security."));
+        assert_eq!(own.collect::<Vec<_>>().concat(), b"user.note");
+        let length = lgetxattr(&copied, "user.note", &mut found[..]).expect("read");
+        assert_eq!(&found[..length], b"x");
     }
 }
