@@ -17,6 +17,8 @@ use redb::{Error, StorageBackend};
 const DISK_SHARE: u64 = 4;
 /// Files of other lengths are none to redb.
 const PAGE_BYTES: u64 = 4096;
+/// Room is taken in steps of this size.
+const STEP_BYTES: u64 = 1 << 20;
 /// What `st_blocks` counts (stat(2)).
 const SECTOR_BYTES: u64 = 512;
 
@@ -84,13 +86,15 @@ impl Storage {
             let size = fstatvfs(file).map_or(0, |disk| disk.blocks() * disk.fragment_size());
             most.store(size / DISK_SHARE, Ordering::Relaxed);
         }
-        bytes <= self.most_bytes() && self.own(bytes).is_ok()
+        // Each task asks for a little more, and the disk is slow to give any.
+        bytes <= self.most_bytes() && self.own(bytes.next_multiple_of(STEP_BYTES)).is_ok()
     }
 
     /// Takes room on the disk for so many bytes from the file's beginning.
     fn own(&self, bytes: u64) -> io::Result<()> {
         let Held { file, owned, .. } = &*self.0;
-        if bytes <= owned.load(Ordering::Relaxed) {
+        let before = owned.load(Ordering::Relaxed);
+        if bytes <= before {
             return Ok(());
         }
         // A disk that has less would give all of it before it says so.
@@ -100,9 +104,10 @@ impl Storage {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let beyond_end = FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        match fallocate(file, beyond_end, 0, i64::try_from(bytes).unwrap_or(i64::MAX)) {
+        let [from, more] = [before, bytes - before].map(|it| i64::try_from(it).unwrap_or(i64::MAX));
+        match fallocate(file, beyond_end, from, more) {
             // Not every file system can: there it takes its chances.
-            Ok(()) | Err(Errno::EOPNOTSUPP) => owned.store(bytes, Ordering::Relaxed),
+            Ok(()) | Err(Errno::EOPNOTSUPP) => drop(owned.fetch_max(bytes, Ordering::Relaxed)),
             Err(error) => return Err(error.into()),
         }
         Ok(())
