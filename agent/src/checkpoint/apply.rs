@@ -234,8 +234,11 @@ fn set_total(
     directive_index: u64,
 ) {
     state.total = total.to_vec();
-    let there: Vec<_> = total.iter().filter_map(|resource| Volume::of(resource)).collect();
-    state.renewed.retain(|(it, _)| there.contains(it) && !renewed.contains(it));
+    let mut staying: BTreeSet<_> = total.iter().filter_map(|it| Volume::of(it)).collect();
+    for volume in renewed {
+        staying.remove(volume);
+    }
+    state.renewed.retain(|(volume, _)| staying.contains(volume));
     state.renewed.extend(renewed.iter().map(|it| (it.clone(), directive_index)));
 }
 

@@ -72,8 +72,11 @@ impl Turn<'_> {
         &self,
         resources: impl Iterator<Item = &'r v1::Resource>,
     ) -> bool {
-        let mut volumes = resources.filter_map(Volume::of);
-        self.live.postponed.is_some() && volumes.any(|volume| !self.volumes().contains(&volume))
+        if self.live.postponed.is_none() {
+            return false;
+        }
+        let wanted: BTreeSet<_> = resources.filter_map(Volume::of).collect();
+        !wanted.is_empty() && !wanted.is_subset(&self.volumes())
     }
 
     /// Up to where all directives are done, once this one is.
@@ -84,11 +87,10 @@ impl Turn<'_> {
     /// The persistent volumes that the agent has, with the directive that each began with. One that is new must not show what an earlier one of its name may
     /// have left.
     pub(super) fn volumes_since(&self) -> Since {
-        let since = |volume: &Volume| {
-            let known = self.state.renewed.iter().find(|(known, _)| known == volume);
-            known.map_or(0, |(_, since)| *since)
-        };
-        self.volumes().into_iter().map(|volume| (volume.clone(), since(&volume))).collect()
+        let mut all: Since = self.volumes().into_iter().map(|volume| (volume, 0)).collect();
+        // Only those that it has are among these.
+        all.extend(self.state.renewed.iter().cloned());
+        all
     }
 
     /// The persistent volumes that the agent has.
