@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use disk::Disk;
 pub(crate) use disk::clear_trash;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
@@ -25,6 +26,8 @@ use crate::shim::spec::{Durability, write_file};
 
 /// The file, in the work directory.
 const FILE: &str = "meta/volumes";
+/// An extended attribute of each volume's directory, which only root can change (xattr(7)).
+const BEGAN: &str = "trusted.mesolith.began";
 
 /// Volumes, and the directive with which each began.
 pub(crate) type Since = BTreeMap<Volume, u64>;
@@ -266,12 +269,20 @@ impl VolumeDirectories {
                 let why = "is not there: its disk is not mounted, or an older agent had it in the disk's root";
                 return Err(io::Error::other(format!("{} {why}", directory.display())));
             }
+            // The file that knew better was lost to a full disk.
+            Some(None) if began(&directory).is_some_and(|began| began < since) => {
+                disk.take_away(&directory)?;
+            }
             None if since != 0 => disk.take_away(&directory)?,
             _ => {}
         }
         let since = known.map_or(since, |known| known.since);
         fs::create_dir_all(&directory)?;
         let opened = File::open(&directory)?;
+        if since != 0 {
+            // Not every file system takes it.
+            let _ = fsetxattr(&opened, BEGAN, &since.to_le_bytes(), XattrFlags::CREATE);
+        }
         there.insert(volume.clone(), Known { since, disk: Some(disk.id) });
         Ok(opened)
     }
@@ -306,6 +317,12 @@ impl VolumeDirectories {
         }
         written.is_ok()
     }
+}
+
+/// The directive with which the volume in a directory began, if that says it.
+fn began(directory: &Path) -> Option<u64> {
+    let mut bytes = [0; 8];
+    getxattr(directory, BEGAN, &mut bytes[..]).ok().map(|_| u64::from_le_bytes(bytes))
 }
 
 /// Forgets what is there: it stays as it is.
@@ -409,13 +426,30 @@ mod tests {
             if damage {
                 fs::write(work.join(FILE), "").expect("written");
             }
-            fixture.check(&[("a", 0), ("b", 5)], &["a", "b"]);
+            fixture.check(&[("a", 0), ("b", 2)], &["a", "b"]);
         }
         // the disk takes no more: the next agent must not believe what was written before
         let draft = work.join("meta/volumes.new");
         fs::remove_file(&draft).and_then(|()| fs::create_dir(draft)).expect("made");
-        fixture.check(&[("a", 7), ("b", 5)], &["b"]);
-        fixture.check(&[("a", 7), ("b", 5)], &["a", "b"]);
+        fixture.check(&[("a", 7), ("b", 2)], &["b"]);
+        fixture.check(&[("a", 7), ("b", 2)], &["a", "b"]);
+    }
+
+    #[test]
+    fn a_volume_that_was_made_anew_is_empty_though_the_file_is_lost() {
+        let fixture = Fixture::new();
+        if fsetxattr(File::open(&fixture.0).expect("opened"), BEGAN, b"x", XattrFlags::empty())
+            .is_err()
+        {
+            return crate::skip::skip("it needs root, and a file system with extended attributes");
+        }
+        fixture.check(&[("a", 1), ("b", 2)], &[]);
+        forget(fixture.0.path()).expect("forgotten");
+        let agent = fixture.agent(&[("a", 3), ("b", 2)]);
+        for (id, is_kept) in [("a", false), ("b", true)] {
+            agent.find(&Fixture::volume(id)).expect("found");
+            assert_eq!(fixture.file(id).exists(), is_kept, "{id}");
+        }
     }
 
     #[test]
