@@ -61,6 +61,9 @@ impl SandboxPaths {
         let is_agents = container.parent.as_ref().is_some_and(|parent| parent.sandbox == root);
         let (above, user) = (open(&root).map_err(io::Error::other), spec.user.as_ref());
         let made = above.and_then(|above| open_below(above, Path::new(&path), user, is_agents));
+        if made.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotADirectory) {
+            return Err(refuse("has a file, a link or another volume in its path"));
+        }
         made.map_err(|source| IsolateError::Io {
             doing: format!("cannot make the volume '{inside}'"),
             source,

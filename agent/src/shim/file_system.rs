@@ -56,6 +56,9 @@ struct Mount {
     /// The directory from which the container's user has to reach the source; the agent has chosen it when unset.
     #[serde(default)]
     reached_from: Option<PathBuf>,
+    /// Whether the source lies in what is hidden, which may be unmounted for that.
+    #[serde(default)]
+    is_hidden: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,7 +134,8 @@ impl FileSystem {
 
     fn add(&mut self, source: Source, target: &Path, is_read_only: bool, from: Option<&Path>) {
         let (target, reached_from) = (target.to_owned(), from.map(Path::to_owned));
-        self.mounts.push(Mount { source, target, is_read_only, reached_from });
+        let is_hidden = matches!(&source, Source::Path(path) if self.hides(path));
+        self.mounts.push(Mount { source, target, is_read_only, reached_from, is_hidden });
     }
 
     /// Has a directory of the machine be at `target`, read-only and without what is mounted in it.
@@ -273,6 +277,11 @@ pub(super) fn share(shared: &[OwnedFd], places: &[OwnedFd]) -> Result<(), String
 }
 
 impl Mount {
+    /// What is the agent's, or its choice, is taken as it is. What others have chosen is taken without what is hidden in it.
+    fn is_taken_early(&self) -> bool {
+        self.is_hidden || self.reached_from.is_none()
+    }
+
     /// Opens what its user may have moved since he was allowed to name it.
     fn reach(&self, path: &Path, user: Option<&Credentials>) -> Result<OwnedFd, String> {
         let Some(from) = &self.reached_from else { return open(path) };
@@ -287,9 +296,8 @@ impl Mount {
 
     fn open(&self, user: Option<&Credentials>) -> Result<Option<OwnedFd>, String> {
         match &self.source {
-            // What the agent has chosen is taken as it is, and what others have without what is hidden.
-            Source::Path(path) if self.reached_from.is_none() => {
-                let taken = mounts::again(open(path)?, true);
+            Source::Path(path) if self.is_taken_early() => {
+                let taken = mounts::again(self.reach(path, user)?, true);
                 taken.map(Some).map_err(say(&format!("cannot take {}", path.display())))
             }
             Source::Path(path) | Source::Alone(path) | Source::Covered(path) => {
@@ -332,7 +340,7 @@ impl Mount {
     fn make_at(&self, place: &OwnedFd, source: Option<OwnedFd>) -> Result<(), String> {
         let (what, made) = match (&self.source, source) {
             (Source::Path(path), Some(source)) => {
-                let is_taken = self.reached_from.is_none();
+                let is_taken = self.is_taken_early();
                 let source = if is_taken { Ok(source) } else { mounts::again(source, true) };
                 (path.display().to_string(), source)
             }
