@@ -45,10 +45,12 @@ def main():
     binaries = [it["executable"] for it in map(json.loads, sys.stdin) if it.get("executable")]
     tests = [it for it in binaries if os.path.dirname(it).endswith("/deps")]
     found = [which(name) for name in PROGRAMS]
-    files = {path: read(path) for path in binaries + found + libraries(binaries + found) + FILES}
+    files = {path: read(path) for path in found + libraries(binaries + found) + FILES}
+    files.update((path, stripped(path, f"{image}.stripped")) for path in binaries)
     names = [os.path.basename(path) for path in MODULES]
     files.update((f"/modules/{name}", read(f"{modules}/{path}")) for name, path in zip(names, MODULES))
-    command = " && ".join(" ".join([test, "--test-threads=2"] + wanted) for test in tests)
+    runs = [" ".join([test, "--test-threads=2"] + wanted) + " || failed=1" for test in tests]
+    command = "; ".join(["failed=0", *runs, "[ $failed = 0 ]"])
     files["/init"] = INIT.format(command=command, modules=" ".join(names)).encode()
     with open(image, "wb") as out:
         pack(out, files)
@@ -73,6 +75,12 @@ def libraries(programs):
 def read(path):
     with open(path, "rb") as file:
         return file.read()
+
+
+def stripped(program, place):
+    """A program without its symbols, with which all of them would not fit into the machine's memory."""
+    subprocess.run(["strip", "-o", place, program], check=True)
+    return read(place)
 
 
 def pack(out, files):
