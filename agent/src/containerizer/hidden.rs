@@ -50,6 +50,10 @@ pub(super) fn own_directories(config: &Config) -> Result<Vec<PathBuf>, String> {
 
 impl Hidden {
     pub(super) fn new(work_dir: &Path, directories: &[PathBuf]) -> Self {
+        // What lies in another one is hidden with that.
+        let mut directories = directories.to_vec();
+        directories.sort();
+        directories.dedup_by(|inner, outer| inner.starts_with(outer));
         let way = |directory: &PathBuf| {
             Arc::new(Way { directory: directory.clone(), attempt: Mutex::default() })
         };

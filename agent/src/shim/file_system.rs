@@ -220,7 +220,7 @@ impl FileSystem {
             image.enter(ends, processes, |root| {
                 for directory in &self.hidden {
                     // volumes may be directories that these lie in
-                    close(&hide(directory)?)?;
+                    close(&hide(directory, &spec.directory)?)?;
                 }
                 let root = root.with_guest(spec.user.as_ref(), &["/dev"]);
                 let root = &root.map_err(say("cannot look at the image's mounts"))?;
@@ -241,7 +241,7 @@ impl FileSystem {
             })?;
             return Ok(places);
         }
-        let hidden = self.hidden.iter().map(|directory| hide(directory));
+        let hidden = self.hidden.iter().map(|directory| hide(directory, &spec.directory));
         let hidden = hidden.collect::<Result<Vec<_>, _>>()?;
         if let Ok(place) = open(Path::new("/dev/pts")) {
             // Others of its user could read what is typed at the machine's.
@@ -391,26 +391,26 @@ pub(crate) fn by_number(descriptor: &impl AsRawFd) -> PathBuf {
 }
 
 /// Has an empty directory be in the place of another, and gives it back, still open to be written to.
-fn hide(directory: &Path) -> Result<OwnedFd, String> {
+fn hide(directory: &Path, sandbox: &Path) -> Result<OwnedFd, String> {
     let memory = mounts::memory("755", Memory::default());
-    let covered = memory.and_then(|memory| cover(directory, &memory).map(|()| memory));
+    let covered = memory.and_then(|memory| cover(directory, &memory, sandbox).map(|()| memory));
     covered.map_err(say(&format!("cannot hide {}", directory.display())))
 }
 
-fn cover(directory: &Path, memory: &OwnedFd) -> io::Result<()> {
+fn cover(directory: &Path, memory: &OwnedFd, sandbox: &Path) -> io::Result<()> {
     use Errno::{ECONNABORTED, ECONNREFUSED, EHOSTDOWN, EIO, ENOTCONN, ESTALE, ETIMEDOUT};
     const BROKEN: [Errno; 7] =
         [ECONNABORTED, ECONNREFUSED, EHOSTDOWN, EIO, ENOTCONN, ESTALE, ETIMEDOUT];
-    // Nothing can be mounted on a disk that does not answer.
+    // Nothing can be mounted on a disk that does not answer. That of the sandbox does, and the image is mounted there.
     let detached = MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW;
-    while umount2(directory, detached).is_ok() {}
+    while !sandbox.starts_with(directory) && umount2(directory, detached).is_ok() {}
     let Err(error) = Root::open(directory).and_then(|place| attach(memory, place)) else {
         return Ok(());
     };
     let is_broken = BROKEN.contains(&Errno::from_raw(error.raw_os_error().unwrap_or_default()));
     match directory.parent().filter(|above| is_broken && above.parent().is_some()) {
         // Of a disk that answers with errors the container could have had nothing.
-        Some(above) => cover(above, memory),
+        Some(above) => cover(above, memory, sandbox),
         None if error.kind() == io::ErrorKind::NotFound => Ok(()),
         None => Err(error),
     }
