@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::config::executors::SOCKETS;
+use crate::containerizer::file_system::RUN;
 use crate::containerizer::gpus::DIRECTORY as GPUS;
 use crate::containerizer::network::DIRECTORY as NETWORKS;
 use crate::containerizer::own_ipc::DIRECTORY as IPC;
@@ -19,7 +20,7 @@ use crate::run::RunError;
 pub(crate) const CHECKPOINT: &str = "meta/agent.redb";
 /// What an agent keeps in its work directory.
 const OURS: [&str; 11] =
-    [STANDALONE, FETCHED, GPUS, IMAGES, IPC, "meta", NETWORKS, "run", "slaves", SOCKETS, "volumes"];
+    [STANDALONE, FETCHED, GPUS, IMAGES, IPC, "meta", NETWORKS, RUN, "slaves", SOCKETS, "volumes"];
 /// What file systems keep in a directory that is empty otherwise.
 const IGNORED: &str = "lost+found";
 

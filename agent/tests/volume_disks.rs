@@ -13,7 +13,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::{Value, json};
-use support::containers::{can_make_namespaces, in_container, output, sandbox};
+use support::containers::{can_make_namespaces, output, sandbox};
 use support::disk::Disk;
 use support::http::get;
 use support::{connected, task};
@@ -103,21 +103,6 @@ async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
     master.wait_state("thief", TaskFinished).await;
     assert_eq!(output(work.path(), "thief"), "");
     umount2(&root, MntFlags::MNT_DETACH).expect("unmounted");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn sandboxes_have_volumes_if_the_work_directory_is_a_disk_of_its_own() {
-    if !can_make_namespaces() {
-        return;
-    }
-    let work = Disk::mount("mode=755");
-    let (master, _agent) = connected(work.0.path(), &["--isolation=filesystem/linux"]).await;
-    let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "SELF", "path": "a" } });
-    let volume = json!({ "mode": "RW", "container_path": "/mnt", "source": source });
-    let container = json!({ "type": "MESOS", "volumes": [volume] });
-    master.launch(in_container(task("t", "echo mine > /mnt/word; cat a/word"), &container)).await;
-    master.wait_state("t", TaskFinished).await;
-    assert_eq!(output(work.0.path(), "t"), "mine\n");
 }
 
 /// What hides a disk goes when that is unmounted.

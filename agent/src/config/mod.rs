@@ -24,6 +24,7 @@ use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
 use protocol::{domain, duration_text};
 
+use crate::containerizer::file_system::RUN;
 use crate::oversubscribe::OversubscriptionFlags;
 use access::AccessFlags;
 use executors::ExecutorFlags;
@@ -199,7 +200,7 @@ pub fn accept_underscores(arguments: impl IntoIterator<Item = OsString>) -> Vec<
 impl Config {
     /// Directory in which each container has its runtime directory.
     pub(crate) fn runtime_dir(&self) -> PathBuf {
-        self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join("run"))
+        self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join(RUN))
     }
 
     /// The flags as Mesos's `/flags` shows them: names with underscores, values as text.

@@ -1,10 +1,12 @@
 //! Isolator `filesystem/linux`: mounts that only the container sees, and nothing of the agent's directories but
 //! what is the container's. `filesystem/posix`, without it, has links.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use futures::FutureExt;
@@ -18,10 +20,11 @@ use protocol::v1::volume::Mode;
 use super::docker::Parameters;
 use super::hidden::Hidden;
 use super::inside::Inside;
-use super::{Container, IsolateError, Isolator, environment, namespaces};
+use super::{Container, IsolateError, Isolator, environment, in_words, namespaces};
 use crate::config::Config;
 use crate::images;
 use crate::kernel;
+use crate::remove::remove;
 use crate::rights::with_rights_of;
 use crate::shim::file_system::{FileSystem, Memory};
 use crate::shim::image_root::{self, Backend, ImageRoot, SANDBOX};
@@ -29,6 +32,8 @@ use crate::shim::spec::{Credentials, Spec};
 
 /// Where programs look for cgroups.
 const CGROUPS: &str = "/sys/fs/cgroup";
+/// The runtime directory in the work directory, unless a flag names another.
+pub(crate) const RUN: &str = "run";
 
 /// See the module.
 #[derive(Debug)]
@@ -36,6 +41,7 @@ pub(crate) struct OwnFileSystem {
     hidden: Hidden,
     layers: PathBuf,
     backend: Backend,
+    work_dir: PathBuf,
     runtime_dir: PathBuf,
     /// Where the machine has its cgroups.
     cgroups: PathBuf,
@@ -58,7 +64,13 @@ impl OwnFileSystem {
             .map_err(|error| format!("cannot make {}: {error}", layers.display()))?;
         let cgroups = config.isolation.cgroups_hierarchy.clone();
         let backend = config.images.backend();
-        Ok(Self { hidden, layers, backend, runtime_dir: config.runtime_dir(), cgroups })
+        let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());
+        let run = work_dir.join(RUN);
+        // There may be setuid programs among the changes.
+        fs::create_dir_all(&run)
+            .and_then(|()| fs::set_permissions(&run, Permissions::from_mode(0o700)))
+            .map_err(|error| format!("cannot make {}: {error}", run.display()))?;
+        Ok(Self { hidden, layers, backend, work_dir, runtime_dir, cgroups })
     }
 
     /// Has a container find its own cgroups where programs look for their limits, to be read and not changed, and no
@@ -97,7 +109,7 @@ impl Isolator for OwnFileSystem {
         let mut file_system = match &container.image {
             None => FileSystem::without(self.hidden.directories()),
             Some(image) => {
-                let changes = changes(&self.runtime_dir, &container.id);
+                let changes = changes(&self.work_dir, &container.id);
                 let (store, layers) = (self.layers.clone(), image.layers.clone());
                 let root = ImageRoot { store, layers, changes, backend: self.backend };
                 FileSystem::of(root, self.hidden.directories())
@@ -131,11 +143,34 @@ impl Isolator for OwnFileSystem {
         spec.file_system = Some(file_system);
         Ok(())
     }
+
+    fn recover(&self, known: &BTreeSet<String>) {
+        let all = fs::read_dir(self.work_dir.join(RUN)).into_iter().flatten().flatten();
+        let ids = all.filter_map(|entry| entry.file_name().into_string().ok());
+        for container_id in ids.filter(|id| !known.contains(id)) {
+            if let Err(error) = self.cleanup(&container_id) {
+                tracing::warn!(container_id, error = in_words(&error), "cannot clean up");
+            }
+        }
+    }
+
+    /// Changes that are in the container's runtime directory go with that.
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        let run = self.work_dir.join(RUN);
+        let own = run.join(container_id);
+        if run.canonicalize().is_ok_and(|run| run == self.runtime_dir)
+            || self.runtime_dir.starts_with(&own)
+        {
+            return Ok(());
+        }
+        let doing = || format!("cannot remove {}", own.display());
+        remove(&own).map_err(|source| IsolateError::Io { doing: doing(), source })
+    }
 }
 
-/// Where a container's changes to its image are: they go with its runtime directory.
-pub(super) fn changes(runtime_dir: &Path, container_id: &str) -> PathBuf {
-    runtime_dir.join(container_id).join("root")
+/// Where a container's changes to its image are. They may be large, and a runtime directory that is elsewhere may be small.
+pub(super) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
+    work_dir.join(RUN).join(container_id).join("root")
 }
 
 /// What a volume is called in its container, and what may be done to it there.

@@ -17,7 +17,7 @@ use crate::shim::spec::Spec;
 pub(crate) struct ImageVolumes {
     layers: PathBuf,
     backend: Backend,
-    runtime_dir: PathBuf,
+    work_dir: PathBuf,
 }
 
 /// An image that is here, for the volume with this number.
@@ -35,7 +35,7 @@ pub(super) fn named_by(volume: &v1::Volume) -> Option<Wanted<'_>> {
 impl ImageVolumes {
     pub(crate) fn new(config: &Config) -> Self {
         let (layers, backend) = (images::layers(&config.work_dir), config.images.backend());
-        Self { layers, backend, runtime_dir: config.runtime_dir() }
+        Self { layers, backend, work_dir: config.work_dir.clone() }
     }
 }
 
@@ -48,7 +48,7 @@ impl Isolator for ImageVolumes {
         let volumes = container.info.as_ref().map_or(&[][..], |info| &info.volumes);
         for ImageVolume { number, image } in &container.image_volumes {
             let Some(volume) = volumes.get(*number) else { continue };
-            let changes = changes(&self.runtime_dir, &container.id).join(number.to_string());
+            let changes = changes(&self.work_dir, &container.id).join(number.to_string());
             let (store, layers) = (self.layers.clone(), image.layers.clone());
             let (sandbox, inside) = (&container.sandbox, &volume.container_path);
             let place = Place::new(sandbox, inside, volume.mode());

@@ -160,7 +160,7 @@ impl Launcher for ShimLauncher {
     }
 
     fn remove(&self, container_id: &str) -> io::Result<()> {
-        // The changes of a container to its image are in there.
+        // The changes of a container to its image may be in there.
         remove(&self.directory(container_id).0)
     }
 }

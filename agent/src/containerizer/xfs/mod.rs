@@ -139,7 +139,7 @@ impl Xfs {
             return Ok(());
         }
         let Some(project) = self.known(host(container)).project else { return Ok(()) };
-        let changes = file_system::changes(&self.runtime_dir, &container.id);
+        let changes = file_system::changes(&self.work_dir, &container.id);
         DirBuilder::new().recursive(true).mode(0o700).create(&changes)?;
         if fs::metadata(&changes)?.dev() != fs::metadata(&self.work_dir)?.dev() {
             return Ok(());
@@ -196,7 +196,7 @@ impl Isolator for Xfs {
             move |source| IsolateError::Io { doing, source }
         };
         self.count_sandbox(container).map_err(failed(&container.sandbox))?;
-        self.count_changes(container).map_err(failed(&self.runtime_dir))?;
+        self.count_changes(container).map_err(failed(&self.work_dir))?;
         let above = container.parent.iter().flat_map(|parent| &parent.resources);
         let resources = container.share.resources.iter().chain(above);
         let resources: Vec<_> = resources.cloned().collect();

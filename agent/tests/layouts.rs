@@ -1,0 +1,61 @@
+//! The agent's directories where operators have them: on disks of their own, behind links, in other disks. They need root and
+//! Debian's busybox-static, and say so where they are skipped.
+
+mod support;
+
+use std::fs;
+use std::path::Path;
+
+use protocol::v1::TaskState::TaskFinished;
+use serde_json::json;
+use support::busybox::{BUSYBOX, can_be_had, image, save};
+use support::containers::{in_container, output};
+use support::disk::{Disk, files};
+use support::{connected, poll, task};
+
+/// Runs a task with a volume, and one with an image of which it changes more than a small disk holds.
+async fn check(work: &Path, more: &[&str]) {
+    let images = tempfile::tempdir().expect("a temporary directory");
+    save(&images.path().join("tiny:1.tar"), |_| ());
+    let registry = format!("--docker_registry={}", images.path().display());
+    let flags = [&["--isolation=filesystem/linux,namespaces/pid", &registry], more].concat();
+    let (master, _agent) = connected(work, &flags).await;
+    let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "SELF", "path": "a" } });
+    let volumes = json!([{ "mode": "RW", "container_path": "/mnt", "source": source }]);
+    let plain = json!({ "type": "MESOS", "volumes": volumes });
+    let script = format!("echo mine > /mnt/word; cat a/word; ls {}", work.display());
+    master.launch(in_container(task("plain", &script), &plain)).await;
+    let script = "busybox dd if=/dev/zero of=/large bs=1M count=8 && busybox cat word";
+    master.launch(in_container(task("image", script), &image("tiny:1"))).await;
+    for (id, expected) in [("plain", "mine\nslaves\n"), ("image", "hello\n")] {
+        master.wait_state(id, TaskFinished).await;
+        assert_eq!(output(work, id), expected);
+    }
+    poll("the end of what was changed", || files(&work.join("run")).is_empty().then_some(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_work_directory_may_be_a_disk_of_its_own() {
+    if can_be_had(&[BUSYBOX]) {
+        check(Disk::mount("mode=755").0.path(), &[]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_runtime_directory_may_be_on_a_small_one() {
+    if can_be_had(&[BUSYBOX]) {
+        let (work, run) = (tempfile::tempdir().expect("a directory"), Disk::mount("size=2m"));
+        fs::create_dir_all(work.path().join("run/of-an-earlier-agent/root")).expect("made");
+        check(work.path(), &[&format!("--runtime_dir={}", run.0.path().display())]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_work_directory_may_lie_in_a_disk_for_volumes() {
+    if can_be_had(&[BUSYBOX]) {
+        let disk = Disk::mount("mode=755");
+        let source = json!({ "type": "PATH", "path": { "root": disk.0.path() } });
+        let resources = json!([{ "name": "disk", "type": "SCALAR", "scalar": { "value": 64 }, "disk": { "source": source } }]);
+        check(&disk.0.path().join("agent"), &[&format!("--resources={resources}")]).await;
+    }
+}
