@@ -19,7 +19,7 @@ use crate::run::RunError;
 /// The file that makes a directory an agent's, whatever else came to lie in it.
 pub(crate) const CHECKPOINT: &str = "meta/agent.redb";
 /// What an agent keeps in its work directory.
-const OURS: [&str; 11] =
+pub(crate) const OURS: [&str; 11] =
     [STANDALONE, FETCHED, GPUS, IMAGES, IPC, "meta", NETWORKS, RUN, "slaves", SOCKETS, "volumes"];
 /// What file systems keep in a directory that is empty otherwise.
 const IGNORED: &str = "lost+found";
@@ -39,6 +39,13 @@ pub(crate) fn is_identity(name: &str) -> bool {
 /// Refuses a directory without a checkpoint that holds anything else than what an agent keeps in it.
 pub(crate) fn check_own(dir: &Path) -> Result<(), RunError> {
     let failed = |source| RunError::Directory { path: dir.to_owned(), source };
+    // No container could start: the way to its sandbox must have no link in it.
+    if let Some(path) =
+        ["slaves", STANDALONE].map(|it| dir.join(it)).into_iter().find(|it| it.is_symlink())
+    {
+        let source = io::Error::other("it is a link, and has to be a directory or a mount");
+        return Err(RunError::Directory { path, source });
+    }
     if dir.join(CHECKPOINT).exists() {
         return Ok(());
     }
@@ -66,6 +73,13 @@ mod tests {
             format!("{dir} is not empty and holds no agent: there is {name} in it")
         });
         assert_eq!(refused, expected, "{names:?}");
+    }
+
+    #[test]
+    fn sandboxes_are_behind_no_link() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        std::os::unix::fs::symlink("/tmp", dir.path().join("slaves")).expect("a link");
+        assert!(check_own(dir.path()).expect_err("refused").to_string().ends_with("/slaves"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod support;
 use std::fs;
 use std::path::Path;
 
+use nix::mount::{MsFlags, mount};
 use protocol::v1::TaskState::TaskFinished;
 use serde_json::json;
 use support::busybox::{BUSYBOX, can_be_had, image, save};
@@ -58,4 +59,22 @@ async fn the_work_directory_may_lie_in_a_disk_for_volumes() {
         let resources = json!([{ "name": "disk", "type": "SCALAR", "scalar": { "value": 64 }, "disk": { "source": source } }]);
         check(&disk.0.path().join("agent"), &[&format!("--resources={resources}")]).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sandboxes_are_hidden_where_they_are_mounted_from() {
+    if !can_be_had(&[]) {
+        return;
+    }
+    let (work, data) = (Disk::mount("mode=755"), Disk::mount("mode=755"));
+    let [here, there] = [&work, &data].map(|disk| disk.0.path().join("slaves"));
+    for directory in [&here, &there] {
+        fs::create_dir(directory).expect("made");
+    }
+    let none = None::<&str>;
+    mount(Some(&there), &here, none, MsFlags::MS_BIND, none).expect("mounted");
+    let (master, _agent) = connected(work.0.path(), &["--isolation=filesystem/linux"]).await;
+    master.launch(task("t", &format!("echo looked; ls {}", there.display()))).await;
+    master.wait_state("t", TaskFinished).await;
+    assert_eq!(output(work.0.path(), "t"), "looked\n");
 }

@@ -13,6 +13,7 @@ use super::volumes::{self, ANSWER_LIMIT};
 use crate::config::Config;
 use crate::mountinfo;
 use crate::root::Root;
+use crate::work_dir::OURS;
 
 /// See the module.
 #[derive(Debug, Clone)]
@@ -41,9 +42,13 @@ struct Attempt {
 pub(super) fn own_directories(config: &Config) -> Result<Vec<PathBuf>, String> {
     let mut own = vec![config.work_dir.clone()];
     let others = [Some(config.runtime_dir()), config.fetcher.fetcher_cache_dir.clone()];
-    let others = others.into_iter().flatten().chain(volumes::disks(config)?);
+    let disks = volumes::disks(config)?;
+    let others = others.into_iter().flatten().chain(disks.iter().cloned());
     own.extend(others.filter(|directory| !directory.starts_with(&config.work_dir)));
-    let elsewhere = mountinfo::elsewhere(&own);
+    // Each of these may be a directory of another disk that is mounted here.
+    let parts = OURS.iter().map(|name| config.work_dir.join(name));
+    let parts = parts.chain(disks.iter().flat_map(|disk| [disk.clone(), disk.join("volumes")]));
+    let elsewhere = mountinfo::elsewhere(&own.iter().cloned().chain(parts).collect::<Vec<_>>());
     own.extend(elsewhere.map_err(|error| format!("cannot read what is mounted: {error}"))?);
     Ok(own)
 }

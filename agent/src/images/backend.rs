@@ -5,7 +5,6 @@ use std::path::Path;
 use super::{DIRECTORY, layer};
 use crate::config::Config;
 use crate::config::isolation::Optional;
-use crate::containerizer::container_id;
 use crate::remove::remove;
 use crate::root::Root;
 use crate::shim::image_root::{self, Backend, ImageRoot};
@@ -17,7 +16,7 @@ pub(crate) fn choose(config: &Config) -> Result<Backend, String> {
     if !has_images || wanted.is_some_and(|wanted| wanted != Backend::Overlay) {
         return Ok(wanted.unwrap_or_default());
     }
-    match try_overlay(&config.work_dir, &config.runtime_dir()) {
+    match try_overlay(&config.work_dir) {
         Err(why) if wanted.is_some() => Err(why),
         Err(why) => {
             tracing::warn!(why, "each container with an image gets a copy of it");
@@ -29,9 +28,9 @@ pub(crate) fn choose(config: &Config) -> Result<Backend, String> {
 
 /// Has a layer hide files of the one below, and a container remove one. File systems differ in what they can: an overlay
 /// takes neither its own marks nor changes to another one.
-fn try_overlay(work_dir: &Path, runtime_dir: &Path) -> Result<(), String> {
+fn try_overlay(work_dir: &Path) -> Result<(), String> {
     let place = work_dir.join(DIRECTORY).join("trial");
-    let (store, changes) = (place.join("layers"), runtime_dir.join(container_id::new()));
+    let (store, changes) = (place.join("layers"), place.join("changes"));
     let layer = "hides";
     let hide = || {
         // of an agent that was killed while it tried
@@ -45,12 +44,10 @@ fn try_overlay(work_dir: &Path, runtime_dir: &Path) -> Result<(), String> {
     let root = ImageRoot {
         store: store.clone(),
         layers: vec![layer.to_owned()],
-        changes: changes.clone(),
+        changes,
         backend: Backend::Overlay,
     };
     let tried = hidden.and_then(|()| root.try_out(&["etc/hosts", "mnt/mesos"], "etc/resolv.conf"));
-    for left in [place, changes] {
-        remove(&left).map_err(|error| format!("cannot remove {}: {error}", left.display()))?;
-    }
+    remove(&place).map_err(|error| format!("cannot remove {}: {error}", place.display()))?;
     tried
 }
