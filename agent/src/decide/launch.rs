@@ -29,7 +29,8 @@ const ALLOWANCE: [(&str, f64); 2] = [("cpus", 0.1), ("mem", 32.0)];
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
 
 const NO_ROOM: &str = "The agent's disk has no room to remember it";
-const NO_SHARE: &str = "The agent remembers as much for this framework as it can: its tasks have to end, and their updates to be acknowledged";
+const NO_SHARE: &str = "The agent remembers as much for this framework as it can: \
+    its tasks have to end, and their updates to be acknowledged";
 
 /// Why a task is not launched (semantics 259).
 pub(super) type Refusal = (Reason, &'static str);

@@ -84,8 +84,8 @@ impl Turn<'_> {
         if self.live.postponed.is_some() { self.state.last_directive_index } else { index }
     }
 
-    /// The persistent volumes that the agent has, with the directive that each began with. One that is new must not show what an earlier one of its name may
-    /// have left.
+    /// The persistent volumes that the agent has, with the directive that each began with. One that is new must not show what
+    /// an earlier one of its name may have left.
     pub(super) fn volumes_since(&self) -> Since {
         let mut all: Since = self.volumes().into_iter().map(|volume| (volume, 0)).collect();
         // Only those that it has are among these.
