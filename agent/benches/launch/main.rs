@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use protocol::v1::TaskState::{self, TaskFinished, TaskKilled, TaskRunning};
@@ -21,6 +22,10 @@ use support::{AgentProcess, FakeMaster, Heard, task};
 const SINGLE: usize = 200;
 /// Containers that are launched together.
 const TOGETHER: usize = 1_000;
+/// How often that is done.
+const ROUNDS: usize = 5;
+/// What they run.
+const SLEEPER: &str = "exec sleep 1000";
 /// Containers that run while nothing else happens.
 const IDLE: usize = 500;
 /// How long that is watched.
@@ -93,38 +98,56 @@ async fn one_by_one(kind: &str, flags: &[&str]) {
 }
 
 async fn many() {
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let (master, agent) = connected(work.path(), &[]).await;
-    let started = Instant::now();
-    launch(&master, TOGETHER).await;
-    report_time("1,000 containers launched together: running after", started.elapsed());
-    let started = Instant::now();
-    for number in 0..TOGETHER {
-        master.kill(&format!("t-{number}"), None).await;
+    let [mut bare, mut running, mut gone, mut own] = [const { Vec::new() }; 4];
+    // Removed at the end: some disks take longer to make files after many were removed.
+    let works = [(); ROUNDS].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    for work in &works {
+        bare.push(without_containers());
+        let (master, agent) = connected(work.path(), &[]).await;
+        let started = Instant::now();
+        launch(&master, TOGETHER).await;
+        running.push(started.elapsed());
+        let started = Instant::now();
+        for number in 0..TOGETHER {
+            master.kill(&format!("t-{number}"), None).await;
+        }
+        wait_all(&master, TOGETHER, TaskKilled).await;
+        gone.push(started.elapsed());
+        own.push(agent.processor_time() / TOGETHER as u32);
     }
-    wait_all(&master, TOGETHER, TaskKilled).await;
-    report_time("1,000 containers killed together: gone after", started.elapsed());
-    let own = agent.processor_time() / TOGETHER as u32;
-    report_time("processor time of the agent per container:", own);
+    report_times("1,000 programs started without containers: running after", bare);
+    report_times("1,000 containers launched together: running after", running);
+    report_times("1,000 containers killed together: gone after", gone);
+    report_times("processor time of the agent per container:", own);
+}
+
+/// How long the programs of those containers take to be started, and nothing else: how fast this machine is just now.
+fn without_containers() -> Duration {
+    let start = |_| Command::new("/bin/sh").args(["-c", SLEEPER]).spawn().expect("started");
+    let started = Instant::now();
+    let programs: Vec<_> = (0..TOGETHER).map(start).collect();
+    let time = started.elapsed();
+    for mut program in programs {
+        program.kill().and_then(|()| program.wait()).expect("ended");
+    }
+    time
 }
 
 async fn launch(master: &FakeMaster, count: usize) {
     for number in 0..count {
-        master.launch(task(&format!("t-{number}"), "exec sleep 1000")).await;
+        master.launch(task(&format!("t-{number}"), SLEEPER)).await;
     }
     wait_all(master, count, TaskRunning).await;
 }
 
-/// Waits until as many tasks were in this state.
+/// Waits until as many tasks were in this state. No update is looked at twice: that would take processor time from the agent.
 async fn wait_all(master: &FakeMaster, count: usize, state: TaskState) {
+    let (mut seen, mut ids) = (0, BTreeSet::new());
     let look = |heard: &Heard| {
-        // Looking closer again and again would take processor time from the agent.
-        if heard.updates.len() < count {
-            return None;
-        }
-        let statuses = heard.updates.iter().filter_map(|update| update.status.as_ref());
+        let statuses = heard.updates[seen..].iter().filter_map(|update| update.status.as_ref());
         let told = statuses.filter(|status| status.state() == state);
-        let ids: BTreeSet<_> = told.map(|status| status.task_id.value.as_str()).collect();
+        ids.extend(told.map(|status| status.task_id.value.clone()));
+        seen = heard.updates.len();
         (ids.len() == count).then_some(())
     };
     master.wait_for("all tasks", look).await;

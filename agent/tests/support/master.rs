@@ -272,7 +272,11 @@ impl FakeMaster {
     }
 
     /// Waits until something was heard, and gives back what the test looks for.
-    pub(crate) async fn wait_for<T>(&self, what: &str, look: impl Fn(&Heard) -> Option<T>) -> T {
+    pub(crate) async fn wait_for<T>(
+        &self,
+        what: &str,
+        mut look: impl FnMut(&Heard) -> Option<T>,
+    ) -> T {
         let started = Instant::now();
         loop {
             if let Some(found) = look(&self.heard.lock().expect("heard")) {
