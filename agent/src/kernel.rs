@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 
 use nix::sched::{CloneFlags, clone};
 use nix::sys::signal::{SigHandler, Signal, signal};
-use nix::unistd::{ForkResult, Pid, fork};
+use nix::unistd::Pid;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -20,11 +20,20 @@ const STACK_BYTES: usize = 256 << 10;
 /// that a thread which it does not have was holding.
 pub(crate) fn fork_single_threaded() -> io::Result<Option<Pid>> {
     check_single_threaded()?;
-    // SAFETY: there is only this thread (checked above, and no other can start one), so the child
-    // sees every lock free and every structure whole.
-    match unsafe { fork() }? {
-        ForkResult::Child => Ok(None),
-        ForkResult::Parent { child } => Ok(Some(child)),
+    fork(0)
+}
+
+/// Forks a process with one thread, with these flags of clone(2) that share no memory.
+///
+/// The C library is not asked: it would have the allocator take and give back all of its locks, which writes to dozens of
+/// pages that then have to be copied. That is for threads that could hold one.
+fn fork(flags: libc::c_int) -> io::Result<Option<Pid>> {
+    // SAFETY: both callers have made sure that there is only this thread, so the child sees every lock free and every
+    // structure whole. Without a stack it goes on from here in a copy of this memory. The other arguments are unused.
+    match unsafe { libc::syscall(libc::SYS_clone, flags | libc::SIGCHLD, 0, 0, 0, 0) } {
+        0 => Ok(None),
+        ..0 => Err(io::Error::last_os_error()),
+        pid => Ok(Some(Pid::from_raw(pid as i32))),
     }
 }
 
@@ -53,14 +62,7 @@ impl Spawned {
     /// Forks a child of this process's parent. It gets `None`, this one its pid.
     pub(crate) fn fork_sibling(self) -> io::Result<Option<Pid>> {
         let Self(()) = self;
-        let flags = libc::CLONE_PARENT | libc::SIGCHLD;
-        // SAFETY: as for any fork of a process with one thread, which this one was started as. Without a stack, and with no
-        // flag that shares memory, the other process goes on from here in a copy of it. The other arguments are unused.
-        match unsafe { libc::syscall(libc::SYS_clone, flags, 0, 0, 0, 0) } {
-            0 => Ok(None),
-            pid if pid > 0 => Ok(Some(Pid::from_raw(pid as i32))),
-            _ => Err(io::Error::last_os_error()),
-        }
+        fork(libc::CLONE_PARENT)
     }
 }
 
