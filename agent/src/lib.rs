@@ -30,6 +30,7 @@ mod http;
 mod images;
 mod info;
 mod kernel;
+mod kernel_files;
 mod listen;
 mod mountinfo;
 mod open_files;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::unistd::Pid;
 
 use super::files;
+use crate::kernel_files;
 
 /// Their group. No container can be called that.
 const NAME: &str = ".own";
@@ -58,10 +59,11 @@ pub(super) fn make(directory: &Path) -> io::Result<()> {
 
 /// Puts a process, of which 0 is this one, into the group that has this entrance, or where the processes of that are now.
 pub(crate) fn enter(entrance: &Path, pid: Pid) -> io::Result<()> {
-    match fs::write(entrance, pid.to_string()) {
+    let pid = pid.to_string();
+    match kernel_files::write(entrance, &pid) {
         Err(error) if is_refusal(&error) => {
             let group = entrance.parent().unwrap_or(entrance);
-            fs::write(place(group).join(entrance.file_name().unwrap_or_default()), pid.to_string())
+            kernel_files::write(place(group).join(entrance.file_name().unwrap_or_default()), &pid)
         }
         result => result,
     }

@@ -1,17 +1,18 @@
 //! What the kernel tells in the files of cgroups.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::aside;
+use crate::kernel_files;
 
 /// The number that a file holds; the largest there is for `max`.
 pub(crate) fn number(directory: &Path, file: &str) -> Option<u64> {
-    let text = fs::read_to_string(directory.join(file)).ok()?;
+    let text = kernel_files::read(directory.join(file)).ok()?;
     match text.trim() {
         "max" => Some(u64::MAX),
         number => number.parse().ok(),
@@ -24,7 +25,7 @@ pub(crate) struct Numbers(String);
 
 impl Numbers {
     pub(crate) fn read(directory: &Path, file: &str) -> Option<Self> {
-        fs::read_to_string(directory.join(file)).ok().map(Self)
+        kernel_files::read(directory.join(file)).ok().map(Self)
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<u64> {
@@ -35,14 +36,17 @@ impl Numbers {
     }
 }
 
-/// A number that goes up with each event that a file of a group stands for (v1), and when the group goes. Reading sets it
-/// back.
-pub(crate) fn events(directory: &Path, file: &str, which: &str) -> io::Result<EventFd> {
-    let events = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+/// For each of `kinds` a number that goes up with each such event that a file of a group stands for (v1), and when the group
+/// goes. Reading sets it back.
+pub(crate) fn events(directory: &Path, file: &str, kinds: &[&str]) -> io::Result<Vec<EventFd>> {
     let file = fs::File::open(directory.join(file))?;
-    let order = format!("{} {} {which}", events.as_raw_fd(), file.as_raw_fd());
-    fs::write(directory.join("cgroup.event_control"), order)?;
-    Ok(events)
+    let mut control = kernel_files::open_to_write(directory.join("cgroup.event_control"))?;
+    let count = |kind| {
+        let events = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+        let order = format!("{} {} {kind}", events.as_raw_fd(), file.as_raw_fd());
+        control.write_all(order.as_bytes()).map(|()| events)
+    };
+    kinds.iter().map(count).collect()
 }
 
 /// Pids of the processes of a group, without those of groups below, and those that this one does not see.

@@ -220,10 +220,10 @@ impl Cgroups {
     /// that has any. Nothing if there is neither.
     pub(crate) fn place(&self, subsystem: Subsystem, container_id: &str) -> Option<PathBuf> {
         let own = self.own(subsystem, container_id);
-        let above = || self.own(subsystem, container_id::parent(container_id)?);
+        let Some(parent) = container_id::parent(container_id) else { return own };
         let mark = subsystem.mark(self.is_unified);
         let is_limited = |own: &PathBuf| files::number(own, mark) != Some(u64::MAX);
-        own.clone().filter(is_limited).or_else(above).or(own)
+        own.clone().filter(is_limited).or_else(|| self.own(subsystem, parent)).or(own)
     }
 
     /// The container's own directory, if its limits may change. In v2 those of one in another never do,

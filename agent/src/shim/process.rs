@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 
 use serde::{Deserialize, Serialize};
 
-use crate::kernel;
+use crate::{kernel, kernel_files};
 
 /// One process, told apart from a later one with the same pid by when it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl Process {
 
     /// Whether it is gone for certain. A zombie is not, nor one that cannot be looked at.
     pub(crate) fn is_gone(&self) -> bool {
-        match fs::read_to_string(format!("/proc/{}/stat", self.pid)) {
+        match kernel_files::read(format!("/proc/{}/stat", self.pid)) {
             Ok(text) => parse_stat(self.pid, &text).is_none_or(|stat| stat.process != *self),
             Err(error) => !kernel::is_shortage(&error),
         }
@@ -66,7 +66,7 @@ impl Process {
 
 /// Reads `/proc/<pid>/stat`; nothing when there is no such process.
 pub(crate) fn stat(pid: i32) -> Option<Stat> {
-    parse_stat(pid, &fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+    parse_stat(pid, &kernel_files::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse_stat(pid: i32, text: &str) -> Option<Stat> {
@@ -129,6 +129,9 @@ fn children(pid: i32) -> Vec<i32> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
@@ -149,6 +152,17 @@ mod tests {
     }
 
     #[test]
+    fn a_name_that_is_no_text_hides_no_process() {
+        let script = r"printf '\377' > /proc/$$/comm; echo; read never";
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut shell = shell.spawn().expect("sh");
+        shell.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it has its name");
+        assert!(Process::find(shell.id() as i32).is_some_and(|found| !found.is_gone()));
+        shell.wait().expect("it ends with its input");
+    }
+
+    #[test]
     fn damaged_text_is_no_process() {
         for text in ["", "7", "7 (a", "7 (a) S", "7 (a) S x y"] {
             assert_eq!(parse_stat(7, text), None);
@@ -157,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_child_is_a_descendant() {
-        let mut child = std::process::Command::new("sleep").arg("30").spawn().expect("sleep");
+        let mut child = Command::new("sleep").arg("30").spawn().expect("sleep");
         assert!(descendants(std::process::id() as i32).contains(&(child.id() as i32)));
         child.kill().expect("kill");
         child.wait().expect("wait");

@@ -54,7 +54,10 @@ impl Cpu {
         controller.set_shares(weight(&share.resources, is_unified)).map_err(&failed)?;
         let limit = share.limits.cpus.or(self.limits_requests.then(|| share.cpus()));
         let mut quota = quota_us(limit);
-        if !is_unified && let Some(most) = directory.parent().and_then(quota_of) {
+        if !is_unified
+            && quota > 0
+            && let Some(most) = directory.parent().and_then(quota_of)
+        {
             quota = quota.min(most);
         }
         // Each change has the kernel look at all groups that there are.

@@ -1,7 +1,6 @@
 //! Isolator `cgroups/mem`: a container cannot use more memory than it may, and one that tries is told
 //! so, with the numbers.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,6 +15,7 @@ use crate::cgroups::files::{self, Numbers};
 use crate::cgroups::{Cgroups, Subsystem};
 use crate::containerizer::share::Share;
 use crate::containerizer::{Container, IsolateError, Isolator, Limitation, Limited};
+use crate::kernel_files;
 use crate::shim::spec::Spec;
 
 const MEBIBYTE: u64 = 1 << 20;
@@ -81,7 +81,8 @@ impl Memory {
         controller.set_limit(hard).map_err(&failed)?;
         if !self.cgroups.is_unified() {
             // What sockets hold is counted apart, if at all.
-            let _ = fs::write(directory.join("memory.kmem.tcp.limit_in_bytes"), hard.to_string());
+            let sockets = directory.join("memory.kmem.tcp.limit_in_bytes");
+            let _ = kernel_files::write(sockets, &hard.to_string());
         }
         if self.limits_swap && !is_raised {
             limit_swap().map_err(&failed)?;

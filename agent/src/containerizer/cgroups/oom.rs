@@ -53,7 +53,7 @@ pub(super) async fn killed(directory: &Path, is_unified: bool) {
 /// An event file's number goes up at each end of memory, before somebody is killed for it, and when the
 /// group goes.
 async fn watch_v1(directory: &Path) -> io::Result<()> {
-    let events = files::events(directory, "memory.oom_control", "")?;
+    let events = files::events(directory, "memory.oom_control", &[""])?.remove(0);
     let events = kernel::watch_readable(events.into())?;
     loop {
         if has_killed(directory, false) {

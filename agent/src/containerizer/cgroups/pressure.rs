@@ -3,7 +3,6 @@
 //! The kernel adds these events up by itself, and nobody wakes for them. Each agent process begins anew.
 
 use std::collections::HashMap;
-use std::io;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -27,10 +26,6 @@ struct Counter {
 }
 
 impl Counter {
-    fn new(directory: &Path, level: &str) -> io::Result<Self> {
-        Ok(Self { events: files::events(directory, "memory.pressure_level", level)?, read: 0 })
-    }
-
     fn read(&mut self) -> u64 {
         // None is an error, too.
         self.read += self.events.read().unwrap_or(0);
@@ -49,9 +44,11 @@ impl Pressure {
         if self.counters().contains_key(container_id) {
             return;
         }
-        let counters = LEVELS.iter().map(|level| Counter::new(directory, level));
-        match counters.collect() {
-            Ok(counters) => drop(self.counters().insert(container_id.to_owned(), counters)),
+        match files::events(directory, "memory.pressure_level", &LEVELS) {
+            Ok(events) => {
+                let counters = events.into_iter().map(|events| Counter { events, read: 0 });
+                self.counters().insert(container_id.to_owned(), counters.collect());
+            }
             Err(error) => tracing::debug!(container_id, %error, "cannot count memory pressure"),
         }
     }
