@@ -3,9 +3,10 @@
 use std::io;
 use std::thread;
 
-use caps::CapSet;
 use nix::unistd::{Gid, Uid, geteuid, setfsgid, setfsuid};
-use rustix::thread::set_thread_groups;
+use rustix::thread::{
+    CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_thread_groups,
+};
 
 use crate::shim::spec::Credentials;
 
@@ -34,8 +35,8 @@ pub(crate) fn with_rights_here<T>(
     let done = take(user).and_then(|()| work());
     setfsgid(Gid::from_raw(0));
     setfsuid(Uid::from_raw(0));
-    let own = caps::read(None, CapSet::Permitted);
-    own.and_then(|own| caps::set(None, CapSet::Effective, &own)).map_err(io::Error::other)?;
+    let own = capabilities(None)?;
+    set_capabilities(None, CapabilitySets { effective: own.permitted, ..own })?;
     done
 }
 
@@ -51,7 +52,8 @@ fn take(user: &Credentials) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
     // Some still open what is others', such as the files of processes in `/proc`.
-    caps::clear(None, CapSet::Effective).map_err(io::Error::other)
+    let none = CapabilitySets { effective: CapabilitySet::empty(), ..capabilities(None)? };
+    Ok(set_capabilities(None, none)?)
 }
 
 /// Whether a test has the rights that it needs. Says loudly if not.

@@ -88,14 +88,16 @@ impl Launcher for ShimLauncher {
                 Spec { host: None, ends_with: None, .. } => launches.acquire_owned().await.ok(),
                 _ => None,
             };
-            let prepared = directory.clone();
-            run_blocking(move || prepare(&prepared, &spec)).await?;
-            let mut tries = TRIES;
+            let (mut tries, mut unwritten) = (TRIES, Some(spec));
             loop {
                 let owner = owner.as_ref().map(OwnedFd::try_clone).transpose();
-                let (owner, place) = (owner.map_err(LaunchError::Shim)?, directory.0.clone());
-                let nursery = Arc::clone(&nursery);
-                let answer = run_blocking(move || start(&nursery, &place, owner)).await?;
+                let (owner, place) = (owner.map_err(LaunchError::Shim)?, directory.clone());
+                let (nursery, spec) = (Arc::clone(&nursery), unwritten.take());
+                let answer = run_blocking(move || {
+                    spec.map_or(Ok(()), |spec| prepare(&place, &spec))?;
+                    start(&nursery, &place.0, owner)
+                })
+                .await?;
                 let mut answer = pin!(wait_for_answer(answer));
                 let answered = timeout(LAUNCH_SHARE, &mut answer).await;
                 drop(permit.take());

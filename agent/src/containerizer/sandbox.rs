@@ -1,17 +1,16 @@
 //! Where containers work: one directory each, with their output in it.
 
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::os::fd::AsFd;
-use std::os::unix::fs::{
-    DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown, symlink,
-};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 use super::{Parent, container_id};
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
-use nix::sys::stat::fstat;
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat, openat2};
+use nix::sys::stat::{Mode, fstat};
 use nix::unistd::geteuid;
 
 use crate::checkpoint::state::ExecutorKey;
@@ -128,19 +127,21 @@ pub(crate) fn make_files(
         return Err(io::Error::other("somebody else's directory is in its place"));
     }
     for name in ["stdout", "stderr"] {
-        make_file(&by_number(&directory).join(name), owner_of_files)?;
+        make_file(&directory, name, owner_of_files)?;
     }
     give(directory, owner)
 }
 
 /// Makes an empty file that belongs to `owner`, unless he has one there.
-fn make_file(path: &Path, owner: Option<&Credentials>) -> io::Result<()> {
+fn make_file(directory: &OwnedFd, name: &str, owner: Option<&Credentials>) -> io::Result<()> {
+    let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
     loop {
-        match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
-            Ok(file) => return give(&file, owner),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(error),
+        match openat(directory, name, flags, Mode::from_bits_truncate(0o644)) {
+            Ok(file) => return give(file, owner),
+            Err(Errno::EEXIST) => {}
+            Err(error) => return Err(error.into()),
         }
+        let path = by_number(directory).join(name);
         // Somebody's whom others let move it here it stays.
         let is_his = |found: fs::Metadata| owner.is_none_or(|owner| owner.user == found.uid());
         if path.symlink_metadata().is_ok_and(is_his) {
@@ -168,6 +169,10 @@ pub(crate) fn give(file: impl AsFd, owner: Option<&Credentials>) -> io::Result<(
 /// Makes a link, or changes where it points, at once. `name` is that of whom this is done for: others
 /// may do the same meanwhile.
 fn point(link: &Path, target: &Path, name: &OsStr) -> io::Result<()> {
+    match symlink(target, link) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        made => return made,
+    }
     let draft = link.with_file_name(format!(".draft.{}", name.to_string_lossy()));
     match fs::remove_file(&draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

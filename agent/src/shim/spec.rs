@@ -268,7 +268,7 @@ impl RuntimeDirectory {
         // The content is complete before the name exists, so that a reader never sees half a claim.
         let draft = self.0.join(format!("claim.{}", claimant.pid));
         let claim = Claim { process: *claimant, gives_up };
-        write_file(&draft, &serde_json::to_vec(&claim)?, Durability::Volatile)?;
+        fs::write(&draft, serde_json::to_vec(&claim)?)?;
         let linked = fs::hard_link(&draft, self.0.join("claim"));
         fs::remove_file(&draft)?;
         match linked {
@@ -361,12 +361,14 @@ fn replace<T: Serialize>(path: &Path, value: &T, durability: Durability) -> io::
 
 fn replace_with(path: &Path, content: &[u8], durability: Durability) -> io::Result<()> {
     let draft = path.with_extension("draft");
-    write_file(&draft, content, durability)?;
-    fs::rename(&draft, path)?;
-    if let (Durability::Durable, Some(parent)) = (durability, path.parent()) {
-        File::open(parent)?.sync_all()?;
+    let mut file = File::create(&draft)?;
+    file.write_all(content)?;
+    if durability == Durability::Volatile {
+        return fs::rename(&draft, path);
     }
-    Ok(())
+    file.sync_all()?;
+    fs::rename(&draft, path)?;
+    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 /// Writes a file, and uses what it takes on the disk already.
