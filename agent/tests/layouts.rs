@@ -6,13 +6,19 @@ mod support;
 use std::fs;
 use std::path::Path;
 
-use nix::mount::{MsFlags, mount};
-use protocol::v1::TaskState::TaskFinished;
+use nix::mount::{MsFlags, mount, umount};
+use protocol::v1::TaskState::{TaskFailed, TaskFinished};
+use protocol::v1::command_info::Uri;
 use serde_json::json;
 use support::busybox::{BUSYBOX, can_be_had, image, save};
 use support::containers::{in_container, output};
 use support::disk::{Disk, files};
 use support::{connected, poll, task};
+
+fn bind(source: &Path, target: &Path) {
+    let none = None::<&str>;
+    mount(Some(source), target, none, MsFlags::MS_BIND, none).expect("mounted");
+}
 
 /// Runs a task with a volume, and one with an image of which it changes more than a small disk holds.
 async fn check(work: &Path, more: &[&str]) {
@@ -71,10 +77,38 @@ async fn sandboxes_are_hidden_where_they_are_mounted_from() {
     for directory in [&here, &there] {
         fs::create_dir(directory).expect("made");
     }
-    let none = None::<&str>;
-    mount(Some(&there), &here, none, MsFlags::MS_BIND, none).expect("mounted");
+    bind(&there, &here);
     let (master, _agent) = connected(work.0.path(), &["--isolation=filesystem/linux"]).await;
     master.launch(task("t", &format!("echo looked; ls {}", there.display()))).await;
     master.wait_state("t", TaskFinished).await;
     assert_eq!(output(work.0.path(), "t"), "looked\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_mounted_after_the_agents_start_is_hidden_too() {
+    if !can_be_had(&[]) {
+        return;
+    }
+    let (work, backup) = (Disk::mount("mode=755"), Disk::mount("mode=755"));
+    let (work, [all, file]) = (work.0.path(), ["all", "file"].map(|it| backup.0.path().join(it)));
+    let (master, _agent) = connected(work, &["--isolation=filesystem/linux"]).await;
+    fs::write(work.join("word"), "secret").expect("written");
+    fs::create_dir(&all).and_then(|()| fs::write(&file, "")).expect("made");
+    bind(work, &all);
+    bind(&work.join("word"), &file);
+    let script = format!("echo looked; ls {}; cat {}", all.display(), file.display());
+    master.launch(task("looks", &script)).await;
+    master.wait_state("looks", TaskFinished).await;
+    assert_eq!(output(work, "looks"), "looked\n");
+    let mut fetches = task("fetches", "true");
+    let uri = Uri { value: all.join("word").display().to_string(), ..Uri::default() };
+    fetches.command.as_mut().expect("a command").uris.push(uri);
+    master.launch(fetches).await;
+    let failed = master.wait_state("fetches", TaskFailed).await;
+    assert!(failed.message().contains("it belongs to the agent"), "{}", failed.message());
+    umount(&all).and_then(|()| umount(&file)).expect("unmounted");
+    fs::write(all.join("other"), "").expect("written");
+    master.launch(task("later", &format!("ls {}", all.display()))).await;
+    master.wait_state("later", TaskFinished).await;
+    assert_eq!(output(work, "later"), "other\n", "it is the machine's again");
 }

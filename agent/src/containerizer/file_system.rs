@@ -8,6 +8,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -20,6 +21,7 @@ use protocol::v1::volume::Mode;
 use super::docker::Parameters;
 use super::hidden::Hidden;
 use super::inside::Inside;
+use super::own_directories::OwnDirectories;
 use super::{Container, IsolateError, Isolator, environment, in_words, namespaces};
 use crate::config::Config;
 use crate::images;
@@ -38,7 +40,7 @@ pub(crate) const RUN: &str = "run";
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct OwnFileSystem {
-    hidden: Hidden,
+    hidden: Arc<Hidden>,
     layers: PathBuf,
     backend: Backend,
     work_dir: PathBuf,
@@ -49,7 +51,7 @@ pub(crate) struct OwnFileSystem {
 
 impl OwnFileSystem {
     /// Errors say in words what is missing.
-    pub(crate) fn new(config: &Config, hidden: &[PathBuf]) -> Result<Self, String> {
+    pub(crate) fn new(config: &Config, hidden: &OwnDirectories) -> Result<Self, String> {
         namespaces::check("mnt")?;
         namespaces::check_root()?;
         let no_mount = io::pipe().map_err(|error| error.to_string())?.0;
@@ -58,7 +60,8 @@ impl OwnFileSystem {
         {
             return Err("the kernel is older than Linux 5.12".to_owned());
         }
-        let hidden = Hidden::new(&config.work_dir, hidden);
+        let hidden = Hidden::new(&config.work_dir, hidden.clone()).map(Arc::new);
+        let hidden = hidden.map_err(|error| format!("cannot read what is mounted: {error}"))?;
         let layers = images::layers(&config.work_dir);
         image_root::prepare(&layers)
             .map_err(|error| format!("cannot make {}: {error}", layers.display()))?;
@@ -102,7 +105,7 @@ impl Isolator for OwnFileSystem {
     }
 
     fn reach(&self, _: &Container) -> Option<BoxFuture<'static, ()>> {
-        Some(self.hidden.clone().reach().boxed())
+        Some(Arc::clone(&self.hidden).reach().boxed())
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {

@@ -1,6 +1,7 @@
 //! The agent's directories, which containers are not to see. Each container has to go to them to hide them, and on the way may
 //! be a disk that does not answer: then it hides that disk instead, of which it could have had nothing.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,17 +10,17 @@ use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::volumes::{self, ANSWER_LIMIT};
-use crate::config::Config;
+use super::own_directories::OwnDirectories;
+use super::volumes::ANSWER_LIMIT;
 use crate::mountinfo;
 use crate::root::Root;
-use crate::work_dir::OURS;
 
 /// See the module.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Hidden {
     work_dir: PathBuf,
-    ways: Vec<Arc<Way>>,
+    own: OwnDirectories,
+    ways: Mutex<Vec<Arc<Way>>>,
 }
 
 /// The way to one directory.
@@ -38,45 +39,44 @@ struct Attempt {
     done: CancellationToken,
 }
 
-/// What is the agent's alone, wherever it is mounted. Errors say in words what is wrong.
-pub(super) fn own_directories(config: &Config) -> Result<Vec<PathBuf>, String> {
-    let mut own = vec![config.work_dir.clone()];
-    let others = [Some(config.runtime_dir()), config.fetcher.fetcher_cache_dir.clone()];
-    let disks = volumes::disks(config)?;
-    let others = others.into_iter().flatten().chain(disks.iter().cloned());
-    own.extend(others.filter(|directory| !directory.starts_with(&config.work_dir)));
-    // Each of these may be a directory of another disk that is mounted here.
-    let parts = OURS.iter().map(|name| config.work_dir.join(name));
-    let parts = parts.chain(disks.iter().flat_map(|disk| [disk.clone(), disk.join("volumes")]));
-    let elsewhere = mountinfo::elsewhere(&own.iter().cloned().chain(parts).collect::<Vec<_>>());
-    own.extend(elsewhere.map_err(|error| format!("cannot read what is mounted: {error}"))?);
-    Ok(own)
-}
-
 impl Hidden {
-    pub(super) fn new(work_dir: &Path, directories: &[PathBuf]) -> Self {
-        // What lies in another one is hidden with that.
-        let mut directories = directories.to_vec();
-        directories.sort();
-        directories.dedup_by(|inner, outer| inner.starts_with(outer));
-        let way = |directory: &PathBuf| {
-            Arc::new(Way { directory: directory.clone(), attempt: Mutex::default() })
-        };
-        Self { work_dir: work_dir.to_owned(), ways: directories.iter().map(way).collect() }
+    pub(super) fn new(work_dir: &Path, own: OwnDirectories) -> io::Result<Self> {
+        let hidden = Self { work_dir: work_dir.to_owned(), own, ways: Mutex::default() };
+        hidden.look().map(|()| hidden)
     }
 
-    /// Waits until each way has answered, or is overdue.
-    pub(super) async fn reach(self) {
-        let unknown = self.ways.iter().filter(|way| !is_remembered(&way.directory));
+    fn ways(&self) -> MutexGuard<'_, Vec<Arc<Way>>> {
+        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes note of what was mounted and unmounted since the last time.
+    fn look(&self) -> io::Result<()> {
+        let mut ways = self.ways();
+        let way = |directory: PathBuf| match ways.iter().find(|way| way.directory == directory) {
+            Some(known) => Arc::clone(known),
+            None => Arc::new(Way { directory, attempt: Mutex::default() }),
+        };
+        *ways = self.own.places()?.into_iter().map(way).collect();
+        Ok(())
+    }
+
+    /// Waits until each way that there is now has answered, or is overdue.
+    pub(super) async fn reach(self: Arc<Self>) {
+        if let Err(error) = self.look() {
+            tracing::warn!(%error, "cannot read what is mounted: what was there before is hidden");
+        }
+        let ways = self.ways().clone();
+        let unknown = ways.iter().filter(|way| !is_remembered(&way.directory));
         let wait = |Attempt { due, done, .. }| timeout_at(due, done.cancelled_owned());
         join_all(unknown.map(Way::attempt).map(wait)).await;
     }
 
     /// What a container that is made now has to hide.
     pub(super) fn directories(&self) -> Vec<PathBuf> {
-        let overdue = self.ways.iter().filter_map(|way| way.lock().clone());
+        let ways = self.ways().clone();
+        let overdue = ways.iter().filter_map(|way| way.lock().clone());
         let overdue = overdue.filter(|attempt| attempt.due <= Instant::now());
-        let mut all: Vec<_> = self.ways.iter().map(|way| way.directory.clone()).collect();
+        let mut all: Vec<_> = ways.iter().map(|way| way.directory.clone()).collect();
         for disk in overdue.filter_map(|attempt| self.disk_of(&attempt.reached)) {
             tracing::warn!(disk = %disk.display(), "a container does not see a disk that does not answer");
             all.retain(|directory| !directory.starts_with(&disk));

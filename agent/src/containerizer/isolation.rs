@@ -2,7 +2,6 @@
 //! machine can have.
 
 use std::fmt::Display;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Isolator;
@@ -17,13 +16,13 @@ use super::cgroups::pids::Pids;
 use super::disk::Disk;
 use super::file_system::OwnFileSystem;
 use super::gpus::Gpus;
-use super::hidden::own_directories;
 use super::host_paths::HostPaths;
 use super::hostname::Hostname;
 use super::image_volumes::ImageVolumes;
 use super::log_rotation::LogRotation;
 use super::network::Networks;
 use super::no_new_privileges::NoNewPrivileges;
+use super::own_directories::OwnDirectories;
 use super::own_ipc::OwnIpc;
 use super::own_pids::OwnPids;
 use super::ports::Ports;
@@ -52,14 +51,14 @@ pub struct IsolationError {
 }
 
 /// What an agent's containers are made with.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Isolation {
     /// In the order in which they act.
     pub(crate) isolators: Vec<Box<dyn Isolator>>,
     /// Those among them that need something of the kernel.
     pub(crate) optional: Vec<Optional>,
-    /// The directories that are the agent's alone.
-    pub(crate) hidden: Vec<PathBuf>,
+    /// What no task is to get at.
+    pub(crate) hidden: OwnDirectories,
 }
 
 impl Isolation {
@@ -85,7 +84,7 @@ impl Isolation {
         if let Ok(cgroups) = cgroups {
             isolators.push(Box::new(Trees::new(Arc::clone(cgroups), keeps_together)));
         }
-        let hidden = own_directories(config)
+        let hidden = OwnDirectories::of(config)
             .map_err(|why| IsolationError { what: "--resources".to_owned(), why })?;
         let mut optional = Vec::new();
         for kind in config.isolation.wanted() {
@@ -166,7 +165,7 @@ fn make(
     config: &Config,
     cgroups: &Result<Arc<Cgroups>, String>,
     others: &[Optional],
-    hidden: &[PathBuf],
+    hidden: &OwnDirectories,
 ) -> Result<Box<dyn Isolator>, String> {
     let flags = &config.isolation;
     let cgroups = cgroups.clone();

@@ -111,7 +111,7 @@ mod tests {
         let is_taken = |container, holds_limits| {
             let optional =
                 if holds_limits { vec![Optional::Cpu, Optional::Memory] } else { Vec::new() };
-            let isolation = Isolation { isolators: Vec::new(), optional, hidden: Vec::new() };
+            let isolation = Isolation { optional, ..Isolation::default() };
             refuse_unsupported(&container, &isolation).is_ok()
         };
         assert!(is_taken(of(Docker, None), true));

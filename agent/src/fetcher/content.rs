@@ -11,6 +11,7 @@ use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 use super::download::{Download, DownloadError};
 use super::hadoop::Hadoop;
 use super::{digest, run_blocking, run_in_turn};
+use crate::containerizer::own_directories::OwnDirectories;
 use crate::reach::reach;
 use crate::rights::with_rights_of;
 use crate::room::Careful;
@@ -33,7 +34,7 @@ pub(crate) struct Sources {
     pub(crate) web: Web,
     pub(crate) hadoop: Hadoop,
     /// Directories in which nobody finds anything but the agent.
-    pub(crate) hidden: Vec<PathBuf>,
+    pub(crate) hidden: OwnDirectories,
 }
 
 /// Why there is nothing to be had of a URI.
@@ -73,7 +74,7 @@ impl Content {
                 let open = move || {
                     let file = open(&path, reader.as_ref())?;
                     let real = by_number(&file).read_link()?;
-                    if hidden.iter().any(|hidden| real.starts_with(hidden)) {
+                    if hidden.places()?.iter().any(|hidden| real.starts_with(hidden)) {
                         return Err(io::Error::other("it belongs to the agent"));
                     }
                     Ok(file)

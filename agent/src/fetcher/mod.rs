@@ -264,6 +264,7 @@ mod tests {
     use super::*;
     use crate::config::fetcher::FetcherFlags;
     use crate::containerizer::launcher::ShimLauncher;
+    use crate::containerizer::own_directories::OwnDirectories;
     use crate::web::Web;
 
     fn name(value: &str, output: Option<&str>) -> Option<PathBuf> {
@@ -306,7 +307,7 @@ mod tests {
         };
         let launcher = Arc::new(launcher.expect("a launcher"));
         let hadoop = Hadoop::new(launcher, directory, &flags);
-        Sources { web, hadoop, hidden: vec![directory.join("hidden")] }
+        Sources { web, hadoop, hidden: OwnDirectories(vec![directory.join("hidden")]) }
     }
 
     fn fetcher(directory: &Path) -> Fetcher {
