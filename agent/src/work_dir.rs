@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use crate::config::executors::SOCKETS;
-use crate::containerizer::file_system::RUN;
 use crate::containerizer::gpus::DIRECTORY as GPUS;
+use crate::containerizer::image_changes::RUN;
 use crate::containerizer::network::DIRECTORY as NETWORKS;
 use crate::containerizer::own_ipc::DIRECTORY as IPC;
 use crate::containerizer::sandbox::STANDALONE;

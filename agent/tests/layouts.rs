@@ -58,6 +58,15 @@ async fn the_runtime_directory_may_be_on_a_small_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
+    let [work, run] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let left = work.path().join("run/of-an-earlier-agent");
+    fs::create_dir_all(left.join("root")).expect("made");
+    let _both = connected(work.path(), &[&format!("--runtime_dir={}", run.path().display())]).await;
+    assert!(!left.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_work_directory_may_lie_in_a_disk_for_volumes() {
     if can_be_had(&[BUSYBOX]) {
         let disk = Disk::mount("mode=755");

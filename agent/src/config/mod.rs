@@ -24,7 +24,7 @@ use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
 use protocol::{domain, duration_text};
 
-use crate::containerizer::file_system::RUN;
+use crate::containerizer::image_changes::RUN;
 use crate::oversubscribe::OversubscriptionFlags;
 use access::AccessFlags;
 use executors::ExecutorFlags;

@@ -15,7 +15,7 @@ use super::du::{self, Measured};
 use super::share::Share;
 use super::volumes::Volume;
 use super::{
-    Container, IsolateError, Isolator, Limitation, Limited, container_id, file_system, sandbox,
+    Container, IsolateError, Isolator, Limitation, Limited, container_id, image_changes, sandbox,
 };
 use crate::reach::{Queue, in_turn};
 use crate::shim::spec::{RuntimeDirectory, Spec};
@@ -101,7 +101,7 @@ impl Disk {
     /// What takes room beside a sandbox: the changes of the container to its image, if it has one, and the same of those
     /// that live in it.
     fn beside(&self, container_id: &str, sandbox: &Path) -> Vec<PathBuf> {
-        let changes = |id: &str| file_system::changes(&self.work_dir, id);
+        let changes = |id: &str| image_changes::changes(&self.work_dir, id);
         let guests = sandbox::beside(sandbox).into_iter().flat_map(|guest| {
             let name = guest.to_string_lossy();
             let rest = name.strip_prefix(&*sandbox.to_string_lossy()).unwrap_or_default();

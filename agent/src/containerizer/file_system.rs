@@ -1,12 +1,10 @@
 //! Isolator `filesystem/linux`: mounts that only the container sees, and nothing of the agent's directories but
 //! what is the container's. `filesystem/posix`, without it, has links.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,11 +20,10 @@ use super::docker::Parameters;
 use super::hidden::Hidden;
 use super::inside::Inside;
 use super::own_directories::OwnDirectories;
-use super::{Container, IsolateError, Isolator, environment, in_words, namespaces};
+use super::{Container, IsolateError, Isolator, environment, image_changes, namespaces};
 use crate::config::Config;
 use crate::images;
 use crate::kernel;
-use crate::remove::remove;
 use crate::rights::with_rights_of;
 use crate::shim::file_system::{FileSystem, Memory};
 use crate::shim::image_root::{self, Backend, ImageRoot, SANDBOX};
@@ -34,8 +31,6 @@ use crate::shim::spec::{Credentials, Spec};
 
 /// Where programs look for cgroups.
 const CGROUPS: &str = "/sys/fs/cgroup";
-/// The runtime directory in the work directory, unless a flag names another.
-pub(crate) const RUN: &str = "run";
 
 /// See the module.
 #[derive(Debug)]
@@ -44,7 +39,6 @@ pub(crate) struct OwnFileSystem {
     layers: PathBuf,
     backend: Backend,
     work_dir: PathBuf,
-    runtime_dir: PathBuf,
     /// Where the machine has its cgroups.
     cgroups: PathBuf,
 }
@@ -67,13 +61,8 @@ impl OwnFileSystem {
             .map_err(|error| format!("cannot make {}: {error}", layers.display()))?;
         let cgroups = config.isolation.cgroups_hierarchy.clone();
         let backend = config.images.backend();
-        let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());
-        let run = work_dir.join(RUN);
-        // There may be setuid programs among the changes.
-        fs::create_dir_all(&run)
-            .and_then(|()| fs::set_permissions(&run, Permissions::from_mode(0o700)))
-            .map_err(|error| format!("cannot make {}: {error}", run.display()))?;
-        Ok(Self { hidden, layers, backend, work_dir, runtime_dir, cgroups })
+        image_changes::make_place(&config.work_dir)?;
+        Ok(Self { hidden, layers, backend, work_dir: config.work_dir.clone(), cgroups })
     }
 
     /// Has a container find its own cgroups where programs look for their limits, to be read and not changed, and no
@@ -112,7 +101,7 @@ impl Isolator for OwnFileSystem {
         let mut file_system = match &container.image {
             None => FileSystem::without(self.hidden.directories()),
             Some(image) => {
-                let changes = changes(&self.work_dir, &container.id);
+                let changes = image_changes::changes(&self.work_dir, &container.id);
                 let (store, layers) = (self.layers.clone(), image.layers.clone());
                 let root = ImageRoot { store, layers, changes, backend: self.backend };
                 FileSystem::of(root, self.hidden.directories())
@@ -146,34 +135,6 @@ impl Isolator for OwnFileSystem {
         spec.file_system = Some(file_system);
         Ok(())
     }
-
-    fn recover(&self, known: &BTreeSet<String>) {
-        let all = fs::read_dir(self.work_dir.join(RUN)).into_iter().flatten().flatten();
-        let ids = all.filter_map(|entry| entry.file_name().into_string().ok());
-        for container_id in ids.filter(|id| !known.contains(id)) {
-            if let Err(error) = self.cleanup(&container_id) {
-                tracing::warn!(container_id, error = in_words(&error), "cannot clean up");
-            }
-        }
-    }
-
-    /// Changes that are in the container's runtime directory go with that.
-    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
-        let run = self.work_dir.join(RUN);
-        let own = run.join(container_id);
-        if run.canonicalize().is_ok_and(|run| run == self.runtime_dir)
-            || self.runtime_dir.starts_with(&own)
-        {
-            return Ok(());
-        }
-        let doing = || format!("cannot remove {}", own.display());
-        remove(&own).map_err(|source| IsolateError::Io { doing: doing(), source })
-    }
-}
-
-/// Where a container's changes to its image are. They may be large, and a runtime directory that is elsewhere may be small.
-pub(super) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
-    work_dir.join(RUN).join(container_id).join("root")
 }
 
 /// What a volume is called in its container, and what may be done to it there.

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use protocol::v1;
 
-use super::file_system::{Place, changes};
+use super::file_system::Place;
+use super::image_changes::changes;
 use super::{Container, IsolateError, Isolator};
 use crate::config::Config;
 use crate::images::{self, Image, Wanted};

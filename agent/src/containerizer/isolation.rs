@@ -18,6 +18,7 @@ use super::file_system::OwnFileSystem;
 use super::gpus::Gpus;
 use super::host_paths::HostPaths;
 use super::hostname::Hostname;
+use super::image_changes::ImageChanges;
 use super::image_volumes::ImageVolumes;
 use super::log_rotation::LogRotation;
 use super::network::Networks;
@@ -108,6 +109,9 @@ impl Isolation {
         isolators.push(Box::new(HostPaths));
         isolators.push(Box::new(SecretVolumes::new(config.runtime_dir())));
         isolators.push(Box::new(ImageVolumes::new(config)));
+        if let Some(changes) = ImageChanges::new(config) {
+            isolators.push(Box::new(changes));
+        }
         for path in config.isolation.programs() {
             let what = || format!("--isolation={}", path.display());
             let program = Program::new(path).map_err(|why| IsolationError { what: what(), why })?;

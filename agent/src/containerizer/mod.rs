@@ -22,6 +22,7 @@ pub(crate) mod guest;
 mod hidden;
 mod host_paths;
 pub(crate) mod hostname;
+pub(crate) mod image_changes;
 pub(crate) mod image_volumes;
 pub(crate) mod inside;
 pub(crate) mod isolation;

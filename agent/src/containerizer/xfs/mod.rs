@@ -22,7 +22,7 @@ use self::projects::Projects;
 use super::disk::{Quota, exceeded, quotas};
 use super::du::Measured;
 use super::share::Share;
-use super::{Container, IsolateError, Isolator, Limitation, container_id, file_system};
+use super::{Container, IsolateError, Isolator, Limitation, container_id, image_changes};
 use crate::config::Config;
 use crate::shim::spec::{RuntimeDirectory, Spec};
 
@@ -139,7 +139,7 @@ impl Xfs {
             return Ok(());
         }
         let Some(project) = self.known(host(container)).project else { return Ok(()) };
-        let changes = file_system::changes(&self.work_dir, &container.id);
+        let changes = image_changes::changes(&self.work_dir, &container.id);
         DirBuilder::new().recursive(true).mode(0o700).create(&changes)?;
         if fs::metadata(&changes)?.dev() != fs::metadata(&self.work_dir)?.dev() {
             return Ok(());
