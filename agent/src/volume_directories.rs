@@ -273,7 +273,7 @@ impl VolumeDirectories {
             Some(None) if began(&directory).is_some_and(|began| began < since) => {
                 disk.take_away(&directory)?;
             }
-            None if since != 0 => disk.take_away(&directory)?,
+            None if since != 0 => disk.set_aside(volume)?,
             _ => {}
         }
         let since = known.map_or(since, |known| known.since);
@@ -450,6 +450,19 @@ mod tests {
             agent.find(&Fixture::volume(id)).expect("found");
             assert_eq!(fixture.file(id).exists(), is_kept, "{id}");
         }
+    }
+
+    #[test]
+    fn what_nobody_has_destroyed_is_kept_when_a_new_volume_takes_its_place() {
+        let fixture = Fixture::new();
+        fixture.check(&[("a", 1)], &[]);
+        // the checkpoint is given up
+        forget(fixture.0.path()).expect("forgotten");
+        fixture.check(&[], &["a"]);
+        fixture.check(&[("a", 1), ("b", 2)], &[]);
+        let kept = fs::read_dir(fixture.0.path().join("disk/volumes/.unknown")).expect("listed");
+        let kept = kept.flatten().map(|it| fs::read(it.path().join("file")).expect("read"));
+        assert_eq!(kept.collect::<Vec<_>>(), [b"x"]);
     }
 
     #[test]

@@ -19,8 +19,9 @@ use crate::root::mount_of;
 use crate::shim::file_system::{by_number, open};
 use crate::shim::spec::{Durability, write_file};
 
-/// Among the volumes of a disk: what is to be deleted, and what tells this disk apart from others.
+/// Among the volumes of a disk: what is to be deleted, what nobody has asked to be, and what tells this disk apart from others.
 const TRASH: &str = ".trash";
+const UNKNOWN: &str = ".unknown";
 const DISK: &str = ".disk";
 
 /// A disk, by the directory that the agent has there. Nobody else can put anything in the place of what is in it.
@@ -45,7 +46,9 @@ impl Disk {
             return Err(io::Error::other(format!("{} is not the agent's", path.display())));
         }
         // Made while there is room. For other users volumes may have been open.
-        let _ = DirBuilder::new().mode(0o700).create(place.join(TRASH));
+        for name in [TRASH, UNKNOWN] {
+            let _ = DirBuilder::new().mode(0o700).create(place.join(name));
+        }
         let id = match fs::read_to_string(place.join(DISK)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 name(&place)?;
@@ -75,8 +78,29 @@ impl Disk {
             return Ok(());
         }
         let name = Path::new(TRASH).join(Uuid::new_v4().to_string());
+        self.move_to(directory, &name)?;
+        delete(self.volumes.try_clone()?, vec![name]);
+        Ok(())
+    }
+
+    /// Keeps for the operator what is in the place of a new volume. It may be that of an agent which was given up, and nobody
+    /// has destroyed it.
+    pub(super) fn set_aside(&self, volume: &Volume) -> io::Result<()> {
+        let directory = self.place(volume);
+        if fs::remove_dir(&directory).is_ok() || !directory.exists() {
+            return Ok(());
+        }
+        let name = Path::new(UNKNOWN).join(Uuid::new_v4().to_string());
+        self.move_to(&directory, &name)?;
+        let kept = Path::new("volumes").join(name);
+        tracing::warn!(?volume, kept = %kept.display(), "a new volume begins empty: what was in its place is kept");
+        Ok(())
+    }
+
+    /// Gives a directory this name among the volumes.
+    fn move_to(&self, directory: &Path, name: &Path) -> io::Result<()> {
         let mut is_unlocked = false;
-        while let Err(error) = fs::rename(directory, by_number(&self.volumes).join(&name)) {
+        while let Err(error) = fs::rename(directory, by_number(&self.volumes).join(name)) {
             match error.kind() {
                 // A task has mounted something on it, or made it immutable.
                 ErrorKind::ResourceBusy => {
@@ -89,7 +113,6 @@ impl Disk {
                 _ => return Err(error),
             }
         }
-        delete(self.volumes.try_clone()?, vec![name]);
         Ok(())
     }
 }
