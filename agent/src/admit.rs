@@ -8,12 +8,9 @@ use protocol::agents::to_agent;
 use protocol::v1;
 
 use crate::checkpoint::apply::framework_id;
-use crate::checkpoint::log::Log;
+use crate::checkpoint::log::{Log, TASK_BYTES};
 use crate::checkpoint::state::{State, TaskKey};
 use crate::decide::{Ask, GuestCall, Input};
-
-/// What a task counts for in its framework's share beside what is said of it, in bytes.
-const TASK_BYTES: u64 = 1 << 10;
 
 /// Why no more is to be remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -29,7 +29,10 @@ const SHORT_COMPACT_AFTER: u64 = 512;
 /// Or this many bytes beyond what the state took when it was written the last time, and as many as that.
 const COMPACT_AFTER_BYTES: u64 = 4 << 20;
 /// What is told of a task whatever room there is takes so much, in events and in the state.
-const TASK_BYTES: u64 = 4 << 10;
+const OWED_BYTES: u64 = 4 << 10;
+/// What a task counts for in the share of its framework, beside what is said of it. It is less than what is owed, of which
+/// little is in the files at any time.
+pub(crate) const TASK_BYTES: u64 = 1 << 10;
 /// A framework may always have this part of what is plenty.
 const SHARES: u64 = 4;
 /// Least pause between two times on a disk that is full, on which it is always worth a try.
@@ -205,7 +208,7 @@ impl Log {
             size,
             room,
             coming: BTreeMap::new(),
-            owed_bytes: state.tasks.len() as u64 * TASK_BYTES,
+            owed_bytes: state.tasks.len() as u64 * OWED_BYTES,
             is_short: false,
         };
         Ok((log, state))
@@ -217,7 +220,7 @@ impl Log {
         // A full disk takes long to say so.
         if !self.is_short || bytes + tasks > 0 {
             let (coming, owed) =
-                (self.coming_bytes() + bytes, self.owed_bytes + tasks * TASK_BYTES);
+                (self.coming_bytes() + bytes, self.owed_bytes + tasks * OWED_BYTES);
             self.is_short = !self.room.make(self.size.all(), coming, owed);
             if !self.is_short {
                 *self.coming.entry(self.sent + 1).or_default() += bytes;
@@ -234,8 +237,8 @@ impl Log {
     /// The most that is to be remembered for one framework, in bytes. There is no such limit while there is plenty of room.
     pub(crate) fn share_bytes(&self) -> Option<u64> {
         let plenty = self.room.plenty_bytes();
-        // What is only owed takes less of the files than what is written.
-        let taken = self.size.all() + self.coming_bytes() + self.owed_bytes / 4;
+        let tasks = self.owed_bytes / OWED_BYTES;
+        let taken = self.size.all() + self.coming_bytes() + tasks * TASK_BYTES;
         (taken > plenty).then_some(plenty / SHARES)
     }
 
@@ -253,7 +256,7 @@ impl Log {
         mut events: Vec<Event>,
         state: &State,
     ) -> Result<u64, CheckpointError> {
-        self.owed_bytes = state.tasks.len() as u64 * TASK_BYTES;
+        self.owed_bytes = state.tasks.len() as u64 * OWED_BYTES;
         if events.is_empty() {
             self.coming.remove(&(self.sent + 1));
             return Ok(self.sent);

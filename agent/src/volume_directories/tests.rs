@@ -1,4 +1,3 @@
-
 use super::*;
 
 struct Fixture(tempfile::TempDir);
