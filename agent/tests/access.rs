@@ -1,7 +1,5 @@
 //! Who may ask an agent for what: credentials, access control lists and tokens of executors, on a real agent process.
 
-mod support;
-
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -10,11 +8,13 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskError, TaskRunning};
 use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
-use support::containers::sandbox;
-use support::executor::custom;
-use support::http::{Answer, send};
-use support::{AgentProcess, FakeMaster, connected, poll, task};
 use tempfile::TempDir;
+
+use crate::support;
+use crate::support::containers::sandbox;
+use crate::support::executor::custom;
+use crate::support::http::{Answer, send};
+use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 /// `ops:s` and `web:s`, as HTTP has them.
 const OPS: &str = "Basic b3BzOnM=";

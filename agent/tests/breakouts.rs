@@ -1,8 +1,6 @@
 //! Tasks that try to get at their neighbours and past their limits, on a real agent process and the real kernel. They need
 //! root and Debian's busybox-static, and one of them perl; they say so where they are skipped.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -14,11 +12,12 @@ use protocol::v1::TaskState::{TaskFailed, TaskKilled, TaskRunning};
 use protocol::v1::task_status::Reason;
 use rand::RngExt;
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had};
-use support::cgroups::{self, holding, read};
-use support::containers::{in_container, sandbox, statistics};
-use support::outcome::{end, said};
-use support::{DEADLINE, FakeMaster, connected, poll, task};
+
+use crate::support::busybox::{BUSYBOX, can_be_had};
+use crate::support::cgroups::{self, holding, read};
+use crate::support::containers::{in_container, sandbox, statistics};
+use crate::support::outcome::{end, said};
+use crate::support::{DEADLINE, FakeMaster, connected, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
 const PERL: &str = "/usr/bin/perl";

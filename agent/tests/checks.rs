@@ -1,8 +1,6 @@
 //! Checks that get no answer, and those of a container with a network of its own. The latter need root, and Debian's
 //! busybox-static and containernetworking-plugins; they say so where they are skipped.
 
-mod support;
-
 use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -11,10 +9,11 @@ use std::path::Path;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::{Value, json};
-use support::busybox::{self, BUSYBOX};
-use support::containers::{in_container, sandbox};
-use support::networks::{self, Bridge, network};
-use support::{Heard, connected, poll, task};
+
+use crate::support::busybox::{self, BUSYBOX};
+use crate::support::containers::{in_container, sandbox};
+use crate::support::networks::{self, Bridge, network};
+use crate::support::{Heard, connected, poll, task};
 
 /// A check as JSON says, which begins at once and comes as often as any does.
 fn at_once(mut check: Value) -> Vec<u8> {

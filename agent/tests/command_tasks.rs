@@ -1,7 +1,5 @@
 //! Command tasks on a real agent process, with a master that is none.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use protocol::v1;
@@ -9,7 +7,9 @@ use protocol::v1::TaskState::{
     TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskRunning, TaskStarting,
 };
 use protocol::v1::task_status::Reason;
-use support::{AgentProcess, FRAMEWORK, FakeMaster, task};
+
+use crate::support;
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, task};
 
 /// A script, the states it goes through, and the last update's message and reason.
 async fn check(

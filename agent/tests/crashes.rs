@@ -1,10 +1,8 @@
 //! Agents that are killed at random moments, again and again, while containers of all kinds come and go: nothing is lost,
 //! run twice or left over.
 //!
-//! `MESOLITH_SEED=1 MESOLITH_KILLS=500 cargo test -p agent --test crashes` repeats what a failed run has printed, or goes
+//! `MESOLITH_SEED=1 MESOLITH_KILLS=500 cargo test -p agent crashes::` repeats what a failed run has printed, or goes
 //! on for longer.
-
-mod support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpStream;
@@ -16,13 +14,16 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
-use support::busybox::{self, BUSYBOX, image};
-use support::cgroups::of_containers;
-use support::containers::in_container;
-use support::executor::custom;
-use support::http::post;
-use support::networks::{self, Bridge, network};
-use support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, framework, poll, task};
+
+use crate::support::busybox::{self, BUSYBOX, image};
+use crate::support::cgroups::of_containers;
+use crate::support::containers::in_container;
+use crate::support::executor::custom;
+use crate::support::http::post;
+use crate::support::networks::{self, Bridge, network};
+use crate::support::{
+    AgentProcess, FRAMEWORK, FakeMaster, default_executor, framework, poll, task,
+};
 
 /// How often the agent is killed in an ordinary run.
 const KILLS: u64 = 25;

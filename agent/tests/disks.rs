@@ -1,8 +1,6 @@
 //! Disks: what comes from others and would fill them, so that the agent would end and no task could write. On a real agent
 //! process and small disks in memory. They need root, and say so where they are skipped.
 
-mod support;
-
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -13,11 +11,12 @@ use std::process::Command;
 use nix::sys::statvfs::statvfs;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled};
-use support::busybox::{BUSYBOX, image, save};
-use support::containers::{can_make_namespaces, in_container, sandbox};
-use support::disk::{Disk, files};
-use support::http::get;
-use support::{connected, poll, task};
+
+use crate::support::busybox::{BUSYBOX, image, save};
+use crate::support::containers::{can_make_namespaces, in_container, sandbox};
+use crate::support::disk::{Disk, files};
+use crate::support::http::get;
+use crate::support::{connected, poll, task};
 
 fn fetching(id: &str, uri: impl AsRef<Path>) -> v1::TaskInfo {
     let mut task = task(id, "true");

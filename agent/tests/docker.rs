@@ -1,12 +1,11 @@
 //! What those who come from Docker count on. They need root and Debian's busybox-static, and say so where they are skipped.
 
-mod support;
-
 use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had, save};
-use support::containers::{in_container, output};
-use support::{connected, task};
+
+use crate::support::busybox::{BUSYBOX, can_be_had, save};
+use crate::support::containers::{in_container, output};
+use crate::support::{connected, task};
 
 fn docker(parameters: &[(&str, &str)]) -> Value {
     let parameters = parameters.iter().map(|(key, value)| json!({ "key": key, "value": value }));

@@ -1,7 +1,5 @@
 //! Custom executors: the container is a real process, and the test speaks for it.
 
-mod support;
-
 use std::process::Command;
 
 use protocol::agents::{FrameworkMessage, ShutdownExecutor, from_agent, to_agent};
@@ -11,11 +9,12 @@ use protocol::v1::TaskState::{
 };
 use protocol::v1::task_status::Reason;
 use serde_json::json;
-use support::cgroups::{can_be_had, holding, read};
-use support::executor::{call, connect, custom, say, subscribe, update};
-use support::http::{post, send};
-use support::session::{self, with_limits};
-use support::{AgentProcess, FRAMEWORK, FakeMaster, connected, poll, task};
+
+use crate::support::cgroups::{can_be_had, holding, read};
+use crate::support::executor::{call, connect, custom, say, subscribe, update};
+use crate::support::http::{post, send};
+use crate::support::session::{self, with_limits};
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, connected, poll, task};
 
 /// semantics 192, 193, 199, 200, 260: an update goes back to its executor as soon as it is on disk, and to the
 /// master with what the agent knows of it.

@@ -1,8 +1,6 @@
 //! Tasks that look for what is not theirs, on a real agent process and the real kernel. They need root, and say so
 //! where they are skipped.
 
-mod support;
-
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -13,10 +11,12 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had, image, save};
-use support::containers::{can_make_namespaces, in_container, output, sandbox};
-use support::session::call;
-use support::{AgentProcess, FakeMaster, poll, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::containers::{can_make_namespaces, in_container, output, sandbox};
+use crate::support::session::call;
+use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 /// A master and an agent that has registered with it, with isolators of the test's own.
 async fn connected(work: &Path, isolation: &str) -> (FakeMaster, AgentProcess) {

@@ -1,8 +1,6 @@
 //! The agent's own disk is full, or its checkpoint is. On a real agent process and small disks in memory. They need root, and
 //! say so where they are skipped.
 
-mod support;
-
 use std::fs;
 
 use nix::mount::{MsFlags, mount};
@@ -10,11 +8,12 @@ use protocol::agents::{Launch, Reconcile, Resources, to_agent};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskDropped, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::json;
-use support::containers::{can_make_namespaces, sandbox};
-use support::disk::{Disk, files};
-use support::executor::{call, connect, custom, update};
-use support::http::post;
-use support::{FRAMEWORK, Heard, connected, framework, poll, task};
+
+use crate::support::containers::{can_make_namespaces, sandbox};
+use crate::support::disk::{Disk, files};
+use crate::support::executor::{call, connect, custom, update};
+use crate::support::http::post;
+use crate::support::{FRAMEWORK, Heard, connected, framework, poll, task};
 
 fn labels(bytes: usize) -> v1::Labels {
     v1::Labels { labels: vec![v1::Label { key: "x".repeat(bytes), value: None }] }

@@ -1,19 +1,19 @@
 //! Tasks that use GPUs: other devices under their names, on a real agent process and real cgroups. They need root, and say so
 //! where they are skipped.
 
-mod support;
-
 use std::path::Path;
 use std::time::Duration;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::Value;
-use support::busybox::{BUSYBOX, image, save};
-use support::cgroups::can_be_had;
-use support::containers::{in_container, output};
-use support::http::get;
-use support::{AgentProcess, FakeMaster, poll, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, image, save};
+use crate::support::cgroups::can_be_had;
+use crate::support::containers::{in_container, output};
+use crate::support::http::get;
+use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 /// What no container may use but by these names.
 const DEVICES: [&str; 2] = ["/dev/kmsg", "/dev/cpu_dma_latency"];

@@ -1,7 +1,5 @@
 //! Task groups on a real agent process, with a master that is none.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 
 use protocol::agents::{ShutdownExecutor, from_agent, to_agent};
@@ -12,8 +10,9 @@ use protocol::v1::TaskState::{
 use protocol::v1::task_status::{Reason, Source};
 use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 use serde_json::json;
-use support::http::{get, post};
-use support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, poll, task};
+
+use crate::support::http::{get, post};
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, poll, task};
 
 /// A master and an agent that has registered with it.
 async fn connected(work: &Path) -> (FakeMaster, AgentProcess) {

@@ -1,16 +1,16 @@
 //! The agent's HTTP port beside exchanges recorded from a real Mesos agent: the same statuses,
 //! content types and shapes. `tests/golden/*.jsonl` hold one exchange a line.
 
-mod support;
-
 use std::collections::BTreeSet;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFinished, TaskRunning};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use support::http::{get, post, send};
-use support::{AgentProcess, FRAMEWORK, FakeMaster, task};
+
+use crate::support;
+use crate::support::http::{get, post, send};
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, task};
 
 /// One recorded exchange.
 #[derive(Debug, Deserialize)]

@@ -1,17 +1,17 @@
 //! What the name of an image means, and for how long the agent keeps that. The tests need root and busybox-static, and
 //! one of them skopeo.
 
-mod support;
-
 use std::path::Path;
 
 use protocol::v1::TaskState::{TaskFinished, TaskRunning};
 use serde_json::json;
-use support::busybox::{BUSYBOX, can_be_had, image, save_deep, save_with};
-use support::containers::{in_container, output, sandbox};
-use support::layout::{self, SKOPEO};
-use support::outcome::{end, of_image, refusal, said};
-use support::{AgentProcess, FakeMaster, poll, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save_deep, save_with};
+use crate::support::containers::{in_container, output, sandbox};
+use crate::support::layout::{self, SKOPEO};
+use crate::support::outcome::{end, of_image, refusal, said};
+use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 async fn connected(work: &Path, images: &Path, more: &[&str]) -> (FakeMaster, AgentProcess) {
     let registry = format!("--docker_registry={}", images.display());

@@ -1,15 +1,14 @@
 //! Volumes of containers with an image, which root mounts where their users say. They need root and Debian's busybox-static,
 //! and say so where they are skipped.
 
-mod support;
-
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had, image, save_with};
-use support::containers::{in_container, output, sandbox};
-use support::session::Output;
-use support::{AgentProcess, FakeMaster, connected, task};
 use tempfile::TempDir;
+
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save_with};
+use crate::support::containers::{in_container, output, sandbox};
+use crate::support::session::Output;
+use crate::support::{AgentProcess, FakeMaster, connected, task};
 
 /// An agent that has the image `tiny:1`.
 struct Place {

@@ -1,8 +1,6 @@
 //! Tasks in images, made from busybox. They need root and Debian's busybox-static, and one of them docker-registry and
 //! skopeo; they say so where they are skipped.
 
-mod support;
-
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -10,10 +8,12 @@ use std::process::{Command, Stdio};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had, image, save, save_deep, save_with};
-use support::containers::{in_container, output, sandbox};
-use support::http::post;
-use support::{AgentProcess, FakeMaster, free_port, poll, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save, save_deep, save_with};
+use crate::support::containers::{in_container, output, sandbox};
+use crate::support::http::post;
+use crate::support::{AgentProcess, FakeMaster, free_port, poll, task};
 
 const REGISTRY: &str = "/usr/bin/docker-registry";
 const SKOPEO: &str = "/usr/bin/skopeo";

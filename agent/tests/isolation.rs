@@ -1,8 +1,6 @@
 //! Tasks that try to use more than they may, on a real agent process and the real kernel. They need
 //! root, and say so where they are skipped.
 
-mod support;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,9 +8,10 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
-use support::cgroups::{can_be_had, holding, of_containers, read};
-use support::http::post;
-use support::{AgentProcess, FakeMaster, connected, poll, task};
+
+use crate::support::cgroups::{can_be_had, holding, of_containers, read};
+use crate::support::http::post;
+use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
 /// Memory that a command task has beside what it asked for, in megabytes.

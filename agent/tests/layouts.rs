@@ -1,8 +1,6 @@
 //! The agent's directories where operators have them: on disks of their own, behind links, in other disks. They need root and
 //! Debian's busybox-static, and say so where they are skipped.
 
-mod support;
-
 use std::fs;
 use std::path::Path;
 
@@ -10,10 +8,11 @@ use nix::mount::{MsFlags, mount, umount};
 use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use protocol::v1::command_info::Uri;
 use serde_json::json;
-use support::busybox::{BUSYBOX, can_be_had, image, save};
-use support::containers::{in_container, output};
-use support::disk::{Disk, files};
-use support::{connected, poll, task};
+
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::containers::{in_container, output};
+use crate::support::disk::{Disk, files};
+use crate::support::{connected, poll, task};
 
 fn bind(source: &Path, target: &Path) {
     let none = None::<&str>;

@@ -1,17 +1,16 @@
 //! What the agent's metrics say after real tasks.
 
-mod support;
-
 use std::collections::BTreeMap;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::json;
-use support::http::{get, post};
-use support::outcome::{refusal, said, with_uri};
-use support::server::Server;
-use support::{AgentProcess, connected, poll, task};
+
+use crate::support::http::{get, post};
+use crate::support::outcome::{refusal, said, with_uri};
+use crate::support::server::Server;
+use crate::support::{AgentProcess, connected, poll, task};
 
 /// All that `GET_METRICS` says.
 fn called(agent: &AgentProcess) -> BTreeMap<String, f64> {

@@ -1,18 +1,17 @@
 //! Tasks and executors that come to nothing, and what is told of them.
 
-mod support;
-
 use std::path::Path;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use protocol::v1::task_status::{Reason, Source};
 use serde_json::json;
-use support::cgroups::{can_be_had, of_containers};
-use support::containers::in_container;
-use support::executor::custom;
-use support::outcome::end;
-use support::{FakeMaster, connected, poll, task};
+
+use crate::support::cgroups::{can_be_had, of_containers};
+use crate::support::containers::in_container;
+use crate::support::executor::custom;
+use crate::support::outcome::end;
+use crate::support::{FakeMaster, connected, poll, task};
 
 async fn run(master: &FakeMaster, task: v1::TaskInfo) -> v1::TaskStatus {
     let id = task.task_id.value.clone();

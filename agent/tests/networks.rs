@@ -1,17 +1,17 @@
 //! Tasks in networks of their own, made by real plugins of the Container Network Interface. They need root and
 //! Debian's containernetworking-plugins, and say so where they are skipped.
 
-mod support;
-
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::json;
-use support::containers::{in_container, output};
-use support::networks::{Bridge, can_be_had, network};
-use support::{AgentProcess, FakeMaster, free_port, poll, task};
+
+use crate::support;
+use crate::support::containers::{in_container, output};
+use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::{AgentProcess, FakeMaster, free_port, poll, task};
 
 fn addresses(status: &v1::TaskStatus) -> Vec<String> {
     let container = status.container_status.clone().unwrap_or_default();

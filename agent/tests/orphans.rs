@@ -1,8 +1,6 @@
 //! Containers whose agent lost its directory, or its place: the next agent ends them before it offers anything. What an
 //! agent has left that is merely down runs on.
 
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,10 +10,11 @@ use nix::unistd::Pid;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use redb::{Database, TableDefinition};
 use serde_json::json;
-use support::cgroups::{can_be_had, of_containers};
-use support::containers::in_container;
-use support::networks::{self, Bridge, network};
-use support::{AgentProcess, FakeMaster, connected, poll, task};
+
+use crate::support::cgroups::{can_be_had, of_containers};
+use crate::support::containers::in_container;
+use crate::support::networks::{self, Bridge, network};
+use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 const PLAIN: &[&str] = &["--launcher=posix", "--isolation=posix/cpu,posix/mem"];
 const OWN_PIDS: &[&str] = &["--isolation=cgroups/all,namespaces/pid"];

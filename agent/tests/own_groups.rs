@@ -1,8 +1,6 @@
 //! Limits that an operator sets in the cgroups of a container, where the agent sets none, on a real agent process and the
 //! real kernel. They need root, and say so where they are skipped.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -13,9 +11,10 @@ use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskRunning};
-use support::cgroups::can_be_had;
-use support::containers::sandbox;
-use support::{FakeMaster, connected, poll, skip, task};
+
+use crate::support::cgroups::can_be_had;
+use crate::support::containers::sandbox;
+use crate::support::{FakeMaster, connected, poll, skip, task};
 
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// How many huge pages the machine may make when somebody wants one.

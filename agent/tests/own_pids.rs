@@ -1,15 +1,15 @@
 //! Containers with process ids of their own, on a real agent process and the real kernel. They need root, and say so where
 //! they are skipped.
 
-mod support;
-
 use std::path::Path;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use protocol::v1::task_status::Reason;
-use support::cgroups::can_be_had;
-use support::{connected, default_executor, poll, task};
+
+use crate::support;
+use crate::support::cgroups::can_be_had;
+use crate::support::{connected, default_executor, poll, task};
 
 /// A task that sees the machine's processes.
 fn seeing_all(mut task: v1::TaskInfo) -> v1::TaskInfo {

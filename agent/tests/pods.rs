@@ -1,8 +1,6 @@
 //! Containers with images, volumes and files of their own that clients launch in others, as custom executors do which run
 //! pods: on a real agent process.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -11,11 +9,13 @@ use protocol::v1::TaskState::{TaskFailed, TaskKilled, TaskRunning};
 use protocol::v1::task_status::Reason;
 use protocol::v1::{CheckInfo, CommandInfo, Resource, TaskStatus, check_info};
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, image, save};
-use support::containers::{can_make_namespaces, in_container, sandbox};
-use support::networks::{Bridge, can_be_had, network};
-use support::session::{Output, call, wait, with_limits};
-use support::{AgentProcess, FakeMaster, poll, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, image, save};
+use crate::support::containers::{can_make_namespaces, in_container, sandbox};
+use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::session::{Output, call, wait, with_limits};
+use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 /// A master, an agent with one task, and that one's container.
 async fn with_host(

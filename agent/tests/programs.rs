@@ -1,15 +1,14 @@
 //! Isolators of the operator's own, on a real agent process.
 
-mod support;
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::{Value, json};
-use support::containers::output;
-use support::{AgentProcess, FakeMaster, poll, task};
+
+use crate::support::containers::output;
+use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 /// Notes what it is told, gives each container a tape, and refuses those that want two.
 const TAPES: &str = r#"#!/bin/sh

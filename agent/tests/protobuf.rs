@@ -1,15 +1,14 @@
 //! A custom executor that speaks protobuf: the container is a real process, and the test speaks for it.
 
-mod support;
-
 use protocol::v1;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use protocol::v1::executor::event::Type::{Acknowledged, Kill, Launch, Subscribed};
 use protocol::v1::executor::{Call, call};
-use support::containers::sandbox;
-use support::executor::custom;
-use support::protobuf::{Events, post};
-use support::{FRAMEWORK, connected, poll};
+
+use crate::support::containers::sandbox;
+use crate::support::executor::custom;
+use crate::support::protobuf::{Events, post};
+use crate::support::{FRAMEWORK, connected, poll};
 
 /// No text, and with what ends the length of a record.
 const DATA: &[u8] = b"\xff\0\n\x80";

@@ -1,7 +1,5 @@
 //! Agents that die at any moment, and what the next ones make of it.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -11,8 +9,10 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskDropped, TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use protocol::v1::task_status::Reason;
 use rand::{RngExt, SeedableRng};
-use support::cgroups::{can_be_had, read};
-use support::{AgentProcess, FRAMEWORK, FakeMaster, Heard, connected, poll, task};
+
+use crate::support;
+use crate::support::cgroups::{can_be_had, read};
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, Heard, connected, poll, task};
 
 /// Lines of a file, empty if there is none.
 fn lines(file: &Path) -> Vec<String> {

@@ -1,8 +1,6 @@
 //! Images from a registry that behaves as Docker Hub does: tokens come from a second server, layers from a third, and a
 //! name means images for several kinds of machines. The tests need root, busybox-static and skopeo.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -12,11 +10,13 @@ use base64::prelude::BASE64_STANDARD;
 use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had, image};
-use support::layout::{self, SKOPEO};
-use support::outcome::{of_image, refusal, said};
-use support::server::{Asked, Server, redirect};
-use support::{AgentProcess, FakeMaster};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, can_be_had, image};
+use crate::support::layout::{self, SKOPEO};
+use crate::support::outcome::{of_image, refusal, said};
+use crate::support::server::{Asked, Server, redirect};
+use crate::support::{AgentProcess, FakeMaster};
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const LOGIN: &str = "me:secret";

@@ -1,8 +1,6 @@
 //! Tasks that try to do more than they may, on a real agent process and the real kernel. They need root, and say so
 //! where they are skipped.
 
-mod support;
-
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -12,10 +10,12 @@ use nix::unistd::User;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use serde_json::{Value, json};
-use support::containers::{can_make_namespaces, in_container, output, sandbox};
-use support::executor::custom;
-use support::session::{Output, call, wait};
-use support::{connected, task};
+
+use crate::support;
+use crate::support::containers::{can_make_namespaces, in_container, output, sandbox};
+use crate::support::executor::custom;
+use crate::support::session::{Output, call, wait};
+use crate::support::{connected, task};
 
 fn as_nobody(mut task: v1::TaskInfo) -> v1::TaskInfo {
     task.command.as_mut().expect("a command").user = Some("nobody".to_owned());

@@ -1,18 +1,18 @@
 //! The same task in a container of ours and in one of crun or runc: what it finds there has to be the same. It needs root
 //! and Debian's busybox-static and crun or runc, and says so where it is skipped.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use protocol::v1;
 use protocol::v1::TaskState::TaskFinished;
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, image, save};
-use support::containers::{can_make_namespaces, in_container, output};
-use support::oci::{Bundle, runtimes};
-use support::{AgentProcess, FakeMaster, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, image, save};
+use crate::support::containers::{can_make_namespaces, in_container, output};
+use crate::support::oci::{Bundle, runtimes};
+use crate::support::{AgentProcess, FakeMaster, task};
 
 /// Prints what the kernel says of a container from inside.
 const LOOK: &str = "cd /proc/self; for kind in cgroup ipc mnt net pid user uts; do \

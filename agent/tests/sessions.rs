@@ -1,8 +1,6 @@
 //! Containers that clients launch in those of tasks, and what passes between them: on a real agent process, with real
 //! terminals.
 
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -10,9 +8,11 @@ use std::time::Duration;
 use protocol::v1::TaskState::{TaskFinished, TaskKilled, TaskRunning};
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
-use support::containers::can_make_namespaces;
-use support::session::{Input, Output, call, try_call, wait, with_limits};
-use support::{FakeMaster, connected, poll, task};
+
+use crate::support;
+use crate::support::containers::can_make_namespaces;
+use crate::support::session::{Input, Output, call, try_call, wait, with_limits};
+use crate::support::{FakeMaster, connected, poll, task};
 
 /// Runs a task, and names its container.
 async fn running(master: &FakeMaster, id: &str, script: &str) -> String {

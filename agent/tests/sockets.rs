@@ -1,17 +1,16 @@
 //! Executors that reach their agent by a Unix socket alone. They are real programs, and need root and Debian's
 //! busybox-static and python3.
 
-mod support;
-
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, can_be_had, image, save};
-use support::executor::custom;
-use support::{AgentProcess, connected};
+
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::executor::custom;
+use crate::support::{AgentProcess, connected};
 
 const PYTHON: &str = "/usr/bin/python3";
 const EXECUTOR: &str = include_str!("support/executor.py");

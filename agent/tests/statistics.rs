@@ -1,8 +1,6 @@
 //! What an agent tells of the disk, the network and the memory that containers use, on the real kernel. Tests say so
 //! where they are skipped.
 
-mod support;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,10 +9,12 @@ use std::path::Path;
 use protocol::v1;
 use protocol::v1::TaskState::TaskRunning;
 use serde_json::{Value, json};
-use support::containers::{in_container, statistics};
-use support::http::get;
-use support::networks::{Bridge, can_be_had, network};
-use support::{AgentProcess, connected, poll, task};
+
+use crate::support;
+use crate::support::containers::{in_container, statistics};
+use crate::support::http::get;
+use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::{AgentProcess, connected, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
 

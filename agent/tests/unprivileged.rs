@@ -1,16 +1,15 @@
 //! An agent that is not root's. The test has to be, and says so where it is skipped.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::chown;
 
 use nix::unistd::User;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskDropped, TaskFinished, TaskKilled, TaskRunning};
-use support::cgroups::can_be_had;
-use support::containers::output;
-use support::{AgentProcess, DEADLINE, FakeMaster, task};
+
+use crate::support::cgroups::can_be_had;
+use crate::support::containers::output;
+use crate::support::{AgentProcess, DEADLINE, FakeMaster, task};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_of_another_user_says_what_it_lacks_and_runs_tasks_as_him() {

@@ -1,7 +1,5 @@
 //! URIs whose servers send the agent elsewhere, or keep it waiting.
 
-mod support;
-
 use std::convert::Infallible;
 use std::net::TcpListener;
 
@@ -9,10 +7,11 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use http::StatusCode;
-use support::containers::sandbox;
-use support::outcome::{refusal, said, with_uri};
-use support::server::{Asked, Server, redirect};
-use support::{connected, task};
+
+use crate::support::containers::sandbox;
+use crate::support::outcome::{refusal, said, with_uri};
+use crate::support::server::{Asked, Server, redirect};
+use crate::support::{connected, task};
 
 /// `/<n>/file` is so many redirects away.
 fn count_down(asked: &Asked) -> Response {

@@ -1,8 +1,6 @@
 //! Volumes on disks of their own, which may be mounted late, or never answer. On a real agent process. They need root, and say
 //! so where they are skipped.
 
-mod support;
-
 use std::fs::{self, File};
 use std::io::Write;
 use std::net::TcpStream;
@@ -13,10 +11,12 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::{Value, json};
-use support::containers::{can_make_namespaces, output, sandbox};
-use support::disk::Disk;
-use support::http::get;
-use support::{connected, task};
+
+use crate::support;
+use crate::support::containers::{can_make_namespaces, output, sandbox};
+use crate::support::disk::Disk;
+use crate::support::http::get;
+use crate::support::{connected, task};
 
 fn scalar(name: &str, value: u32) -> Value {
     json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } })

@@ -1,8 +1,6 @@
 //! Tasks that write more than they asked for, on a real XFS with project quotas. They need root, mkfs.xfs and a kernel that has
 //! such quotas, and say so where they are skipped; `tests/unified/run` brings a kernel along.
 
-mod support;
-
 use std::fs::{self, read_to_string};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,9 +10,11 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
-use support::busybox::{BUSYBOX, image, save};
-use support::containers::{in_container, sandbox, statistics};
-use support::{AgentProcess, FakeMaster, poll, task};
+
+use crate::support;
+use crate::support::busybox::{BUSYBOX, image, save};
+use crate::support::containers::{in_container, sandbox, statistics};
+use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
 /// mkfs.xfs refuses to make smaller ones.

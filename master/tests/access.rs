@@ -1,7 +1,5 @@
 //! Who may ask for what: credentials and access control lists, as operators give them.
 
-mod world;
-
 use std::time::Duration;
 
 use protocol::access::Credential;
@@ -10,10 +8,11 @@ use protocol::quorum::IdentifyRequest;
 use protocol::rpc;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::http::{Answer, get, open, request, send, try_get};
-use world::scheduler::{Scheduler, info};
+
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::http::{Answer, get, open, request, send, try_get};
+use crate::world::scheduler::{Scheduler, info};
 
 /// `ops:s` and `web:s`, as HTTP has them.
 const OPS: &str = "Basic b3BzOnM=";

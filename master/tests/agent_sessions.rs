@@ -1,12 +1,12 @@
 //! Agents that fall silent, leave, and are told what to start.
 
-mod world;
-
 use protocol::agents::{ExecutorExited, FrameworkStopped, Hello, Unregister, from_agent, to_agent};
 use serde_json::{Value, json};
-use world::agent::{Agent, hello};
-use world::scheduler::{Scheduler, info};
-use world::{Cluster, eventually};
+
+use crate::world;
+use crate::world::agent::{Agent, hello};
+use crate::world::scheduler::{Scheduler, info};
+use crate::world::{Cluster, eventually};
 
 async fn gauge(address: &str, name: &str) -> Option<f64> {
     world::http::get(address, "/metrics/snapshot").await.json()[name].as_f64()

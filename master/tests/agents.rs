@@ -1,15 +1,14 @@
 //! What operators do to agents, over real sockets.
 
-mod world;
-
 use protocol::agents::{Hello, to_agent};
 use protocol::held::HeldAgents;
 use protocol::v1::TaskState;
 use serde_json::{Value, json};
-use world::agent::{Agent, hello, report};
-use world::http::{get, request, send};
-use world::scheduler::{Scheduler, info, operator};
-use world::{Cluster, eventually};
+
+use crate::world::agent::{Agent, hello, report};
+use crate::world::http::{get, request, send};
+use crate::world::scheduler::{Scheduler, info, operator};
+use crate::world::{Cluster, eventually};
 
 const HAS: &str = "cpus:4;mem:1024";
 

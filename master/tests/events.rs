@@ -1,14 +1,14 @@
 //! The stream of every decision, from any index, at any master.
 
-mod world;
-
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use journal::testing::{damage, files};
 use serde_json::Value;
-use world::agent::{Agent, hello};
-use world::scheduler::{Scheduler, info};
-use world::{Cluster, DEADLINE, http};
+
+use crate::world;
+use crate::world::agent::{Agent, hello};
+use crate::world::scheduler::{Scheduler, info};
+use crate::world::{Cluster, DEADLINE, http};
 
 /// Someone who listens.
 struct Listener {

@@ -1,7 +1,5 @@
 //! Task groups, over real sockets.
 
-mod world;
-
 use std::collections::BTreeSet;
 
 use protocol::agents::{
@@ -9,9 +7,10 @@ use protocol::agents::{
 };
 use protocol::v1::{TaskInfo, TaskState, TaskStatus, task_status};
 use serde_json::{Value, json};
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::scheduler::{Scheduler, info, operator};
+
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::scheduler::{Scheduler, info, operator};
 
 const HAS: &str = "cpus:4;mem:1024;disk:1024";
 

@@ -1,14 +1,14 @@
 //! Requests by the book, and requests that are not: statuses, headers and bodies.
 
-mod world;
-
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::http::{Answer, get, post, request, send};
-use world::scheduler::{Scheduler, info, operator};
+
+use crate::world;
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::http::{Answer, get, post, request, send};
+use crate::world::scheduler::{Scheduler, info, operator};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 const HEALTH: &str = r#"{"type":"GET_HEALTH"}"#;

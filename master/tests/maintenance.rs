@@ -1,13 +1,13 @@
 //! Maintenance over real sockets: planned, asked for, carried out and over.
 
-mod world;
-
 use protocol::agents::{Hello, to_agent};
 use serde_json::{Value, json};
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::http::{get, post};
-use world::scheduler::{Scheduler, info, operator};
+
+use crate::world;
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::http::{get, post};
+use crate::world::scheduler::{Scheduler, info, operator};
 
 const HAS: &str = "cpus:4;mem:1024";
 

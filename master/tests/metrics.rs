@@ -1,16 +1,15 @@
 //! Metrics: the names that tools know, what each is documented to be, and that counters of the cluster
 //! go on with another leader.
 
-mod world;
-
 use std::collections::BTreeMap;
 
 use protocol::v1::TaskState;
 use serde_json::json;
-use world::agent::{Agent, hello};
-use world::http::get;
-use world::scheduler::{Scheduler, info, operator};
-use world::{Cluster, eventually};
+
+use crate::world::agent::{Agent, hello};
+use crate::world::http::get;
+use crate::world::scheduler::{Scheduler, info, operator};
+use crate::world::{Cluster, eventually};
 
 /// surface 37 at P0 and P1, as far as names do not vary.
 const NAMES: &str = "

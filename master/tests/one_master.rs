@@ -1,13 +1,13 @@
 //! The life of a task on one master, over real sockets.
 
-mod world;
-
 use protocol::agents::to_agent;
 use protocol::v1::TaskState;
 use serde_json::json;
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::scheduler::{Scheduler, info};
+
+use crate::world;
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::scheduler::{Scheduler, info};
 
 /// semantics 54, 78, 85
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,12 +1,12 @@
 //! Reservations and volumes over real sockets: what schedulers and operators ask, and hear of it.
 
-mod world;
-
 use protocol::agents::{Confirm, from_agent};
 use serde_json::{Value, json};
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::scheduler::{Scheduler, info, operator};
+
+use crate::world;
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::scheduler::{Scheduler, info, operator};
 
 const AGENT_HAS: &str = "cpus:4;mem:1024;disk:1000";
 

@@ -1,13 +1,12 @@
 //! What operators ask over the v1 API and over the endpoints from before it, and what they are sent.
 
-mod world;
-
 use protocol::v1::TaskState;
 use serde_json::{Value, json};
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::http::{get, request, send};
-use world::scheduler::{Scheduler, info, operator};
+
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::http::{get, request, send};
+use crate::world::scheduler::{Scheduler, info, operator};
 
 const HAS: &str = "cpus:4;mem:1024;disk:100;ports:[31000-32000];cpus(db):1";
 const DOMAIN: &str = r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}"#;

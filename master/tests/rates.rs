@@ -1,13 +1,12 @@
 //! Rates of principals: calls that come too fast wait, and are refused when too many wait.
 
-mod world;
-
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::scheduler::{Scheduler, info};
+
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::scheduler::{Scheduler, info};
 
 fn revive() -> Value {
     json!({"type": "REVIVE"})

@@ -1,14 +1,14 @@
 //! Operators' streams that go on where they were lost, at any master.
 
-mod world;
-
 use std::path::Path;
 
 use serde_json::{Value, json};
-use world::Cluster;
-use world::agent::{Agent, hello};
-use world::http::{request, send};
-use world::scheduler::{Scheduler, info};
+
+use crate::world;
+use crate::world::Cluster;
+use crate::world::agent::{Agent, hello};
+use crate::world::http::{request, send};
+use crate::world::scheduler::{Scheduler, info};
 
 /// The next event that is no heartbeat.
 async fn next(stream: &mut Scheduler) -> Value {

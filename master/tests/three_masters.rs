@@ -1,16 +1,15 @@
 //! Three masters: redirects of the followers, and what survives the loss of the leader.
 
-mod world;
-
 use protocol::agents::{Hello, to_agent};
 use protocol::quorum::{ChangeRequest, ShowRequest, change_request};
 use protocol::rpc;
 use protocol::v1::TaskState;
 use serde_json::json;
-use world::agent::{Agent, hello, report};
-use world::http::{Answer, get, post, request, send};
-use world::scheduler::{Scheduler, info};
-use world::{Cluster, eventually};
+
+use crate::world::agent::{Agent, hello, report};
+use crate::world::http::{Answer, get, post, request, send};
+use crate::world::scheduler::{Scheduler, info};
+use crate::world::{Cluster, eventually};
 
 /// semantics 32, 33, 295, 319
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -98,6 +98,22 @@ fn every_source_file_says_what_it_is_for() {
     check("files begin with their purpose", &silent);
 }
 
+/// Where the tests of a crate are one program, a file that this does not name would be run by nobody.
+#[test]
+fn no_file_of_tests_is_left_out() {
+    let mut left_out = Vec::new();
+    for main in files(&root(), &["main.rs"]).iter().filter(|it| it.ends_with("tests/main.rs")) {
+        let (folder, named) = (main.parent().expect("a folder"), lines(main));
+        for path in files(folder, &[".rs"]).iter().filter(|it| it.parent() == Some(folder)) {
+            let name = path.file_stem().expect("a name").to_string_lossy();
+            if path != main && !named.contains(&format!("mod {name};")) {
+                left_out.push(shown(path));
+            }
+        }
+    }
+    check("tests/main.rs names all files beside it", &left_out);
+}
+
 /// Words in backquotes that look like paths below the root: `statemachine/src/event.rs`.
 fn paths(line: &str) -> Vec<&str> {
     let quoted = line.split('`').skip(1).step_by(2);

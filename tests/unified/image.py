@@ -1,7 +1,7 @@
 """Packs what tests of the agent need into the memory image that a Linux kernel starts from.
 
-Reads the messages of `cargo test --no-run` and prints the names of the tests. Arguments: the image to write, the directory of
-the kernel's modules, and tests to run.
+Reads the messages of `cargo test --no-run`. Arguments: the image to write, the directory of the kernel's modules, and tests
+to run.
 """
 
 import glob
@@ -43,18 +43,16 @@ sleep 60
 def main():
     image, modules, wanted = sys.argv[1], sys.argv[2], sys.argv[3:]
     binaries = [it["executable"] for it in map(json.loads, sys.stdin) if it.get("executable")]
-    tests = [it for it in binaries if os.path.dirname(it).endswith("/deps")]
+    (tests,) = [it for it in binaries if os.path.dirname(it).endswith("/deps")]
     found = [which(name) for name in PROGRAMS]
     files = {path: read(path) for path in found + libraries(binaries + found) + FILES}
     files.update((path, stripped(path, f"{image}.stripped")) for path in binaries)
     names = [os.path.basename(path) for path in MODULES]
     files.update((f"/modules/{name}", read(f"{modules}/{path}")) for name, path in zip(names, MODULES))
-    runs = [" ".join([test, "--test-threads=2"] + wanted) + " || failed=1" for test in tests]
-    command = "; ".join(["failed=0", *runs, "[ $failed = 0 ]"])
+    command = " ".join([tests, "--test-threads=2", *wanted])
     files["/init"] = INIT.format(command=command, modules=" ".join(names)).encode()
     with open(image, "wb") as out:
         pack(out, files)
-    print(*map(os.path.basename, tests))
 
 
 def which(name):

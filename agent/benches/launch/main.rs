@@ -4,6 +4,7 @@
 //! Words after `--` choose parts: `one`, `many`, `idle`, `others`.
 
 mod others;
+#[expect(dead_code, unused_imports, reason = "it is the tests' own, and a part of it serves here")]
 #[path = "../../tests/support/mod.rs"]
 mod support;
 
@@ -113,7 +114,7 @@ async fn many() {
         }
         wait_all(&master, TOGETHER, TaskKilled).await;
         gone.push(started.elapsed());
-        own.push(agent.processor_time() / TOGETHER as u32);
+        own.push(processor_time(&agent) / TOGETHER as u32);
     }
     report_times("1,000 programs started without containers: running after", bare);
     report_times("1,000 containers launched together: running after", running);
@@ -167,9 +168,9 @@ async fn idle() {
         .collect();
     let mean = memory.iter().sum::<u64>() / memory.len().max(1) as u64;
     report(&format!("memory of a shim that nobody else has: {mean} KiB (of {})", memory.len()));
-    let before = agent.processor_time();
+    let before = processor_time(&agent);
     tokio::time::sleep(IDLE_TIME).await;
-    let used = agent.processor_time().saturating_sub(before);
+    let used = processor_time(&agent).saturating_sub(before);
     let share = used.as_secs_f64() / IDLE_TIME.as_secs_f64() * 100.0;
     report(&format!("processor time of an agent with 500 idle containers: {share:.2} %"));
     let started = Instant::now();
@@ -182,6 +183,16 @@ async fn idle() {
     let metrics = get(agent.port, "/metrics/snapshot").json();
     let recovery = metrics["slave/recovery_time_secs"].as_f64().expect("a time");
     report_time("of that, to find the containers again:", Duration::from_secs_f64(recovery));
+}
+
+/// That of the agent itself, without its shims and containers.
+fn processor_time(agent: &AgentProcess) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", agent.pid()));
+    let stat = stat.expect("a running agent");
+    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split(' ').collect();
+    // A tick is 10 ms on every Linux that we know.
+    let ticks = fields.iter().skip(12).take(2).filter_map(|field| field.parse::<u64>().ok());
+    Duration::from_millis(ticks.sum::<u64>() * 10)
 }
 
 fn private_kilobytes(pid: i64) -> Option<u64> {

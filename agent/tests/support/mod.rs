@@ -1,5 +1,4 @@
 //! A master that is none, agents that are real processes, and what the two are given.
-#![allow(dead_code, unused_imports, reason = "each test file uses a part of it")]
 
 mod agent;
 pub(crate) mod busybox;

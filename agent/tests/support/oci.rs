@@ -47,7 +47,8 @@ impl Bundle {
         // crun refuses machines that have cgroups of both kinds
         let script = format!("umount -l /sys/fs/cgroup/unified 2> /dev/null; {script}");
         let mut command = Command::new("unshare");
-        let output = command.args(["--mount", "sh", "-c", &script]).current_dir(&self.0).output();
+        let output =
+            command.args(["--mount", "sh", "-c", &script]).current_dir(self.path()).output();
         output.expect("unshare")
     }
 }

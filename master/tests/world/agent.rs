@@ -13,16 +13,16 @@ use tonic::Streaming;
 use super::DEADLINE;
 
 /// An agent with a session.
-pub struct Agent {
-    pub id: String,
-    pub welcome: Welcome,
+pub(crate) struct Agent {
+    pub(crate) id: String,
+    pub(crate) welcome: Welcome,
     sender: mpsc::Sender<FromAgent>,
     receiver: Streaming<ToAgent>,
     updates: u8,
 }
 
 /// What an agent with these resources says at first.
-pub fn hello(resources: &str) -> Hello {
+pub(crate) fn hello(resources: &str) -> Hello {
     let capability =
         |it: agent_info::capability::Type| agent_info::Capability { r#type: Some(it as i32) };
     Hello {
@@ -49,7 +49,7 @@ pub fn hello(resources: &str) -> Hello {
 
 impl Agent {
     /// Says hello, and gives the first answer.
-    pub async fn try_connect(
+    pub(crate) async fn try_connect(
         address: &str,
         hello: Hello,
     ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {
@@ -57,7 +57,7 @@ impl Agent {
     }
 
     /// The same as somebody who may have to prove who he is.
-    pub async fn try_connect_by(
+    pub(crate) async fn try_connect_by(
         way: &rpc::Way,
         address: &str,
         hello: Hello,
@@ -74,19 +74,19 @@ impl Agent {
     }
 
     /// Says hello, and waits to be welcome.
-    pub async fn connect(address: &str, hello: Hello) -> Self {
+    pub(crate) async fn connect(address: &str, hello: Hello) -> Self {
         let (sender, receiver, first) = Self::try_connect(address, hello).await;
         let Some(to_agent::Message::Welcome(welcome)) = first else { panic!("{first:?}") };
         Self { id: welcome.agent_id.clone(), welcome, sender, receiver, updates: 0 }
     }
 
     /// Sends a message.
-    pub async fn say(&self, message: from_agent::Message) {
+    pub(crate) async fn say(&self, message: from_agent::Message) {
         self.sender.send(FromAgent { message: Some(message) }).await.expect("a session");
     }
 
     /// The next directive; pings are answered, totals of resources passed over.
-    pub async fn next(&mut self) -> Option<to_agent::Message> {
+    pub(crate) async fn next(&mut self) -> Option<to_agent::Message> {
         loop {
             match self.any().await? {
                 to_agent::Message::Resources(_) | to_agent::Message::Draining(_) => {}
@@ -97,7 +97,7 @@ impl Agent {
 
     /// The number of the newest directive that tells its resources, after which they hold a
     /// reservation.
-    pub async fn reserved(&mut self) -> u64 {
+    pub(crate) async fn reserved(&mut self) -> u64 {
         loop {
             match self.any().await.expect("the stream goes on") {
                 to_agent::Message::Resources(told)
@@ -121,7 +121,7 @@ impl Agent {
     }
 
     /// The next directive, which must be a launch.
-    pub async fn launch(&mut self) -> Launch {
+    pub(crate) async fn launch(&mut self) -> Launch {
         match self.next().await {
             Some(to_agent::Message::Launch(launch)) => *launch,
             other => panic!("expected a launch, got {other:?}"),
@@ -129,7 +129,7 @@ impl Agent {
     }
 
     /// The next directive, which must be the launch of a group.
-    pub async fn launch_group(&mut self) -> LaunchGroup {
+    pub(crate) async fn launch_group(&mut self) -> LaunchGroup {
         match self.next().await {
             Some(to_agent::Message::LaunchGroup(launch)) => *launch,
             other => panic!("expected the launch of a group, got {other:?}"),
@@ -137,7 +137,7 @@ impl Agent {
     }
 
     /// Reports a state of a launched task.
-    pub async fn report(&mut self, launch: &Launch, state: TaskState) {
+    pub(crate) async fn report(&mut self, launch: &Launch, state: TaskState) {
         self.updates += 1;
         let task = launch.task.as_ref().expect("a task");
         let framework = launch.framework.as_ref().expect("a framework");
@@ -159,7 +159,7 @@ impl Agent {
 }
 
 /// What an agent reports of a task that it took.
-pub fn report(launch: &Launch, state: TaskState) -> TaskReport {
+pub(crate) fn report(launch: &Launch, state: TaskState) -> TaskReport {
     let framework = launch.framework.as_ref().and_then(|it| it.id.clone()).expect("an id");
     TaskReport {
         framework_id: framework.value,

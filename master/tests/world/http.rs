@@ -9,29 +9,29 @@ use tokio::net::TcpStream;
 
 /// An answer, whole.
 #[derive(Debug)]
-pub struct Answer {
-    pub status: u16,
-    pub headers: HeaderMap,
-    pub body: Bytes,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
 }
 
 impl Answer {
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    pub fn json(&self) -> serde_json::Value {
+    pub(crate) fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body)
             .unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
 
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 }
 
 /// Sends a request over a connection of its own, and gives the answer before its body.
-pub async fn open(
+pub(crate) async fn open(
     address: &str,
     request: Request<Full<Bytes>>,
 ) -> Result<http::Response<Incoming>, hyper::Error> {
@@ -46,7 +46,7 @@ pub async fn open(
 }
 
 /// Sends a request and reads the answer whole.
-pub async fn send(address: &str, request: Request<Full<Bytes>>) -> Answer {
+pub(crate) async fn send(address: &str, request: Request<Full<Bytes>>) -> Answer {
     let response = open(address, request).await.expect("an answer");
     let (parts, body) = response.into_parts();
     let body = body.collect().await.expect("a body").to_bytes();
@@ -54,12 +54,12 @@ pub async fn send(address: &str, request: Request<Full<Bytes>>) -> Answer {
 }
 
 /// GET.
-pub async fn get(address: &str, path: &str) -> Answer {
+pub(crate) async fn get(address: &str, path: &str) -> Answer {
     send(address, request("GET", path, &[], "")).await
 }
 
 /// GET from a master that may not be there.
-pub async fn try_get(address: &str, path: &str) -> Option<Answer> {
+pub(crate) async fn try_get(address: &str, path: &str) -> Option<Answer> {
     drop(TcpStream::connect(address).await.ok()?);
     let response = open(address, request("GET", path, &[], "")).await.ok()?;
     let (parts, body) = response.into_parts();
@@ -68,13 +68,13 @@ pub async fn try_get(address: &str, path: &str) -> Option<Answer> {
 }
 
 /// POST of JSON.
-pub async fn post(address: &str, path: &str, body: &str) -> Answer {
+pub(crate) async fn post(address: &str, path: &str, body: &str) -> Answer {
     send(address, request("POST", path, &[("content-type", "application/json")], body.to_owned()))
         .await
 }
 
 /// A request.
-pub fn request(
+pub(crate) fn request(
     method: &str,
     path: &str,
     headers: &[(&str, &str)],

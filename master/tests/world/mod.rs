@@ -1,9 +1,8 @@
 //! Whole masters in one process on loopback, with a scheduler and an agent that the test plays.
-#![allow(dead_code, unreachable_pub, reason = "each test file uses its own part of the world")]
 
-pub mod agent;
-pub mod http;
-pub mod scheduler;
+pub(crate) mod agent;
+pub(crate) mod http;
+pub(crate) mod scheduler;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -17,16 +16,16 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 /// How long anything may take that should happen soon.
-pub const DEADLINE: Duration = Duration::from_secs(30);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Masters that run.
-pub struct Cluster {
-    pub masters: Vec<Running>,
+pub(crate) struct Cluster {
+    pub(crate) masters: Vec<Running>,
 }
 
 /// One master.
-pub struct Running {
-    pub address: String,
+pub(crate) struct Running {
+    pub(crate) address: String,
     dir: TempDir,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<Result<(), master::RunError>>,
@@ -53,12 +52,12 @@ async fn listen() -> TcpListener {
 
 impl Cluster {
     /// Starts `size` masters that form a quorum.
-    pub async fn start(size: usize) -> Self {
+    pub(crate) async fn start(size: usize) -> Self {
         Self::start_with(size, &[]).await
     }
 
     /// The same with more flags.
-    pub async fn start_with(size: usize, flags: &[&str]) -> Self {
+    pub(crate) async fn start_with(size: usize, flags: &[&str]) -> Self {
         let mut listeners = Vec::new();
         for _ in 0..size {
             listeners.push(listen().await);
@@ -74,7 +73,7 @@ impl Cluster {
     }
 
     /// Address of the master that serves, once one does.
-    pub async fn leader(&self) -> String {
+    pub(crate) async fn leader(&self) -> String {
         let deadline = Instant::now() + DEADLINE;
         loop {
             for master in &self.masters {
@@ -89,7 +88,7 @@ impl Cluster {
     }
 
     /// Starts the master at `address`, stopped before, on a directory that knows nothing.
-    pub async fn start_blank(&self, address: &str, flags: &[&str]) -> Running {
+    pub(crate) async fn start_blank(&self, address: &str, flags: &[&str]) -> Running {
         let listener = TcpListener::bind(address).await.expect("its port is free again");
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut list: Vec<_> = self.masters.iter().map(|it| it.address.as_str()).collect();
@@ -98,7 +97,7 @@ impl Cluster {
     }
 
     /// Stops a master that is alone, and starts it again after a `change` to its directory.
-    pub async fn restart(&mut self, flags: &[&str], change: impl FnOnce(&Path)) {
+    pub(crate) async fn restart(&mut self, flags: &[&str], change: impl FnOnce(&Path)) {
         let master = self.masters.remove(0);
         let (address, dir) = (master.address.clone(), master.stop().await);
         change(dir.path());
@@ -108,7 +107,7 @@ impl Cluster {
     }
 
     /// Stops the master at `address`, as a crash would for the others.
-    pub async fn stop(&mut self, address: &str) {
+    pub(crate) async fn stop(&mut self, address: &str) {
         let at = self.masters.iter().position(|it| it.address == address).expect("known");
         self.masters.remove(at).stop().await;
     }
@@ -116,7 +115,7 @@ impl Cluster {
 
 impl Running {
     /// Its work directory.
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
 
@@ -150,7 +149,7 @@ impl Running {
     }
 
     /// How it ends by itself.
-    pub async fn end(self) -> Result<(), master::RunError> {
+    pub(crate) async fn end(self) -> Result<(), master::RunError> {
         self.task.await.expect("no panic")
     }
 
@@ -163,7 +162,10 @@ impl Running {
 }
 
 /// Waits for a condition.
-pub async fn eventually<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
+pub(crate) async fn eventually<F: Future<Output = bool>>(
+    what: &str,
+    mut condition: impl FnMut() -> F,
+) {
     let deadline = Instant::now() + DEADLINE;
     while !condition().await {
         assert!(Instant::now() < deadline, "waited in vain for {what}");

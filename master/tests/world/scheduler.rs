@@ -10,10 +10,10 @@ use super::DEADLINE;
 use super::http::{Answer, open, post, request, send};
 
 /// A subscribed framework.
-pub struct Scheduler {
-    pub address: String,
-    pub stream_id: String,
-    pub framework_id: String,
+pub(crate) struct Scheduler {
+    pub(crate) address: String,
+    pub(crate) stream_id: String,
+    pub(crate) framework_id: String,
     /// How it proves who it is, if it does.
     authorization: Option<&'static str>,
     body: Incoming,
@@ -21,7 +21,7 @@ pub struct Scheduler {
 }
 
 /// A framework with one role and the usual capabilities.
-pub fn info(name: &str) -> Value {
+pub(crate) fn info(name: &str) -> Value {
     json!({"user": "nobody", "name": name, "roles": ["test"], "failover_timeout": 60.0,
         "capabilities": [{"type": "MULTI_ROLE"}, {"type": "PARTITION_AWARE"},
             {"type": "RESERVATION_REFINEMENT"}]})
@@ -29,12 +29,12 @@ pub fn info(name: &str) -> Value {
 
 impl Scheduler {
     /// Subscribes, and waits for SUBSCRIBED.
-    pub async fn subscribe(address: &str, info: Value) -> Self {
+    pub(crate) async fn subscribe(address: &str, info: Value) -> Self {
         Self::try_subscribe(address, info).await.subscribed().await
     }
 
     /// Waits for SUBSCRIBED.
-    pub async fn subscribed(self) -> Self {
+    pub(crate) async fn subscribed(self) -> Self {
         let mut scheduler = self;
         let event = scheduler.next().await.expect("an event");
         assert_eq!(event["type"], "SUBSCRIBED", "{event}");
@@ -46,12 +46,12 @@ impl Scheduler {
     }
 
     /// Opens an operator's stream of events.
-    pub async fn watch(address: &str) -> Self {
+    pub(crate) async fn watch(address: &str) -> Self {
         Self::watch_with(address, &[]).await
     }
 
     /// The same from a position on.
-    pub async fn watch_after(address: &str, position: &str) -> Self {
+    pub(crate) async fn watch_after(address: &str, position: &str) -> Self {
         let wait = ("mesolith-wait", "30secs");
         Self::watch_with(address, &[("mesolith-after", position), wait]).await
     }
@@ -72,12 +72,12 @@ impl Scheduler {
     }
 
     /// Sends SUBSCRIBE, and opens the stream whatever it says.
-    pub async fn try_subscribe(address: &str, info: Value) -> Self {
+    pub(crate) async fn try_subscribe(address: &str, info: Value) -> Self {
         Self::subscribe_as(None, address, info).await
     }
 
     /// The same as somebody who proves who he is.
-    pub async fn subscribe_as(
+    pub(crate) async fn subscribe_as(
         authorization: Option<&'static str>,
         address: &str,
         info: Value,
@@ -104,7 +104,7 @@ impl Scheduler {
     }
 
     /// The next event; none when the stream ends. One chunk is exactly one record.
-    pub async fn next(&mut self) -> Option<Value> {
+    pub(crate) async fn next(&mut self) -> Option<Value> {
         if let Some(skipped) = self.skipped.pop_front() {
             return Some(skipped);
         }
@@ -123,7 +123,7 @@ impl Scheduler {
     }
 
     /// The next event of this type; others are kept for later.
-    pub async fn expect(&mut self, r#type: &str) -> Value {
+    pub(crate) async fn expect(&mut self, r#type: &str) -> Value {
         let kept = self.skipped.iter().position(|event| event["type"] == r#type);
         if let Some(event) = kept.and_then(|at| self.skipped.remove(at)) {
             return event;
@@ -139,17 +139,17 @@ impl Scheduler {
     }
 
     /// The next status update.
-    pub async fn update(&mut self) -> Value {
+    pub(crate) async fn update(&mut self) -> Value {
         self.expect("UPDATE").await["update"]["status"].take()
     }
 
     /// The next offer.
-    pub async fn offer(&mut self) -> Value {
+    pub(crate) async fn offer(&mut self) -> Value {
         self.expect("OFFERS").await["offers"]["offers"][0].take()
     }
 
     /// Makes a call over this stream.
-    pub async fn call(&self, mut call: Value) -> Answer {
+    pub(crate) async fn call(&self, mut call: Value) -> Answer {
         call["framework_id"] = json!({"value": self.framework_id});
         let mut headers = vec![
             ("content-type", "application/json"),
@@ -160,13 +160,13 @@ impl Scheduler {
     }
 
     /// Makes a call that must be accepted.
-    pub async fn accepted(&self, call: Value) {
+    pub(crate) async fn accepted(&self, call: Value) {
         let answer = self.call(call.clone()).await;
         assert_eq!((answer.status, answer.text().as_str()), (202, ""), "{call}");
     }
 
     /// Launches a task on an offer.
-    pub async fn launch(&self, offer: &Value, task: &str) {
+    pub(crate) async fn launch(&self, offer: &Value, task: &str) {
         let task = json!({"name": task, "task_id": {"value": task}, "agent_id": offer["agent_id"],
             "command": {"value": "true"}, "resources": [
                 {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}},
@@ -178,7 +178,7 @@ impl Scheduler {
     }
 
     /// Acknowledges an update.
-    pub async fn acknowledge(&self, status: &Value) {
+    pub(crate) async fn acknowledge(&self, status: &Value) {
         self.accepted(
             json!({"type": "ACKNOWLEDGE", "acknowledge": {"agent_id": status["agent_id"],
             "task_id": status["task_id"], "uuid": status["uuid"]}}),
@@ -188,6 +188,6 @@ impl Scheduler {
 }
 
 /// A call of the operator API.
-pub async fn operator(address: &str, call: &Value) -> Answer {
+pub(crate) async fn operator(address: &str, call: &Value) -> Answer {
     post(address, "/api/v1", &call.to_string()).await
 }

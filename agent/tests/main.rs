@@ -1,0 +1,42 @@
+//! Agents as real processes, on this machine's kernel. All of these tests are one program: each program more
+//! would compile what they share once more, and be linked.
+
+mod access;
+mod breakouts;
+mod checks;
+mod command_tasks;
+mod crashes;
+mod disks;
+mod docker;
+mod executors;
+mod file_systems;
+mod full_disks;
+mod gpus;
+mod groups;
+mod http;
+mod image_names;
+mod image_volumes;
+mod images;
+mod isolation;
+mod layouts;
+mod metrics;
+mod mishaps;
+mod networks;
+mod orphans;
+mod own_groups;
+mod own_pids;
+mod pods;
+mod programs;
+mod protobuf;
+mod recovery;
+mod registries;
+mod rights;
+mod runtimes;
+mod sessions;
+mod sockets;
+mod statistics;
+mod support;
+mod unprivileged;
+mod uris;
+mod volume_disks;
+mod xfs;
