@@ -98,7 +98,9 @@ async fn an_image_that_has_no_room_takes_none() {
     assert!(status.message().contains("hardly any room is left"), "{}", status.message());
     assert!(files(&work.join("images/partial")).is_empty());
     assert!(files(&work.join("images/layers")).is_empty());
-    master.launch(fetching("next", "/etc/hostname")).await;
+    // The checkpoint takes its room by the megabyte, and may have taken the one that was to spare.
+    fs::remove_file(disk.0.path().join("filler")).expect("removed");
+    master.launch(in_container(task("next", "true"), &image("tiny:1"))).await;
     master.wait_state("next", TaskFinished).await;
 }
 
