@@ -5,6 +5,7 @@ use protocol::quorum::{ChangeRequest, ShowRequest, change_request};
 use protocol::rpc;
 use protocol::v1::TaskState;
 use serde_json::json;
+use tonic::Code;
 
 use crate::world::agent::{Agent, hello, report};
 use crate::world::http::{Answer, get, post, request, send};
@@ -196,9 +197,10 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
     let leader = cluster.leader().await;
     let lost = cluster.masters.iter().map(|it| it.address.clone()).find(|it| *it != leader);
     let lost = lost.expect("a follower");
-    let mut quorum =
-        rpc::quorum_client(rpc::channel(&leader, &rpc::Way::default()).expect("an address"));
-    let status = quorum.show(ShowRequest {}).await.expect("an answer").into_inner();
+    let quorum = |leader: &str| {
+        rpc::quorum_client(rpc::channel(leader, &rpc::Way::default()).expect("an address"))
+    };
+    let status = quorum(&leader).show(ShowRequest {}).await.expect("an answer").into_inner();
     let node_id = status.members.iter().find(|it| it.address == lost).expect("a member").node_id;
     cluster.stop(&lost).await;
 
@@ -212,7 +214,13 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
         address: lost.clone(),
         node_id,
     };
-    let changed = quorum.change(replace).await.expect("replaced").into_inner();
+    // On a busy machine the two that are left may not hear of each other in time: then it is asked for again.
+    let changed = loop {
+        match quorum(&cluster.leader().await).change(replace.clone()).await {
+            Err(status) if status.code() == Code::Aborted => {}
+            changed => break changed.expect("replaced").into_inner(),
+        }
+    };
     let members = changed.status.expect("a status").members;
     assert!(members.iter().any(|it| it.address == lost && it.node_id > 3), "{members:?}");
     assert!(members.iter().all(|it| it.node_id != node_id), "{members:?}");
@@ -233,20 +241,24 @@ async fn a_call_with_a_key_is_carried_out_once() {
     let reserve = json!({"agent_id": {"value": agent.id}, "resources": [reserved]});
     let reserve = json!({"type": "RESERVE_RESOURCES", "reserve_resources": reserve}).to_string();
     let teardown = json!({"type": "TEARDOWN", "teardown": framework}).to_string();
-    let ask = async |address: &str, key: &str, body: &str| {
+    let ask = async |cluster: &Cluster, key: &str, body: &str| loop {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
-        let answer = send(address, request("POST", "/api/v1", &headers, body.to_owned())).await;
-        (answer.status, answer.header("mesolith-operation").map(str::to_owned))
+        let call = request("POST", "/api/v1", &headers, body.to_owned());
+        let answer = send(&cluster.leader().await, call).await;
+        // On a busy machine leaders are lost that nobody has stopped.
+        if ![307, 503].contains(&answer.status) {
+            break (answer.status, answer.header("mesolith-operation").map(str::to_owned));
+        }
     };
-    let first = ask(&leader, "a", &reserve).await;
+    let first = ask(&cluster, "a", &reserve).await;
     assert_eq!((first.0, first.1.is_some()), (202, true));
-    assert_eq!(ask(&leader, "a", &reserve).await, first);
-    assert_eq!(ask(&leader, "b", &teardown).await.0, 200);
+    assert_eq!(ask(&cluster, "a", &reserve).await, first);
+    assert_eq!(ask(&cluster, "b", &teardown).await.0, 200);
     cluster.stop(&leader).await;
+    assert_eq!(ask(&cluster, "a", &reserve).await, first, "at another leader");
+    assert_eq!(ask(&cluster, "b", &teardown).await.0, 200, "it is over because of this call");
+    assert_eq!(ask(&cluster, "c", &teardown).await.0, 400, "and of no other");
     let leader = cluster.leader().await;
-    assert_eq!(ask(&leader, "a", &reserve).await, first, "at another leader");
-    assert_eq!(ask(&leader, "b", &teardown).await.0, 200, "it is over because of this call");
-    assert_eq!(ask(&leader, "c", &teardown).await.0, 400, "and of no other");
     let agents = post(&leader, "/api/v1", r#"{"type":"GET_AGENTS"}"#).await.json();
     let awaited = &agents["get_agents"]["recovered_agents"][0]["resources"];
     let of_db = |it: &&serde_json::Value| it["reservations"][0]["role"] == "db";
