@@ -59,10 +59,13 @@ async fn the_runtime_directory_may_be_on_a_small_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
     let [work, run] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let left = work.path().join("run/of-an-earlier-agent");
-    fs::create_dir_all(left.join("root")).expect("made");
+    let launched = "run/0b0e7c36-5d0f-4f6b-9d0a-3c1f2e4a5b6c/root/upper";
+    for left in [launched, "run/named/root/upper", "run/others/root", "run/others/data"] {
+        fs::create_dir_all(work.path().join(left)).expect("made");
+    }
     let _both = connected(work.path(), &[&format!("--runtime_dir={}", run.path().display())]).await;
-    assert!(!left.exists());
+    assert_eq!(files(&work.path().join("run")), ["others"]);
+    assert_eq!(files(&work.path().join("run/others")), ["data", "root"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

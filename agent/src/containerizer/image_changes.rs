@@ -6,16 +6,18 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use super::{IsolateError, Isolator, in_words};
+use super::{IsolateError, Isolator, container_id, in_words};
 use crate::config::Config;
 use crate::remove::remove;
 
 /// The runtime directory in the work directory, unless a flag names another.
 pub(crate) const RUN: &str = "run";
+/// A container's changes, in its directory there.
+const ROOT: &str = "root";
 
 /// Where those of a container are.
 pub(super) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
-    work_dir.join(RUN).join(container_id).join("root")
+    work_dir.join(RUN).join(container_id).join(ROOT)
 }
 
 /// Makes the place for all of them. Errors say in words what is wrong.
@@ -31,15 +33,20 @@ pub(super) fn make_place(work_dir: &Path) -> Result<(), String> {
 #[derive(Debug)]
 pub(super) struct ImageChanges {
     run: PathBuf,
-    runtime_dir: PathBuf,
 }
 
 impl ImageChanges {
     /// Nothing if they are in the runtime directories of their containers, with which they go.
     pub(super) fn new(config: &Config) -> Option<Self> {
-        let (run, runtime_dir) = (config.work_dir.join(RUN), config.runtime_dir());
+        let run = config.work_dir.join(RUN);
         let run = run.canonicalize().unwrap_or(run);
-        (run != runtime_dir).then_some(Self { run, runtime_dir })
+        (run != config.runtime_dir()).then_some(Self { run })
+    }
+
+    /// Clients give names of their own. But the directory may be a link or a mount, and hold what is somebody else's.
+    fn is_containers(&self, name: &str) -> bool {
+        let names = || fs::read_dir(self.run.join(name)).into_iter().flatten().flatten();
+        container_id::is_one(name) || names().map(|entry| entry.file_name()).eq([ROOT])
     }
 }
 
@@ -51,7 +58,7 @@ impl Isolator for ImageChanges {
     fn recover(&self, known: &BTreeSet<String>) {
         let all = fs::read_dir(&self.run).into_iter().flatten().flatten();
         let ids = all.filter_map(|entry| entry.file_name().into_string().ok());
-        for container_id in ids.filter(|id| !known.contains(id)) {
+        for container_id in ids.filter(|id| !known.contains(id) && self.is_containers(id)) {
             if let Err(error) = self.cleanup(&container_id) {
                 tracing::warn!(container_id, error = in_words(&error), "cannot clean up");
             }
@@ -60,10 +67,11 @@ impl Isolator for ImageChanges {
 
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
         let own = self.run.join(container_id);
-        if self.runtime_dir.starts_with(&own) {
-            return Ok(());
-        }
-        let doing = || format!("cannot remove {}", own.display());
-        remove(&own).map_err(|source| IsolateError::Io { doing: doing(), source })
+        let all = if container_id::is_one(container_id) { own.clone() } else { own.join(ROOT) };
+        let doing = || format!("cannot remove {}", all.display());
+        remove(&all).map_err(|source| IsolateError::Io { doing: doing(), source })?;
+        // It is gone already, or holds what is not ours.
+        let _ = fs::remove_dir(own);
+        Ok(())
     }
 }
