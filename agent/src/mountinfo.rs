@@ -1,13 +1,18 @@
 //! What is mounted where, as this process sees it: `/proc/self/mountinfo` (proc(5)).
 
+use std::ffi::OsString;
 use std::fs;
 use std::io;
+use std::iter::successors;
+use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 /// One mount.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Mount {
     pub(crate) id: u64,
+    /// The mount in which its place is.
+    parent: u64,
     /// The numbers of its device, and which directory of that is at its place.
     pub(crate) device: String,
     pub(crate) root: PathBuf,
@@ -19,48 +24,68 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
-    fn read(line: &str) -> Option<Self> {
-        let (own, of_file_system) = line.split_once(" - ")?;
-        let words: Vec<_> = own.split(' ').collect();
-        let marks = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-        let path = |text: &str| {
-            PathBuf::from(marks.iter().fold(text.to_owned(), |it, (from, to)| it.replace(from, to)))
-        };
+    fn read(line: &[u8]) -> Option<Self> {
+        let words: Vec<_> = line.split(|byte| *byte == b' ').collect();
+        let (own, of_file_system) = words.split_at(words.iter().position(|word| *word == b"-")?);
+        let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
         Some(Self {
-            id: words.first()?.parse().ok()?,
-            device: words.get(2)?.to_string(),
-            root: path(words.get(3)?),
-            place: path(words.get(4)?),
-            kind: of_file_system.split(' ').next()?.to_owned(),
-            is_shared: words.iter().skip(6).any(|word| word.starts_with("shared:")),
+            id: text(own.first()?).parse().ok()?,
+            parent: text(own.get(1)?).parse().ok()?,
+            device: text(own.get(2)?),
+            root: path(own.get(3)?),
+            place: path(own.get(4)?),
+            kind: text(of_file_system.get(1)?),
+            is_shared: own.iter().skip(6).any(|word| word.starts_with(b"shared:")),
         })
     }
 }
 
+/// Paths need not be text. Blanks and backslashes in them are written as a backslash and three octal digits.
+fn path(word: &[u8]) -> PathBuf {
+    let mut pieces = word.split(|byte| *byte == b'\\');
+    let mut bytes = pieces.next().unwrap_or_default().to_vec();
+    for (digits, rest) in pieces.filter_map(|piece| piece.split_at_checked(3)) {
+        bytes.extend(u8::from_str_radix(&String::from_utf8_lossy(digits), 8));
+        bytes.extend(rest);
+    }
+    OsString::from_vec(bytes).into()
+}
+
 /// All of them, the newest last.
 pub(crate) fn all() -> io::Result<Vec<Mount>> {
-    let text = fs::read("/proc/self/mountinfo")?;
-    Ok(String::from_utf8_lossy(&text).lines().filter_map(Mount::read).collect())
+    let lines = fs::read("/proc/self/mountinfo")?;
+    Ok(lines.split(|byte| *byte == b'\n').filter_map(Mount::read).collect())
 }
 
-/// Where else the same directories are mounted, or parts of them.
-pub(crate) fn elsewhere(directories: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
-    let all = all()?;
-    Ok(directories.iter().flat_map(|directory| places_beside(directory, &all)).collect())
-}
-
-fn places_beside(directory: &Path, all: &[Mount]) -> Vec<PathBuf> {
-    let above = all.iter().filter(|mount| directory.starts_with(&mount.place));
-    let Some(own) = above.max_by_key(|mount| mount.place.components().count()) else {
-        return Vec::new();
+/// The mount that a path without links leads into. Others on its way may have been covered.
+fn mount_at<'a>(path: &Path, all: &'a [Mount]) -> Option<&'a Mount> {
+    let on_way: Vec<_> = all.iter().filter(|mount| path.starts_with(&mount.place)).collect();
+    let first_of = |is_next: &dyn Fn(&Mount) -> bool| {
+        on_way.iter().copied().filter(|it| is_next(it)).min_by_key(|it| it.place.as_os_str().len())
     };
+    let is_top = |it: &Mount| on_way.iter().all(|above| above.id != it.parent || above.id == it.id);
+    // What is mounted on `/` does not change where ways begin.
+    let below =
+        |above: &&Mount| first_of(&|it| it.parent == above.id && it.place.parent().is_some());
+    // The file is not read at one moment, and may say anything of mounts that were moved meanwhile.
+    successors(first_of(&is_top), below).take(on_way.len()).last()
+}
+
+/// Where else a directory is found, or a part of it, each with that part's own path.
+pub(crate) fn elsewhere(directory: &Path, all: &[Mount]) -> Vec<(PathBuf, PathBuf)> {
+    let Some(own) = mount_at(directory, all) else { return Vec::new() };
     let on_device = own.root.join(directory.strip_prefix(&own.place).unwrap_or(directory));
-    let same = all.iter().filter(|mount| mount.device == own.device);
-    let places = same.filter_map(|mount| match on_device.strip_prefix(&mount.root) {
-        Ok(rest) => Some(mount.place.join(rest)),
-        Err(_) => mount.root.starts_with(&on_device).then(|| mount.place.clone()),
-    });
-    places.filter(|place| !place.starts_with(directory)).collect()
+    let found = |mount: &Mount| {
+        let (place, part) = match on_device.strip_prefix(&mount.root) {
+            Ok(rest) => (mount.place.join(rest), directory.to_owned()),
+            Err(_) => {
+                (mount.place.clone(), directory.join(mount.root.strip_prefix(&on_device).ok()?))
+            }
+        };
+        let is_other = !place.starts_with(directory) && mount_at(&place, all)?.id == mount.id;
+        is_other.then_some((place, part))
+    };
+    all.iter().filter(|mount| mount.device == own.device).filter_map(found).collect()
 }
 
 #[cfg(test)]
@@ -69,35 +94,51 @@ mod tests {
 
     #[test]
     fn mounts_are_read_as_the_kernel_writes_them() {
-        let line = r"36 35 98:0 / /a\040b rw,noatime shared:1 master:2 - proc proc rw";
-        let [root, place] = ["/", "/a b"].map(PathBuf::from);
+        let line = b"36 35 98:0 /\xe9 /a\\040b\\134 rw,noatime shared:1 master:2 - proc proc rw";
+        let (root, place) = (OsString::from_vec(b"/\xe9".to_vec()).into(), r"/a b\".into());
         let (device, kind) = ("98:0".to_owned(), "proc".to_owned());
-        let mount = Mount { id: 36, device, root, place, kind, is_shared: true };
+        let mount = Mount { id: 36, parent: 35, device, root, place, kind, is_shared: true };
         assert_eq!(Mount::read(line), Some(mount));
-        assert_eq!(Mount::read("36 35"), None);
+        assert_eq!(Mount::read(b"36 35"), None);
+    }
+
+    /// Mounts are their id, that of their parent, device, root and place.
+    fn check(mounts: &[&str], directory: &str, expected: &[&str]) {
+        let read = |it: &&str| Mount::read(format!("{it} rw - ext4 /dev/x rw").as_bytes());
+        let all: Vec<_> = mounts.iter().map(|it| read(it).expect("a mount")).collect();
+        let found = elsewhere(Path::new(directory), &all);
+        let places: Vec<_> = found.iter().map(|(place, _)| place.as_path()).collect();
+        assert_eq!(places, expected.iter().map(Path::new).collect::<Vec<_>>(), "{directory}");
     }
 
     #[test]
     fn a_directory_is_found_wherever_it_is_mounted() {
-        let mount = |device: &str, root: &str, place: &str| {
-            let line = format!("1 0 {device} {root} {place} rw - ext4 /dev/x rw");
-            Mount::read(&line).expect("a mount")
-        };
         let all = [
-            mount("8:1", "/", "/"),
-            mount("8:2", "/", "/data"),
-            mount("8:2", "/agent", "/var/lib/agent"),
-            mount("8:2", "/agent/slaves", "/part"),
-            mount("8:2", "/other", "/other"),
-            mount("8:1", "/", "/host"),
+            "1 0 8:1 / /",
+            "2 1 8:2 / /data",
+            "3 1 8:2 /agent /var/lib/agent",
+            "4 1 8:2 /agent/slaves /part",
+            "5 1 8:2 /other /other",
+            "6 1 8:1 / /host",
         ];
-        let check = |directory: &str, expected: &[&str]| {
-            let expected: Vec<_> = expected.iter().map(PathBuf::from).collect();
-            assert_eq!(places_beside(Path::new(directory), &all), expected, "{directory}");
-        };
-        check("/data/agent", &["/var/lib/agent", "/part"]);
-        check("/var/lib/agent", &["/data/agent", "/part"]);
-        check("/home/x", &["/host/home/x"]);
-        check("/other", &["/data/other"]);
+        check(&all, "/data/agent", &["/var/lib/agent", "/part"]);
+        check(&all, "/var/lib/agent", &["/data/agent", "/part"]);
+        check(&all, "/home/x", &["/host/home/x"]);
+        check(&all, "/other", &["/data/other"]);
+    }
+
+    #[test]
+    fn it_is_not_found_where_something_else_covers_it() {
+        let (root, second) = ("1 1 8:1 / /", "2 1 8:1 /agent /m/agent");
+        check(&[root, second], "/agent", &["/m/agent"]);
+        check(&[root, second, "3 2 8:2 / /m/agent"], "/agent", &[]);
+        check(&[root, second, "3 1 8:2 / /m"], "/agent", &[]);
+        check(&[root, second, "3 1 8:2 / /"], "/agent", &["/m/agent"]);
+        check(&[root, "3 1 8:2 / /m", "2 3 8:1 /agent /m/agent"], "/agent", &["/m/agent"]);
+        check(
+            &[root, "2 1 8:2 / /agent/x", "3 1 8:3 / /agent", "4 1 8:3 / /m"],
+            "/agent/x",
+            &["/m/x"],
+        );
     }
 }

@@ -10,7 +10,7 @@ use protocol::v1::command_info::Uri;
 use serde_json::json;
 
 use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
-use crate::support::containers::{in_container, output};
+use crate::support::containers::{in_container, output, sandbox};
 use crate::support::disk::{Disk, files};
 use crate::support::{connected, poll, task};
 
@@ -118,8 +118,12 @@ async fn what_is_mounted_after_the_agents_start_is_hidden_too() {
     let failed = master.wait_state("fetches", TaskFailed).await;
     assert!(failed.message().contains("it belongs to the agent"), "{}", failed.message());
     umount(&all).and_then(|()| umount(&file)).expect("unmounted");
+    // Neither is what is covered hidden, nor what somebody has given out of one sandbox.
+    bind(work, &all);
+    mount(Some("tmpfs"), &all, Some("tmpfs"), MsFlags::empty(), None::<&str>).expect("mounted");
+    bind(&sandbox(work, "looks").join("stdout"), &file);
     fs::write(all.join("other"), "").expect("written");
-    master.launch(task("later", &format!("ls {}", all.display()))).await;
+    master.launch(task("later", &format!("ls {}; cat {}", all.display(), file.display()))).await;
     master.wait_state("later", TaskFinished).await;
-    assert_eq!(output(work, "later"), "other\n", "it is the machine's again");
+    assert_eq!(output(work, "later"), "other\nlooked\n");
 }

@@ -54,7 +54,7 @@ impl OwnFileSystem {
         {
             return Err("the kernel is older than Linux 5.12".to_owned());
         }
-        let hidden = Hidden::new(&config.work_dir, hidden.clone()).map(Arc::new);
+        let hidden = Hidden::new(hidden.clone()).map(Arc::new);
         let hidden = hidden.map_err(|error| format!("cannot read what is mounted: {error}"))?;
         let layers = images::layers(&config.work_dir);
         image_root::prepare(&layers)

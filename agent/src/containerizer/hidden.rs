@@ -18,7 +18,6 @@ use crate::root::Root;
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Hidden {
-    work_dir: PathBuf,
     own: OwnDirectories,
     ways: Mutex<Vec<Arc<Way>>>,
 }
@@ -40,8 +39,8 @@ struct Attempt {
 }
 
 impl Hidden {
-    pub(super) fn new(work_dir: &Path, own: OwnDirectories) -> io::Result<Self> {
-        let hidden = Self { work_dir: work_dir.to_owned(), own, ways: Mutex::default() };
+    pub(super) fn new(own: OwnDirectories) -> io::Result<Self> {
+        let hidden = Self { own, ways: Mutex::default() };
         hidden.look().map(|()| hidden)
     }
 
@@ -89,7 +88,7 @@ impl Hidden {
     fn disk_of(&self, directory: &Path) -> Option<PathBuf> {
         let places = mountinfo::all().ok()?.into_iter().map(|mount| mount.place);
         let innermost = places.filter(|place| directory.starts_with(place)).max()?;
-        (!self.work_dir.starts_with(&innermost)).then_some(innermost)
+        (!self.own.work_dir.starts_with(&innermost)).then_some(innermost)
     }
 }
 

@@ -69,6 +69,15 @@ pub(crate) fn standalone(work_dir: &Path, container_id: &str) -> PathBuf {
     work_dir.join(STANDALONE).join(container_id)
 }
 
+/// Whether a path is one sandbox, or lies in one.
+pub(crate) fn is_in_one(work_dir: &Path, path: &Path) -> bool {
+    let is_below = |top, depth| {
+        path.strip_prefix(work_dir.join(top)).is_ok_and(|rest| rest.components().count() >= depth)
+    };
+    // <agent>/frameworks/<framework>/executors/<executor>/runs/<container>
+    is_below("slaves", 7) || is_below(STANDALONE, 1)
+}
+
 /// Whether an id can be part of a path: one name, not too long, neither `.` nor `..` (semantics
 /// 138).
 pub(crate) fn is_name(id: &str) -> bool {
@@ -217,6 +226,16 @@ mod tests {
             assert!(through.join("stdout").exists() && whole.join("stderr").exists());
         }
         assert!(runs(work.path(), "a", &executor).join(LATEST).join("containers/1").exists());
+    }
+
+    #[test]
+    fn what_is_above_a_sandbox_is_in_none() {
+        let (work, key) =
+            (Path::new("/w"), ExecutorKey { framework_id: "f".into(), executor_id: "e".into() });
+        for sandbox in [path(work, "a", &key, "c"), standalone(work, "c")] {
+            assert!(is_in_one(work, &sandbox) && is_in_one(work, &sandbox.join("x")));
+            assert!(!sandbox.ancestors().skip(1).any(|above| is_in_one(work, above)));
+        }
     }
 
     #[test]

@@ -307,7 +307,8 @@ mod tests {
         };
         let launcher = Arc::new(launcher.expect("a launcher"));
         let hadoop = Hadoop::new(launcher, directory, &flags);
-        Sources { web, hadoop, hidden: OwnDirectories(vec![directory.join("hidden")]) }
+        let work_dir = directory.join("hidden");
+        Sources { web, hadoop, hidden: OwnDirectories { all: vec![work_dir.clone()], work_dir } }
     }
 
     fn fetcher(directory: &Path) -> Fetcher {

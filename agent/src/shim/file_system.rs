@@ -403,10 +403,7 @@ fn cover(directory: &Path, memory: &OwnedFd, sandbox: &Path) -> io::Result<()> {
         [ECONNABORTED, ECONNREFUSED, EHOSTDOWN, EIO, ENOTCONN, ESTALE, ETIMEDOUT];
     // Nothing can be mounted on a disk that does not answer. That of the sandbox does, and the image is mounted there.
     let detached = MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW;
-    let mut was_mounted = false;
-    while !sandbox.starts_with(directory) && umount2(directory, detached).is_ok() {
-        was_mounted = true;
-    }
+    while !sandbox.starts_with(directory) && umount2(directory, detached).is_ok() {}
     let Err(error) = Root::open(directory).and_then(|place| attach(memory, place)) else {
         return Ok(());
     };
@@ -416,7 +413,7 @@ fn cover(directory: &Path, memory: &OwnedFd, sandbox: &Path) -> io::Result<()> {
         Some(above) => cover(above, memory, sandbox),
         None if error.kind() == io::ErrorKind::NotFound => Ok(()),
         // One of the agent's files was mounted there.
-        None if error.kind() == io::ErrorKind::NotADirectory && was_mounted => Ok(()),
+        None if error.kind() == io::ErrorKind::NotADirectory => Ok(()),
         None => Err(error),
     }
 }
