@@ -78,7 +78,11 @@ impl Disk {
             return Ok(());
         }
         let name = Path::new(TRASH).join(Uuid::new_v4().to_string());
-        self.move_to(directory, &name)?;
+        match self.move_to(directory, &name) {
+            // Somebody has mounted another disk among the volumes. There it takes its time.
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => return remove(directory),
+            moved => moved?,
+        }
         delete(self.volumes.try_clone()?, vec![name]);
         Ok(())
     }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::remove::remove;
 
 struct Fixture(tempfile::TempDir);
 
@@ -97,6 +98,20 @@ fn what_nobody_has_destroyed_is_kept_when_a_new_volume_takes_its_place() {
     let kept = fs::read_dir(fixture.0.path().join("disk/volumes/.unknown")).expect("listed");
     let kept = kept.flatten().map(|it| fs::read(it.path().join("file")).expect("read"));
     assert_eq!(kept.collect::<Vec<_>>(), [b"x"]);
+}
+
+#[test]
+fn volumes_are_deleted_on_a_disk_that_is_mounted_among_them() {
+    let fixture = Fixture::new();
+    let roles = fixture.0.path().join("disk/volumes/roles");
+    fs::create_dir_all(&roles).expect("made");
+    let (kind, flags) = (Some("tmpfs"), nix::mount::MsFlags::empty());
+    if nix::mount::mount(kind, &roles, kind, flags, None::<&str>).is_err() {
+        return crate::skip::skip("it needs the right to mount");
+    }
+    fixture.check(&[("a", 1), ("b", 2)], &[]);
+    fixture.check(&[("a", 3)], &[]);
+    remove(&roles).expect("unmounted");
 }
 
 #[test]
