@@ -2,6 +2,7 @@
 //! Debian's busybox-static, and say so where they are skipped.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use nix::mount::{MsFlags, mount, umount};
@@ -51,7 +52,7 @@ async fn the_work_directory_may_be_a_disk_of_its_own() {
 async fn the_runtime_directory_may_be_on_a_small_one() {
     if can_be_had(&[BUSYBOX]) {
         let (work, run) = (tempfile::tempdir().expect("a directory"), Disk::mount("size=2m"));
-        fs::create_dir_all(work.path().join("run/of-an-earlier-agent/root")).expect("made");
+        fs::create_dir_all(work.path().join("run/of-an-earlier-agent/root/upper")).expect("made");
         check(work.path(), &[&format!("--runtime_dir={}", run.0.path().display())]).await;
     }
 }
@@ -60,12 +61,15 @@ async fn the_runtime_directory_may_be_on_a_small_one() {
 async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
     let [work, run] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let launched = "run/0b0e7c36-5d0f-4f6b-9d0a-3c1f2e4a5b6c/root/upper";
-    for left in [launched, "run/named/root/upper", "run/others/root", "run/others/data"] {
+    let others = ["d41d8cd98f00b204e9800998ecf8427e", "home", "link"];
+    for left in [launched, "run/named/root/upper", "run/home/root", "run/home/user/root/upper"] {
         fs::create_dir_all(work.path().join(left)).expect("made");
     }
+    fs::create_dir(work.path().join("run").join(others[0])).expect("made");
+    symlink("home/user", work.path().join("run/link")).expect("a link");
     let _both = connected(work.path(), &[&format!("--runtime_dir={}", run.path().display())]).await;
-    assert_eq!(files(&work.path().join("run")), ["others"]);
-    assert_eq!(files(&work.path().join("run/others")), ["data", "root"]);
+    assert_eq!(files(&work.path().join("run")), others);
+    assert_eq!(files(&work.path().join("run/link")), ["root"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

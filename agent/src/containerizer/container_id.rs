@@ -2,6 +2,7 @@
 
 use protocol::v1;
 use uuid::Uuid;
+use uuid::fmt::Hyphenated;
 
 use super::sandbox;
 
@@ -20,7 +21,7 @@ pub(crate) fn within(parent: &str) -> String {
 
 /// Whether this could be a container's name.
 pub(crate) fn is_one(name: &str) -> bool {
-    name.split(SEPARATOR).all(|part| Uuid::parse_str(part).is_ok())
+    name.split(SEPARATOR).all(|part| part.parse::<Hyphenated>().is_ok())
 }
 
 /// What a container is called beside others with its parent.

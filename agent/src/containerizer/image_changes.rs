@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::{IsolateError, Isolator, container_id, in_words};
 use crate::config::Config;
 use crate::remove::remove;
+use crate::shim::image_root::{COPY, UPPER};
 
 /// The runtime directory in the work directory, unless a flag names another.
 pub(crate) const RUN: &str = "run";
@@ -45,8 +46,10 @@ impl ImageChanges {
 
     /// Clients give names of their own. But the directory may be a link or a mount, and hold what is somebody else's.
     fn is_containers(&self, name: &str) -> bool {
-        let names = || fs::read_dir(self.run.join(name)).into_iter().flatten().flatten();
-        container_id::is_one(name) || names().map(|entry| entry.file_name()).eq([ROOT])
+        let root = self.run.join(name).join(ROOT);
+        let of_volumes = fs::read_dir(&root).into_iter().flatten().flatten().map(|it| it.path());
+        let holds_changes = |image: PathBuf| [UPPER, COPY].iter().any(|it| image.join(it).is_dir());
+        container_id::is_one(name) || of_volumes.chain([root]).any(holds_changes)
     }
 }
 
@@ -57,6 +60,7 @@ impl Isolator for ImageChanges {
 
     fn recover(&self, known: &BTreeSet<String>) {
         let all = fs::read_dir(&self.run).into_iter().flatten().flatten();
+        let all = all.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         let ids = all.filter_map(|entry| entry.file_name().into_string().ok());
         for container_id in ids.filter(|id| !known.contains(id) && self.is_containers(id)) {
             if let Err(error) = self.cleanup(&container_id) {

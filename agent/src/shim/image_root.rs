@@ -26,6 +26,9 @@ use crate::root::{Root, is_directory};
 
 /// Where containers with an image find their sandbox.
 pub(crate) const SANDBOX: &str = "/mnt/mesos/sandbox";
+/// Among a container's changes: the top of an overlay, or the copy of all.
+pub(crate) const UPPER: &str = "upper";
+pub(crate) const COPY: &str = "copy";
 /// From the directory of layers to one more, the lowest of all images: places at which something is mounted in every
 /// container. Those that an image lacks would have to be made for each container, and removed with it.
 const BASE: &str = "../base";
@@ -113,7 +116,7 @@ pub(crate) struct ImageRoot {
 impl ImageRoot {
     /// What is to be copied before it can be mounted, and where to.
     pub(crate) fn copied(&self) -> Option<(PathBuf, PathBuf)> {
-        (self.backend == Backend::Copy).then(|| (self.whole(), self.changes.join("copy")))
+        (self.backend == Backend::Copy).then(|| (self.whole(), self.changes.join(COPY)))
     }
 
     /// The directory that holds all of it, if no layers are to be stacked.
@@ -205,7 +208,7 @@ impl ImageRoot {
     }
 
     fn stack(&self, lowest: Option<&str>, merged: &Path) -> Result<(), String> {
-        let (upper, work) = (self.make("upper")?, self.make("work")?);
+        let (upper, work) = (self.make(UPPER)?, self.make("work")?);
         let layers = self.enter_layers(lowest)?;
         let (upper, work) = (escape(&upper), escape(&work));
         // Volatile: without this the container would end only once all files of the disk that holds its changes are
