@@ -1,7 +1,9 @@
 //! The agent's directories where operators have them: on disks of their own, behind links, in other disks. They need root and
 //! Debian's busybox-static, and say so where they are skipped.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
@@ -111,7 +113,11 @@ async fn what_is_mounted_after_the_agents_start_is_hidden_too() {
     fs::create_dir(&all).and_then(|()| fs::write(&file, "")).expect("made");
     bind(work, &all);
     bind(&work.join("word"), &file);
-    let script = format!("echo looked; ls {}; cat {}", all.display(), file.display());
+    let latin = backup.0.path().join(OsStr::from_bytes(b"caf\xe9"));
+    fs::create_dir(&latin).expect("made");
+    bind(work, &latin);
+    let script =
+        format!("cd {}; echo looked; ls all; ls caf*; cat file", backup.0.path().display());
     master.launch(task("looks", &script)).await;
     master.wait_state("looks", TaskFinished).await;
     assert_eq!(output(work, "looks"), "looked\n");

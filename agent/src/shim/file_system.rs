@@ -26,6 +26,7 @@ use crate::root::{Root, is_directory, mount_of};
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct FileSystem {
     /// Directories in which the container finds nothing but what is mounted there.
+    #[serde(with = "super::paths")]
     hidden: Vec<PathBuf>,
     /// In the order in which they are made.
     mounts: Vec<Mount>,

@@ -18,6 +18,7 @@ pub(crate) mod log;
 pub(crate) mod mounts;
 mod namespaces;
 pub(crate) mod nursery;
+mod paths;
 mod peer;
 pub(crate) mod process;
 mod program;
