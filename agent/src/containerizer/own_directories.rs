@@ -1,12 +1,15 @@
 //! The directories that are the agent's alone, wherever they are mounted.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{sandbox, volumes};
 use crate::config::Config;
 use crate::mountinfo;
 use crate::work_dir::OURS;
+
+/// Where a disk has its volumes.
+const ROLES: &str = "volumes/roles";
 
 /// See the module.
 #[derive(Debug, Clone, Default)]
@@ -24,7 +27,7 @@ impl OwnDirectories {
         all.extend(config.fetcher.fetcher_cache_dir.clone());
         all.extend(OURS.iter().map(|name| work_dir.join(name)));
         for disk in volumes::disks(config)?.into_iter().chain([work_dir.clone()]) {
-            all.extend([disk.join("volumes"), disk.join("volumes/roles"), disk]);
+            all.extend([disk.join("volumes"), disk.join(ROLES), disk]);
         }
         all.sort();
         all.dedup();
@@ -35,11 +38,37 @@ impl OwnDirectories {
     pub(crate) fn places(&self) -> io::Result<Vec<PathBuf>> {
         let mounts = mountinfo::all()?;
         let others = self.all.iter().flat_map(|own| mountinfo::elsewhere(own, &mounts));
-        // Who mounts something of one sandbox, as a task does in a volume that is BIDIRECTIONAL, wants others to have it.
-        let others = others.filter(|(_, part)| !sandbox::is_in_one(&self.work_dir, part));
+        let others = others.filter(|(_, part)| !self.is_given_out(part));
         let mut places: Vec<_> = others.map(|(place, _)| place).chain(self.all.clone()).collect();
         places.sort();
         places.dedup_by(|inner, outer| inner.starts_with(outer));
         Ok(places)
+    }
+
+    /// Who mounts this elsewhere, as a task does in a volume that is BIDIRECTIONAL, wants others to have it.
+    fn is_given_out(&self, part: &Path) -> bool {
+        let roles = self.all.iter().filter(|own| own.ends_with(ROLES));
+        let mut rests = roles.filter_map(|roles| part.strip_prefix(roles).ok());
+        // more than <role>/<id>
+        rests.any(|rest| rest.components().count() > 2) || sandbox::is_in_one(&self.work_dir, part)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_in_one_volume_or_sandbox_is_given_out() {
+        let all = ["/w", "/w/volumes/roles", "/d", "/d/volumes/roles"].map(PathBuf::from).to_vec();
+        let own = OwnDirectories { work_dir: "/w".into(), all };
+        let check =
+            |part, expected| assert_eq!(own.is_given_out(Path::new(part)), expected, "{part}");
+        for part in ["/w/volumes/roles/r/v/out", "/d/volumes/roles/r/v/out", "/w/containers/c"] {
+            check(part, true);
+        }
+        for part in ["/d/volumes/roles/r/v", "/d/volumes", "/d/a/b/c/d/e", "/w/run/c/root/upper"] {
+            check(part, false);
+        }
     }
 }
