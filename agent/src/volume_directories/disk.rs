@@ -19,9 +19,8 @@ use crate::root::mount_of;
 use crate::shim::file_system::{by_number, open};
 use crate::shim::spec::{Durability, write_file};
 
-/// Among the volumes of a disk: what is to be deleted, what nobody has asked to be, and what tells this disk apart from others.
+/// Among the volumes of a disk: what is to be deleted, and what tells this disk apart from others.
 const TRASH: &str = ".trash";
-const UNKNOWN: &str = ".unknown";
 const DISK: &str = ".disk";
 
 /// A disk, by the directory that the agent has there. Nobody else can put anything in the place of what is in it.
@@ -46,9 +45,7 @@ impl Disk {
             return Err(io::Error::other(format!("{} is not the agent's", path.display())));
         }
         // Made while there is room. For other users volumes may have been open.
-        for name in [TRASH, UNKNOWN] {
-            let _ = DirBuilder::new().mode(0o700).create(place.join(name));
-        }
+        let _ = DirBuilder::new().mode(0o700).create(place.join(TRASH));
         let id = match fs::read_to_string(place.join(DISK)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 name(&place)?;
@@ -94,7 +91,8 @@ impl Disk {
         if fs::remove_dir(&directory).is_ok() || !directory.exists() {
             return Ok(());
         }
-        let name = Path::new(UNKNOWN).join(Uuid::new_v4().to_string());
+        // Beside it, which is on the same disk whatever is mounted among the volumes.
+        let name = volume.place().with_file_name(format!(".unknown-{}", Uuid::new_v4()));
         self.move_to(&directory, &name)?;
         let kept = Path::new("volumes").join(name);
         tracing::warn!(?volume, kept = %kept.display(), "a new volume begins empty: what was in its place is kept");

@@ -95,8 +95,10 @@ fn what_nobody_has_destroyed_is_kept_when_a_new_volume_takes_its_place() {
     forget(fixture.0.path()).expect("forgotten");
     fixture.check(&[], &["a"]);
     fixture.check(&[("a", 1), ("b", 2)], &[]);
-    let kept = fs::read_dir(fixture.0.path().join("disk/volumes/.unknown")).expect("listed");
-    let kept = kept.flatten().map(|it| fs::read(it.path().join("file")).expect("read"));
+    let kept = fs::read_dir(fixture.0.path().join("disk/volumes/roles/r")).expect("listed");
+    let kept =
+        kept.flatten().filter(|it| it.file_name().to_string_lossy().starts_with(".unknown-"));
+    let kept = kept.map(|it| fs::read(it.path().join("file")).expect("read"));
     assert_eq!(kept.collect::<Vec<_>>(), [b"x"]);
 }
 
