@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::support::cgroups::{can_be_had, of_containers};
 use crate::support::containers::in_container;
 use crate::support::networks::{self, Bridge, network};
-use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
+use crate::support::{AgentProcess, FakeMaster, connected, poll, shim_of, task};
 
 const PLAIN: &[&str] = &["--launcher=posix", "--isolation=posix/cpu,posix/mem"];
 const OWN_PIDS: &[&str] = &["--isolation=cgroups/all,namespaces/pid"];
@@ -49,9 +49,7 @@ async fn run(master: &FakeMaster, mark: &str, count: usize) {
 
 fn shims(work_dir: &Path) -> Vec<i32> {
     let containers = fs::read_dir(work_dir.join("run")).expect("a directory").flatten();
-    let claims = containers.map(|it| fs::read(it.path().join("claim")).expect("a claim"));
-    let claims = claims.map(|it| serde_json::from_slice::<serde_json::Value>(&it).expect("JSON"));
-    claims.map(|claim| claim["pid"].as_i64().expect("a pid") as i32).collect()
+    containers.map(|it| shim_of(&it.path()).expect("a claim")).collect()
 }
 
 /// Has an agent lose its directory again and again, with its tasks running. `with_shims` has those die with it, too.

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::support;
 use crate::support::cgroups::{can_be_had, read};
-use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, Heard, connected, poll, task};
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, Heard, connected, poll, shim_of, task};
 
 /// Lines of a file, empty if there is none.
 fn lines(file: &Path) -> Vec<String> {
@@ -363,10 +363,8 @@ async fn a_shim_that_is_killed_takes_its_container_with_it() {
     let status = master.wait_state("t", TaskRunning).await;
     let container = status.container_status.expect("a container");
     let id = container.container_id.expect("an id");
-    let claim =
-        std::fs::read_to_string(work.path().join(format!("run/{id}/claim"))).expect("a claim");
-    let claim: serde_json::Value = serde_json::from_str(&claim).expect("JSON");
-    let shim = nix::unistd::Pid::from_raw(claim["pid"].as_i64().expect("a pid") as i32);
+    let shim = shim_of(&work.path().join(format!("run/{id}"))).expect("a claim");
+    let shim = nix::unistd::Pid::from_raw(shim);
     nix::sys::signal::kill(shim, nix::sys::signal::Signal::SIGKILL).expect("killed");
     let status = master.wait_state("t", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated);

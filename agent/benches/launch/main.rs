@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use protocol::v1::TaskState::{self, TaskFinished, TaskKilled, TaskRunning};
 use support::http::get;
-use support::{AgentProcess, FakeMaster, Heard, task};
+use support::{AgentProcess, FakeMaster, Heard, shim_of, task};
 
 /// Tasks that are launched one after the other.
 const SINGLE: usize = 200;
@@ -162,9 +162,7 @@ async fn idle() {
     let shims = std::fs::read_dir(agent.work_dir.join("run")).expect("a directory");
     let memory: Vec<u64> = shims
         .flatten()
-        .filter_map(|container| std::fs::read(container.path().join("claim")).ok())
-        .filter_map(|claim| serde_json::from_slice::<serde_json::Value>(&claim).ok())
-        .filter_map(|claim| private_kilobytes(claim["pid"].as_i64()?))
+        .filter_map(|container| private_kilobytes(shim_of(&container.path())?))
         .collect();
     let mean = memory.iter().sum::<u64>() / memory.len().max(1) as u64;
     report(&format!("memory of a shim that nobody else has: {mean} KiB (of {})", memory.len()));
@@ -195,7 +193,7 @@ fn processor_time(agent: &AgentProcess) -> Duration {
     Duration::from_millis(ticks.sum::<u64>() * 10)
 }
 
-fn private_kilobytes(pid: i64) -> Option<u64> {
+fn private_kilobytes(pid: i32) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
     let private = text.lines().filter(|line| line.starts_with("Private_"));
     Some(private.filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok()).sum())

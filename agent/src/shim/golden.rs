@@ -49,6 +49,16 @@ fn what_old_shims_wrote_is_read() {
 }
 
 #[test]
+fn what_newer_ones_wrote_into_fewer_files_is_read_too() {
+    for name in ["container-in-two-files", "container-in-one-file"] {
+        let newer = RuntimeDirectory(directory().0.with_file_name(name));
+        assert_eq!(newer.claimant().expect("read"), directory().claimant().expect("read"));
+        assert_eq!(newer.started().expect("read"), directory().started().expect("read"));
+        assert_eq!(newer.exit().expect("read"), directory().exit().expect("read"));
+    }
+}
+
+#[test]
 fn old_shims_are_told_what_they_know() {
     let told = [Order::Kill { grace_ms: 5 }, Order::Signal { number: 15 }];
     let known = json!([{ "Kill": { "grace_ms": 5 } }, { "Signal": { "number": 15 } }]);

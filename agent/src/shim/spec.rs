@@ -6,10 +6,11 @@
 //! | `spec` | agent | a [`Spec`]: what to run |
 //! | `control` | agent | a fifo of [`Order`]s, one line each |
 //! | `claim` | shim | the shim's [`Process`]; whoever creates it is the one that runs the container |
-//! | `started` | shim | the container's first [`Process`], and from byte 128 its [`Exit`], durable before anybody hears of it |
+//! | | | from byte 128 the container's first [`Process`], and from 256 its [`Exit`], durable before anybody hears of it |
+//! | `started` | older shims | those two, from byte 0 and 128 |
 //! | `streams` | shim | a socket for [`Frame`](super::frame::Frame)s, if the container has [`Streams`] |
 //! | `limitation` | agent | what the container has used too much of, if it is ended for that |
-//! | `exit` | shim | the same of a container that never ran |
+//! | `exit` | shim | the [`Exit`] of a container that never ran |
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -238,8 +239,8 @@ struct Claim {
     gives_up: bool,
 }
 
-/// Where in the file `started` an [`Exit`] begins.
-const EXIT_PLACE: usize = 128;
+/// What a [`Claim`] takes of its file, and the first process after it.
+const RECORD_BYTES: usize = 128;
 
 /// Files of one container's runtime directory.
 #[derive(Debug, Clone)]
@@ -268,8 +269,8 @@ impl RuntimeDirectory {
         // The content is complete before the name exists, so that a reader never sees half a claim.
         let draft = self.0.join(format!("claim.{}", claimant.pid));
         let claim = Claim { process: *claimant, gives_up };
-        fs::write(&draft, serde_json::to_vec(&claim)?)?;
-        let linked = fs::hard_link(&draft, self.0.join("claim"));
+        fs::write(&draft, record(&claim)?)?;
+        let linked = fs::hard_link(&draft, self.claim_file());
         fs::remove_file(&draft)?;
         match linked {
             Ok(()) => Ok(true),
@@ -278,30 +279,44 @@ impl RuntimeDirectory {
         }
     }
 
+    fn claim_file(&self) -> PathBuf {
+        self.0.join("claim")
+    }
+
     pub(crate) fn has_claim(&self) -> bool {
-        read::<Claim>(&self.0.join("claim")).is_ok_and(|claim| claim.is_some())
+        self.read_claim().is_ok_and(|claim| claim.is_some())
     }
 
     /// The shim that runs the container, unless an agent has given it up.
     pub(crate) fn claimant(&self) -> io::Result<Option<Process>> {
-        let claim: Option<Claim> = read(&self.0.join("claim"))?;
-        Ok(claim.filter(|claim| !claim.gives_up).map(|claim| claim.process))
+        Ok(self.read_claim()?.filter(|claim| !claim.gives_up).map(|claim| claim.process))
     }
 
-    fn started_file(&self) -> PathBuf {
-        self.0.join("started")
+    fn read_claim(&self) -> io::Result<Option<Claim>> {
+        read_all(&self.claim_file())?.as_deref().map(first_record).transpose()
     }
 
+    /// What its shim has written since it claimed the container: nothing, or its first process and perhaps its exit.
+    fn after_claim(&self) -> io::Result<Option<Vec<u8>>> {
+        match read_all(&self.claim_file())? {
+            Some(mut all) if all.len() > RECORD_BYTES => Ok(Some(all.split_off(RECORD_BYTES))),
+            _ => read_all(&self.0.join("started")),
+        }
+    }
+
+    /// Adds to the claim. Readers see all of it or nothing: a file is longer only once what was added to its page is there.
+    fn add(&self, records_before: usize, bytes: &[u8]) -> io::Result<File> {
+        let file = OpenOptions::new().write(true).open(self.claim_file())?;
+        file.write_all_at(bytes, (records_before * RECORD_BYTES) as u64).map(|()| file)
+    }
+
+    /// For the shim that has claimed the container.
     pub(crate) fn record_started(&self, process: &Process) -> io::Result<()> {
-        let process = serde_json::to_string(process)?;
-        let padded = format!("{process:EXIT_PLACE$}");
-        replace_with(&self.started_file(), padded.as_bytes(), Durability::Volatile)
+        self.add(1, record(process)?.as_bytes()).map(drop)
     }
 
     pub(crate) fn started(&self) -> io::Result<Option<Process>> {
-        let started = read_all(&self.started_file())?;
-        let process = started.as_deref().map(|all| all.get(..EXIT_PLACE).unwrap_or(all));
-        Ok(process.map(serde_json::from_slice).transpose()?)
+        self.after_claim()?.as_deref().map(first_record).transpose()
     }
 
     /// Writes why an agent ends the container: the next one may have to tell it.
@@ -316,15 +331,9 @@ impl RuntimeDirectory {
     /// Writes how the container ended; on return it survives a power cut. What has run has its room on the disk from the
     /// beginning: it may itself have filled all the rest.
     pub(crate) fn record_exit(&self, exit: &Exit) -> io::Result<()> {
-        match OpenOptions::new().write(true).open(self.started_file()) {
-            Ok(file) => {
-                file.write_all_at(&serde_json::to_vec(exit)?, EXIT_PLACE as u64)?;
-                file.sync_all()
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                replace(&self.0.join("exit"), exit, Durability::Durable)
-            }
-            Err(error) => Err(error),
+        match self.after_claim()? {
+            Some(_) => self.add(2, &serde_json::to_vec(exit)?)?.sync_all(),
+            None => replace(&self.0.join("exit"), exit, Durability::Durable),
         }
     }
 
@@ -333,8 +342,8 @@ impl RuntimeDirectory {
         if let Some(exit) = read(&self.0.join("exit"))? {
             return Ok(Some(exit));
         }
-        let started = read_all(&self.started_file())?.unwrap_or_default();
-        let exit = started.get(EXIT_PLACE..).filter(|exit| !exit.is_empty());
+        let started = self.after_claim()?.unwrap_or_default();
+        let exit = started.get(RECORD_BYTES..).filter(|exit| !exit.is_empty());
         Ok(exit.map(serde_json::from_slice).transpose()?)
     }
 
@@ -355,14 +364,19 @@ pub(crate) enum Durability {
     Durable,
 }
 
-fn replace<T: Serialize>(path: &Path, value: &T, durability: Durability) -> io::Result<()> {
-    replace_with(path, &serde_json::to_vec(value)?, durability)
+/// JSON, and blanks up to where the next one begins.
+fn record(value: &impl Serialize) -> io::Result<String> {
+    Ok(format!("{:RECORD_BYTES$}", serde_json::to_string(value)?))
 }
 
-fn replace_with(path: &Path, content: &[u8], durability: Durability) -> io::Result<()> {
+fn first_record<T: DeserializeOwned>(all: &[u8]) -> io::Result<T> {
+    Ok(serde_json::from_slice(all.get(..RECORD_BYTES).unwrap_or(all))?)
+}
+
+fn replace<T: Serialize>(path: &Path, value: &T, durability: Durability) -> io::Result<()> {
     let draft = path.with_extension("draft");
     let mut file = File::create(&draft)?;
-    file.write_all(content)?;
+    file.write_all(&serde_json::to_vec(value)?)?;
     if durability == Durability::Volatile {
         return fs::rename(&draft, path);
     }
@@ -418,7 +432,12 @@ mod tests {
     fn an_exit_is_read_back() {
         check_exit(|_| ());
         let first = Process { pid: i32::MAX, start_time_ticks: u64::MAX };
-        let directory = check_exit(|directory| directory.record_started(&first).expect("write"));
+        let directory = check_exit(|directory| {
+            assert!(directory.claim(&first, false).expect("claim"));
+            assert_eq!(directory.started().expect("read"), None);
+            directory.record_started(&first).expect("write");
+        });
+        assert_eq!(directory.1.claimant().expect("read"), Some(first));
         assert_eq!(directory.1.started().expect("read"), Some(first));
         let is_there = directory.1.0.join("exit").exists();
         assert!(!is_there, "a full disk may have no room for another file");

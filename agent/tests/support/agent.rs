@@ -158,13 +158,18 @@ impl Drop for AgentProcess {
     }
 }
 
+/// The pid of the shim that has claimed a runtime directory.
+pub(crate) fn shim_of(container: &Path) -> Option<i32> {
+    let claim = std::fs::read(container.join("claim")).ok()?;
+    let mut records = serde_json::Deserializer::from_slice(&claim).into_iter::<serde_json::Value>();
+    Some(records.next()?.ok()?["pid"].as_i64()? as i32)
+}
+
 /// Ends the containers that a test leaves: each shim is the session leader named by its claim.
 fn end_shims(work_dir: &Path) {
     let Ok(containers) = std::fs::read_dir(work_dir.join("run")) else { return };
     for container in containers.flatten() {
-        let claim = std::fs::read_to_string(container.path().join("claim")).unwrap_or_default();
-        let claim: serde_json::Value = serde_json::from_str(&claim).unwrap_or_default();
-        if let Some(pid) = claim["pid"].as_i64() {
+        if let Some(pid) = shim_of(&container.path()) {
             let _ =
                 Command::new("kill").args(["-9", &pid.to_string()]).stderr(Stdio::null()).status();
         }
