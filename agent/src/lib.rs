@@ -13,6 +13,7 @@
 //! moment, and the next one with the same work directory takes up where it was.
 
 mod admit;
+mod allocator;
 mod ask;
 mod awaited;
 mod cgroups;
@@ -54,6 +55,7 @@ mod volume_directories;
 mod web;
 mod work_dir;
 
+pub use allocator::ExceptInShims;
 pub use checkpoint::log::CheckpointError;
 pub use config::isolation::{ContainerizerKind, IsolationFlags, Isolators, LauncherKind};
 pub use config::{Config, Masters, ReconfigurationPolicy, accept_underscores};

@@ -15,13 +15,14 @@ mod verbs;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use agent::ExceptInShims;
 use protocol::build_info::{self, Commit};
 use tikv_jemallocator::Jemalloc;
 
 /// What masters allocate in one thread they free in another. This takes a quarter of the processor time from each task that
 /// the system's allocator would cost.
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: ExceptInShims<Jemalloc> = ExceptInShims(Jemalloc);
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().collect();

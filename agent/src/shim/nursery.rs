@@ -21,6 +21,7 @@ use rustix::stdio::{dup2_stdin, dup2_stdout};
 
 use super::executable::Executable;
 use super::spec::RuntimeDirectory;
+use crate::allocator::IS_SHIM;
 use crate::cgroups::service;
 use crate::kernel;
 
@@ -71,6 +72,7 @@ impl Process {
         let child = Command::new(executable.path())
             .arg("shim")
             .env_clear()
+            .env(OsStr::from_bytes(IS_SHIM.to_bytes()), "1")
             .stdin(theirs)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
