@@ -37,6 +37,13 @@ struct Held {
     most: AtomicU64,
 }
 
+impl Drop for Held {
+    fn drop(&mut self) {
+        // redb does not close what it could not open, and whoever was forked meanwhile would keep the lock.
+        let _ = self.file.unlock();
+    }
+}
+
 impl Storage {
     fn new(file: File, used: u64) -> Self {
         let [used, owned, most] = [used, 0, 0].map(AtomicU64::new);
@@ -184,6 +191,16 @@ mod tests {
             let on_disk = file.path().metadata().expect("a file").len();
             assert_eq!((storage.len().expect("known"), on_disk), (length, expected));
         }
+    }
+
+    #[test]
+    fn a_child_that_has_the_file_open_does_not_keep_it_locked() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let storage = Storage::open(file.path()).expect("opened");
+        let _inherited = storage.0.file.try_clone().expect("as a fork does");
+        assert!(matches!(Storage::open(file.path()), Err(Error::DatabaseAlreadyOpen)));
+        drop(storage);
+        Storage::open(file.path()).expect("opened again");
     }
 
     #[test]
