@@ -368,6 +368,14 @@ async fn who_shares_cgroups_beside_one_that_does_not_has_the_limit_of_all() {
     assert_eq!(read(&tasks.join("tasks/shares"), "stdout"), "fits");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn who_chooses_no_limits_has_none() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), &["--isolation=posix/cpu,posix/mem"]).await;
+    master.launch(with(task("hog", &hog(128)), 0.1, 32.0)).await;
+    master.wait_state("hog", TaskFinished).await;
+}
+
 /// No kernel is needed for it: the agent looks, and the task never ends by itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {

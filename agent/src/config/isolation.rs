@@ -81,6 +81,8 @@ pub struct Isolators {
     optional: Vec<Optional>,
     /// Of the operator's own.
     programs: Vec<PathBuf>,
+    /// Whether they take the place of the default. Names for what is always so here do not.
+    is_choice: bool,
 }
 
 /// An isolator that needs something of the kernel.
@@ -139,6 +141,9 @@ const ALWAYS: [&str; 11] = [
     "volume/sandbox_path",
     "volume/secret",
 ];
+
+/// Those among them by which Mesos is told to measure and not to limit.
+const WITHOUT_LIMITS: [&str; 2] = ["posix/cpu", "posix/mem"];
 
 /// Names that stand for others; `cgroups/all` is all that every machine's cgroups can do.
 const OTHER_NAMES: [(&str, &[Optional]); 4] = [
@@ -218,11 +223,11 @@ impl fmt::Display for Optional {
 impl IsolationFlags {
     /// The isolators that are to be tried, in the order in which they act.
     pub(crate) fn wanted(&self) -> Vec<Optional> {
-        let named: Vec<_> = Optional::ALL.into_iter().filter(|kind| self.is_named(*kind)).collect();
+        let named = Optional::ALL.into_iter().filter(|kind| self.is_named(*kind));
         // Looking at disks takes time, and who has other process ids than the machine's is confused: either is done for
-        // those who want it. Names for what is always so here are no choice.
-        let is_choice = !named.is_empty() || !self.programs().is_empty();
-        if is_choice { named } else { Optional::CGROUPS.to_vec() }
+        // those who want it.
+        let is_choice = self.isolation.as_ref().is_some_and(|named| named.is_choice);
+        if is_choice { named.collect() } else { Optional::CGROUPS.to_vec() }
     }
 
     /// Isolators that are programs of the operator's.
@@ -268,15 +273,16 @@ impl IsolationFlags {
 }
 
 fn parse(text: &str) -> Result<Isolators, String> {
-    let (mut optional, mut programs) = (Vec::new(), Vec::new());
+    let (mut optional, mut programs, mut is_choice) = (Vec::new(), Vec::new(), false);
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        is_choice |= !ALWAYS.contains(&name) || WITHOUT_LIMITS.contains(&name);
         if name.starts_with('/') {
             programs.push(PathBuf::from(name));
         } else if !ALWAYS.contains(&name) {
             optional.extend(named(name)?);
         }
     }
-    Ok(Isolators { text: text.to_owned(), optional, programs })
+    Ok(Isolators { text: text.to_owned(), optional, programs, is_choice })
 }
 
 fn named(name: &str) -> Result<Vec<Optional>, String> {
@@ -334,6 +340,16 @@ mod tests {
         assert!(error.contains("cgroups/moon") && error.contains("cgroups/pids"), "{error}");
         let error = parse("network/port_mapping").expect_err("not here");
         assert!(error.contains("'network/cni' instead"), "{error}");
+    }
+
+    #[test]
+    fn the_default_stays_unless_something_else_is_chosen() {
+        for text in ["", "docker/runtime,volume/secret"] {
+            assert!(!parse(text).expect(text).is_choice, "{text}");
+        }
+        for text in ["posix/cpu,posix/mem", "docker/runtime,disk/du", "/opt/tape"] {
+            assert!(parse(text).expect(text).is_choice, "{text}");
+        }
     }
 
     #[test]
