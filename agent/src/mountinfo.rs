@@ -58,7 +58,7 @@ pub(crate) fn all() -> io::Result<Vec<Mount>> {
 }
 
 /// The mount that a path without links leads into. Others on its way may have been covered.
-fn mount_at<'a>(path: &Path, all: &'a [Mount]) -> Option<&'a Mount> {
+pub(crate) fn mount_at<'a>(path: &Path, all: &'a [Mount]) -> Option<&'a Mount> {
     let on_way: Vec<_> = all.iter().filter(|mount| path.starts_with(&mount.place)).collect();
     let first_of = |is_next: &dyn Fn(&Mount) -> bool| {
         on_way.iter().copied().filter(|it| is_next(it)).min_by_key(|it| it.place.as_os_str().len())

@@ -86,9 +86,9 @@ impl Hidden {
 
     /// Where the disk of a directory is mounted, unless no container can do without it.
     fn disk_of(&self, directory: &Path) -> Option<PathBuf> {
-        let places = mountinfo::all().ok()?.into_iter().map(|mount| mount.place);
-        let innermost = places.filter(|place| directory.starts_with(place)).max()?;
-        (!self.own.work_dir.starts_with(&innermost)).then_some(innermost)
+        let mounts = mountinfo::all().ok()?;
+        let place = &mountinfo::mount_at(directory, &mounts)?.place;
+        (!self.own.work_dir.starts_with(place)).then(|| place.clone())
     }
 }
 
