@@ -3,13 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{sandbox, volumes};
+use super::sandbox;
+use super::volumes::{self, ROLES};
 use crate::config::Config;
 use crate::mountinfo;
 use crate::work_dir::OURS;
-
-/// Where a disk has its volumes.
-const ROLES: &str = "volumes/roles";
 
 /// See the module.
 #[derive(Debug, Clone, Default)]

@@ -41,6 +41,9 @@ pub(crate) struct Volume {
     pub(crate) disk: DiskSource,
 }
 
+/// Where a disk has its volumes, see [`Volume::directory`].
+pub(crate) const ROLES: &str = "volumes/roles";
+
 /// How long the way to a disk is looked for.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 

@@ -29,6 +29,7 @@ use super::access::Asker;
 use super::reply::{self, Reply};
 use super::request::Query;
 use crate::containerizer::sandbox::STANDALONE;
+use crate::containerizer::volumes::ROLES;
 use crate::containerizer::volumes::Volume;
 use crate::reach::{Queue, disk_on_the_way};
 use crate::shim::file_system::{self, by_number};
@@ -38,7 +39,7 @@ const LOG: &str = "/slave/log";
 
 /// What is shown, and how many names further begins what belongs to one user: the container of an executor, a standalone
 /// one, a volume.
-const SHOWN: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), ("volumes/roles", 2)];
+const SHOWN: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), (ROLES, 2)];
 
 /// Opens what a path leads to, by its [`place`]: a real one below the work directory's sandboxes, or a virtual one for an executor's newest
 /// sandbox. Links are followed, but not out of the sandboxes and volumes, nor any that comes meanwhile.
@@ -198,7 +199,7 @@ pub(super) fn refuse(error: &FileError) -> Reply {
 /// Which names there are, and what is behind them.
 pub(super) fn debug(api: &Api) -> Value {
     let work_dir = &api.config.work_dir;
-    let roots = ["slaves", STANDALONE, "volumes/roles"].map(|name| work_dir.join(name));
+    let roots = ["slaves", STANDALONE, ROLES].map(|name| work_dir.join(name));
     let roots = roots.map(|root| (root.display().to_string(), root)).into_iter();
     let log = api.config.logs.shown_log().map(|log| (LOG.to_owned(), log));
     let shown = roots.chain(log).map(|(name, real)| (name, real.display().to_string().into()));
