@@ -1,5 +1,7 @@
 //! Three masters: redirects of the followers, and what survives the loss of the leader.
 
+use std::time::Instant;
+
 use protocol::agents::{Hello, to_agent};
 use protocol::quorum::{ChangeRequest, ShowRequest, change_request};
 use protocol::rpc;
@@ -10,7 +12,7 @@ use tonic::Code;
 use crate::world::agent::{Agent, hello, report};
 use crate::world::http::{Answer, get, post, request, send};
 use crate::world::scheduler::{Scheduler, info};
-use crate::world::{Cluster, eventually};
+use crate::world::{Cluster, DEADLINE, eventually};
 
 /// semantics 32, 33, 295, 319
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -215,9 +217,10 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
         node_id,
     };
     // On a busy machine the two that are left may not hear of each other in time: then it is asked for again.
+    let deadline = Instant::now() + DEADLINE;
     let changed = loop {
         match quorum(&cluster.leader().await).change(replace.clone()).await {
-            Err(status) if status.code() == Code::Aborted => {}
+            Err(status) if status.code() == Code::Aborted && Instant::now() < deadline => {}
             changed => break changed.expect("replaced").into_inner(),
         }
     };
@@ -241,12 +244,13 @@ async fn a_call_with_a_key_is_carried_out_once() {
     let reserve = json!({"agent_id": {"value": agent.id}, "resources": [reserved]});
     let reserve = json!({"type": "RESERVE_RESOURCES", "reserve_resources": reserve}).to_string();
     let teardown = json!({"type": "TEARDOWN", "teardown": framework}).to_string();
+    let deadline = Instant::now() + DEADLINE;
     let ask = async |cluster: &Cluster, key: &str, body: &str| loop {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
         let call = request("POST", "/api/v1", &headers, body.to_owned());
         let answer = send(&cluster.leader().await, call).await;
         // On a busy machine leaders are lost that nobody has stopped.
-        if ![307, 503].contains(&answer.status) {
+        if ![307, 503].contains(&answer.status) || Instant::now() > deadline {
             break (answer.status, answer.header("mesolith-operation").map(str::to_owned));
         }
     };
