@@ -106,6 +106,9 @@ impl Launcher for ShimLauncher {
                     Err(_) => answer.await,
                 }
                 .map_err(LaunchError::Shim)?;
+                if let Ok(Some(process)) = directory.started() {
+                    return Ok(process);
+                }
                 tries -= 1;
                 // The nursery may have been killed, and then nobody has the container.
                 if tries == 0 || directory.has_claim() {
@@ -181,6 +184,7 @@ fn prepare(directory: &RuntimeDirectory, spec: &Spec) -> io::Result<()> {
         Ok(()) | Err(nix::Error::EEXIST) => {}
         Err(error) => return Err(error.into()),
     }
+    directory.open_claim()?;
     directory.write_spec(spec)
 }
 

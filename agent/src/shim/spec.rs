@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | `spec` | agent | a [`Spec`]: what to run |
 //! | `control` | agent | a fifo of [`Order`]s, one line each |
-//! | `claim` | shim | the shim's [`Process`]; whoever creates it is the one that runs the container |
+//! | `claim` | shim | the shim's [`Process`]; whoever is first to write to it runs the container |
 //! | | | from byte 128 the container's first [`Process`], and from 256 its [`Exit`], durable before anybody hears of it |
 //! | `started` | older shims | those two, from byte 0 and 128 |
 //! | `streams` | shim | a socket for [`Frame`](super::frame::Frame)s, if the container has [`Streams`] |
@@ -15,7 +15,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use nix::sys::stat::fstat;
@@ -262,21 +262,22 @@ impl RuntimeDirectory {
     /// Takes the right to decide about this container, for a shim that runs it or an agent that
     /// gives it up. False when somebody else has it already.
     pub(crate) fn claim(&self, claimant: &Process, gives_up: bool) -> io::Result<bool> {
-        // This needs no room on the disk.
-        if self.has_claim() {
-            return Ok(false);
+        let claim = record(&Claim { process: *claimant, gives_up })?;
+        let file = self.open_claim()?;
+        file.lock()?;
+        let found = file.metadata()?;
+        // An agent that has no room for its claim removes the directory instead.
+        let is_free = found.len() == 0 && found.nlink() > 0;
+        if is_free {
+            // Readers see all of it or nothing, as with `add`.
+            file.write_all_at(claim.as_bytes(), 0)?;
         }
-        // The content is complete before the name exists, so that a reader never sees half a claim.
-        let draft = self.0.join(format!("claim.{}", claimant.pid));
-        let claim = Claim { process: *claimant, gives_up };
-        fs::write(&draft, record(&claim)?)?;
-        let linked = fs::hard_link(&draft, self.claim_file());
-        fs::remove_file(&draft)?;
-        match linked {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-            Err(error) => Err(error),
-        }
+        file.unlock().map(|()| is_free)
+    }
+
+    /// Opens the file for the claim, or makes it. Who has just made the directory can do that faster than a shim.
+    pub(crate) fn open_claim(&self) -> io::Result<File> {
+        OpenOptions::new().write(true).create(true).truncate(false).open(self.claim_file())
     }
 
     fn claim_file(&self) -> PathBuf {
@@ -293,7 +294,8 @@ impl RuntimeDirectory {
     }
 
     fn read_claim(&self) -> io::Result<Option<Claim>> {
-        read_all(&self.claim_file())?.as_deref().map(first_record).transpose()
+        let claim = read_all(&self.claim_file())?.filter(|claim| !claim.is_empty());
+        claim.as_deref().map(first_record).transpose()
     }
 
     /// What its shim has written since it claimed the container: nothing, or its first process and perhaps its exit.
@@ -331,10 +333,10 @@ impl RuntimeDirectory {
     /// Writes how the container ended; on return it survives a power cut. What has run has its room on the disk from the
     /// beginning: it may itself have filled all the rest.
     pub(crate) fn record_exit(&self, exit: &Exit) -> io::Result<()> {
-        match self.after_claim()? {
-            Some(_) => self.add(2, &serde_json::to_vec(exit)?)?.sync_all(),
-            None => replace(&self.0.join("exit"), exit, Durability::Durable),
+        if self.claim_file().metadata().is_ok_and(|claim| claim.len() > RECORD_BYTES as u64) {
+            return self.add(2, &serde_json::to_vec(exit)?)?.sync_all();
         }
+        replace(&self.0.join("exit"), exit, Durability::Durable)
     }
 
     pub(crate) fn exit(&self) -> io::Result<Option<Exit>> {
@@ -375,21 +377,21 @@ fn first_record<T: DeserializeOwned>(all: &[u8]) -> io::Result<T> {
 
 fn replace<T: Serialize>(path: &Path, value: &T, durability: Durability) -> io::Result<()> {
     let draft = path.with_extension("draft");
-    let mut file = File::create(&draft)?;
-    file.write_all(&serde_json::to_vec(value)?)?;
-    if durability == Durability::Volatile {
-        return fs::rename(&draft, path);
-    }
-    file.sync_all()?;
+    write_file(&draft, &serde_json::to_vec(value)?, durability)?;
     fs::rename(&draft, path)?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    match durability {
+        Durability::Volatile => Ok(()),
+        Durability::Durable => File::open(path.parent().unwrap_or(path))?.sync_all(),
+    }
 }
 
 /// Writes a file, and uses what it takes on the disk already.
 pub(crate) fn write_file(path: &Path, content: &[u8], durability: Durability) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
     file.write_all(content)?;
-    file.set_len(content.len() as u64)?;
+    if file.metadata()?.len() > content.len() as u64 {
+        file.set_len(content.len() as u64)?;
+    }
     if durability == Durability::Durable {
         file.sync_all()?;
     }
@@ -426,6 +428,29 @@ mod tests {
         assert!(directory.claim(&first, false).expect("claim"));
         assert!(!directory.claim(&second, false).expect("claim"));
         assert_eq!(directory.claimant().expect("read"), Some(first));
+    }
+
+    #[test]
+    fn of_many_who_claim_at_once_one_gets_it() {
+        for round in 0..200 {
+            let (_temporary, directory) = directory();
+            if round % 2 == 0 {
+                directory.open_claim().expect("made");
+            }
+            assert!(!directory.has_claim());
+            let (directory, gate) = (&directory, &std::sync::Barrier::new(4));
+            let claim = move |pid| {
+                let process = Process { pid, start_time_ticks: 1 };
+                gate.wait();
+                directory.claim(&process, false).expect("claim").then_some(process)
+            };
+            let winners: Vec<_> = std::thread::scope(|scope| {
+                let threads = [1, 2, 3, 4].map(|pid| scope.spawn(move || claim(pid)));
+                threads.into_iter().filter_map(|it| it.join().expect("no panic")).collect()
+            });
+            assert_eq!(winners, Vec::from_iter(directory.claimant().expect("read")));
+            assert_eq!(winners.len(), 1);
+        }
     }
 
     #[test]
