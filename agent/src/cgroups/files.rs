@@ -56,7 +56,7 @@ pub(crate) fn all_processes(directory: &Path) -> io::Result<Vec<i32>> {
 
 /// The same, without those that have stepped aside.
 pub(super) fn processes(directory: &Path) -> io::Result<Vec<i32>> {
-    match fs::read_to_string(directory.join("cgroup.procs")) {
+    match kernel_files::read(directory.join("cgroup.procs")) {
         Ok(text) => {
             let pids = text.lines().filter_map(|line| line.trim().parse().ok());
             // Who is not seen is called 0, which would be ourselves if it were killed.

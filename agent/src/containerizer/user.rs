@@ -1,17 +1,24 @@
 //! Containers run as their own user.
 
 use std::ffi::CString;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use nix::unistd::{User, geteuid, getgrouplist};
 
 use super::{Container, IsolateError};
 use crate::shim::spec::Credentials;
 
+/// How long it is believed who a user is. Tasks come by the hundred, and a directory service may have to be asked for each.
+const MEMORY: Duration = Duration::from_millis(100);
+
 /// Runs each container as the user that it names. Off when the agent is not root, which alone may
 /// switch.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SwitchUser {
     is_on: bool,
+    /// Who was looked up last, and until when that counts.
+    last: Mutex<Option<(String, Credentials, Instant)>>,
 }
 
 impl SwitchUser {
@@ -20,7 +27,7 @@ impl SwitchUser {
         if is_wanted && !is_root {
             tracing::warn!("the agent is not root: containers run as the agent's user");
         }
-        Self { is_on: is_wanted && is_root }
+        Self { is_on: is_wanted && is_root, ..Self::default() }
     }
 
     /// Who a container runs as. An image can only take rights away: it is asked if its container would be root.
@@ -39,7 +46,17 @@ impl SwitchUser {
         if !self.is_on || user.is_empty() {
             return Ok(None);
         }
-        look_up(user).map(Some)
+        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        if let Some((name, found, until)) = &*last()
+            && name == user
+            && now < *until
+        {
+            return Ok(Some(found.clone()));
+        }
+        let found = look_up(user)?;
+        *last() = Some((user.to_owned(), found.clone(), now + MEMORY));
+        Ok(Some(found))
     }
 }
 
@@ -77,7 +94,8 @@ mod tests {
         let check = |is_on, user: &str, expected: Option<u32>| {
             let (user, image_user) = (user.to_owned(), Some(app.clone()));
             let container = Container { user, image_user, ..Container::default() };
-            let found = SwitchUser { is_on }.of(&container).expect("a user");
+            let found =
+                SwitchUser { is_on, ..SwitchUser::default() }.of(&container).expect("a user");
             assert_eq!(found.map(|found| found.user), expected);
         };
         let nobody = look_up("nobody").expect("nobody").user;
@@ -87,8 +105,16 @@ mod tests {
     }
 
     #[test]
+    fn nobody_is_taken_for_who_was_looked_up_before() {
+        let users = SwitchUser { is_on: true, ..SwitchUser::default() };
+        for name in ["root", "root", "nobody", "no-such-user", "nobody", "root"] {
+            assert_eq!(users.credentials(name).ok().flatten(), look_up(name).ok(), "{name}");
+        }
+    }
+
+    #[test]
     fn an_agent_that_may_not_switch_does_not() {
-        let isolator = SwitchUser { is_on: false };
+        let isolator = SwitchUser::default();
         assert_eq!(isolator.credentials("no-such-user").expect("off"), None);
     }
 }

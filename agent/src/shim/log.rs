@@ -61,11 +61,6 @@ impl Log {
         Ok(Self { sandbox, name, owner, rotation, file, size_bytes })
     }
 
-    /// The file, for a program that writes to it itself.
-    pub(super) fn into_file(self) -> File {
-        self.file
-    }
-
     /// Adds to it. What a full disk has no room for is lost: that is no reason to stop the program.
     pub(super) fn write(&mut self, data: &[u8]) {
         let Some(rotation) = self.rotation else {
@@ -99,6 +94,14 @@ impl Log {
         }
         self.size_bytes = 0;
     }
+}
+
+/// Both files of a sandbox, for a program that writes to them itself.
+pub(super) fn open_both(sandbox: &Path, owner: Option<&Credentials>) -> Result<[File; 2], String> {
+    let sandbox = file_system::open(sandbox)?;
+    let open = |name| open(&sandbox, name, None, OFlag::empty());
+    let both = || Ok(open("stdout").and_then(|stdout| Ok([stdout, open("stderr")?])));
+    with_rights_here(owner, both).map_err(say("cannot open the sandbox's files"))?
 }
 
 /// Opens a file of a sandbox to add to it, as its owner may. No link is followed, and nobody who put something else in its

@@ -40,7 +40,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::sys::prctl::{set_child_subreaper, set_name};
-use nix::unistd::setsid;
 
 use crate::kernel;
 use process::Process;
@@ -98,9 +97,6 @@ fn forget_keys() {
 
 fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
     forget_keys();
-    // A session of its own keeps the terminal's Ctrl-C and the agent's process group away from it.
-    // It fails only for a process group leader, which has what we want already.
-    let _ = setsid();
     set_child_subreaper(true)?;
     // This shows agents to come whether the directory is still there.
     std::env::set_current_dir(&directory.0)?;

@@ -15,7 +15,7 @@ use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::file_system::by_number;
 use super::image_root::make_terminals;
-use super::log::Log;
+use super::log;
 use super::program::say;
 use super::spec::{Spec, WindowSize};
 use crate::root::Root;
@@ -74,9 +74,7 @@ impl Ends {
     /// links that lead anywhere.
     pub(super) fn to_files(spec: &Spec) -> Result<Self, String> {
         let stdin = File::open("/dev/null").map_err(say("cannot open /dev/null"))?;
-        let open = |name| Log::open(&spec.directory, name, spec.user.clone(), None);
-        let (stdout, stderr) = (open("stdout")?, open("stderr")?);
-        let (stdout, stderr) = (stdout.into_file().into(), stderr.into_file().into());
+        let [stdout, stderr] = log::open_both(&spec.directory, spec.user.as_ref())?.map(Into::into);
         Ok(Self { stdin: stdin.into(), stdout, stderr, is_terminal: false, terminals: None })
     }
 }

@@ -165,7 +165,7 @@ pub(crate) fn shim_of(container: &Path) -> Option<i32> {
     Some(records.next()?.ok()?["pid"].as_i64()? as i32)
 }
 
-/// Ends the containers that a test leaves: each shim is the session leader named by its claim.
+/// Ends the containers that a test leaves: each shim is named by its claim.
 fn end_shims(work_dir: &Path) {
     let Ok(containers) = std::fs::read_dir(work_dir.join("run")) else { return };
     for container in containers.flatten() {
