@@ -2,11 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use protocol::agents::{FromAgent, from_agent};
 use protocol::v1::executor;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 
 use crate::checkpoint::state::ExecutorKey;
 use crate::checks::Check;
@@ -25,6 +27,11 @@ const REMOVALS: usize = 32;
 /// (semantics 208).
 const MESSAGES_MAX: usize = 64;
 
+/// While more launches than these are under way, those that have ended are told together, each [`BEAT`]. Each alone would take a
+/// turn, a write to the disk and a message to the master, and the processors that the others wait for.
+const RUSH: usize = 64;
+const BEAT: Duration = Duration::from_millis(25);
+
 /// Carries out effects.
 #[derive(Debug)]
 pub(crate) struct Effects {
@@ -32,6 +39,8 @@ pub(crate) struct Effects {
     inputs: mpsc::Sender<Input>,
     work_dir: PathBuf,
     removals: Arc<Semaphore>,
+    /// From when beats count. Each launch that is under way holds it, too.
+    first_beat: Arc<Instant>,
     volumes: Arc<VolumeDirectories>,
     /// The stream to the leader.
     outbound: Option<mpsc::Sender<FromAgent>>,
@@ -47,8 +56,17 @@ impl Effects {
         volumes: Arc<VolumeDirectories>,
     ) -> Self {
         let removals = Arc::new(Semaphore::new(REMOVALS));
-        let work_dir = work_dir.to_owned();
-        Self { containerizer, inputs, work_dir, removals, volumes, outbound: None, stopped: None }
+        let (work_dir, first_beat) = (work_dir.to_owned(), Arc::new(Instant::now()));
+        Self {
+            containerizer,
+            inputs,
+            work_dir,
+            removals,
+            first_beat,
+            volumes,
+            outbound: None,
+            stopped: None,
+        }
     }
 
     /// Does one thing, without waiting for it.
@@ -150,6 +168,7 @@ impl Effects {
         started: BoxFuture<'static, Result<Process, LaunchError>>,
     ) {
         let (inputs, containerizer) = (self.inputs.clone(), Arc::clone(&self.containerizer));
+        let first_beat = Arc::clone(&self.first_beat);
         tokio::spawn(async move {
             let input = match started.await {
                 Ok(process) => {
@@ -158,6 +177,10 @@ impl Effects {
                 }
                 Err(error) => Input::NotLaunched { executor, container_id, error },
             };
+            if Arc::strong_count(&first_beat) > RUSH {
+                let beats = first_beat.elapsed().div_duration_f64(BEAT).ceil();
+                sleep_until(*first_beat + BEAT.mul_f64(beats)).await;
+            }
             // The loop is gone only when the agent ends; the next one finds the container.
             let _ = inputs.send(input).await;
         });
