@@ -365,6 +365,8 @@ async fn a_shim_that_is_killed_takes_its_container_with_it() {
     let id = container.container_id.expect("an id");
     let shim = shim_of(&work.path().join(format!("run/{id}"))).expect("a claim");
     let shim = nix::unistd::Pid::from_raw(shim);
+    // A container can have that sent to the group of a shim whose process enters it, so no other may be in there.
+    assert_eq!(nix::unistd::getpgid(Some(shim)), Ok(shim));
     nix::sys::signal::kill(shim, nix::sys::signal::Signal::SIGKILL).expect("killed");
     let status = master.wait_state("t", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated);

@@ -40,6 +40,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::sys::prctl::{set_child_subreaper, set_name};
+use nix::unistd::setsid;
 
 use crate::kernel;
 use process::Process;
@@ -97,6 +98,9 @@ fn forget_keys() {
 
 fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
     forget_keys();
+    // A session of its own keeps the terminal's Ctrl-C away from it, and what a container can have a process of another shim's
+    // send to its group. It fails only for a process group leader, which has what we want already.
+    let _ = setsid();
     set_child_subreaper(true)?;
     // This shows agents to come whether the directory is still there.
     std::env::set_current_dir(&directory.0)?;

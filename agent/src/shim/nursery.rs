@@ -105,9 +105,6 @@ impl Drop for Process {
 /// Forks a shim whenever the agent asks for one. Returns in each of them, with the directory of its container, and in this
 /// process with nothing once the agent has ended.
 pub(super) fn serve() -> io::Result<Option<RuntimeDirectory>> {
-    // A session of their own keeps the terminal's Ctrl-C and the agent's process group away from shims. It fails only for a
-    // process group leader, which has what we want already.
-    let _ = nix::unistd::setsid();
     // no place that somebody may want to unmount, and no container's
     std::env::set_current_dir("/")?;
     kernel::forget_children(true)?;
