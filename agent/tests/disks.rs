@@ -66,6 +66,20 @@ async fn what_is_fetched_never_fills_the_disk() {
     assert!(age() <= 0.0, "{}", age());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shim_that_has_no_room_for_its_claim_says_so() {
+    if !can_make_namespaces() {
+        return;
+    }
+    // one page, which what is to be run takes
+    let (run, work) = (Disk::mount("size=4k"), tempfile::tempdir().expect("a directory"));
+    let flag = format!("--runtime_dir={}", run.0.path().display());
+    let (master, _agent) = connected(work.path(), &[&flag]).await;
+    master.launch(task("t", "true")).await;
+    let status = master.wait_state("t", TaskFailed).await;
+    assert!(status.message().contains("shim failed: No space left"), "{}", status.message());
+}
+
 /// An archive of empty files.
 fn pack(file: &Path, names: impl Iterator<Item = String>) {
     let mut builder = tar::Builder::new(File::create(file).expect("made"));

@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 use super::{LaunchError, Launcher};
 use crate::kernel::{self, is_shortage};
 use crate::remove::remove;
+use crate::shim::ANSWER;
 use crate::shim::executable::Executable;
 use crate::shim::nursery::Nursery;
 use crate::shim::process::{self, Process};
@@ -35,6 +36,8 @@ const LAUNCHES: usize = 16;
 /// How long one counts among them: it may wait for something else.
 const LAUNCH_SHARE: Duration = Duration::from_secs(2);
 
+/// Most that is read of what a shim says.
+const ANSWER_BYTES_MAX: usize = 512;
 /// How often a shim is asked for that does not come.
 const TRIES: u32 = 3;
 /// Pause between two looks at a container that another agent process was starting.
@@ -101,13 +104,17 @@ impl Launcher for ShimLauncher {
                 let mut answer = pin!(wait_for_answer(answer));
                 let answered = timeout(LAUNCH_SHARE, &mut answer).await;
                 drop(permit.take());
-                match answered {
+                let failure = match answered {
                     Ok(answered) => answered,
                     Err(_) => answer.await,
                 }
                 .map_err(LaunchError::Shim)?;
                 if let Ok(Some(process)) = directory.started() {
                     return Ok(process);
+                }
+                if let Some(failure) = failure {
+                    // No other is asked for, whose exit could not be told from what this one has written.
+                    return Err(LaunchError::Program(failure));
                 }
                 tries -= 1;
                 // The nursery may have been killed, and then nobody has the container.
@@ -196,10 +203,12 @@ fn start(nursery: &Nursery, directory: &Path, owner: Option<OwnedFd>) -> io::Res
     Ok(answer.into())
 }
 
-async fn wait_for_answer(answer: OwnedFd) -> io::Result<()> {
-    let mut answer = Receiver::from_owned_fd(answer)?;
-    // One byte or the end of a shim that died: the directory says which.
-    answer.read(&mut [0]).await.map(drop)
+/// Tells why the shim has failed, if it says so. Whether the container runs, or the shim has died, its directory says.
+async fn wait_for_answer(answer: OwnedFd) -> io::Result<Option<String>> {
+    let mut text = [0; ANSWER_BYTES_MAX];
+    let length = Receiver::from_owned_fd(answer)?.read(&mut text).await?;
+    let text = String::from_utf8_lossy(&text[..length]);
+    Ok((!text.is_empty() && !text.starts_with(ANSWER)).then(|| text.into_owned()))
 }
 
 /// What comes of a start whose answer goes to another agent process, or to none.

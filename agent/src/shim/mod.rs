@@ -47,8 +47,8 @@ use process::Process;
 use spec::{Exit, RuntimeDirectory};
 use supervise::{Running, Supervisor};
 
-/// What the shim says on standard output once the container runs or has failed to.
-pub(crate) const ANSWER: &[u8] = b"1";
+/// What the shim says on standard output once the container runs or has failed to, unless it says why it failed itself.
+pub(crate) const ANSWER: &str = "1";
 
 /// Exit status of a shim that did not get its container because somebody else had claimed it.
 const NOT_OURS: i32 = 3;
@@ -82,9 +82,12 @@ fn shim(directory: &RuntimeDirectory) -> i32 {
             // What nobody watches and nobody can end any more must not run on.
             let group = directory.read_spec().ok().and_then(|spec| spec.tree);
             tree::end_all(group.as_ref());
-            let failure = Some(format!("the container's shim failed: {error}"));
+            let failure = format!("the container's shim failed: {error}");
             // Nobody is left to hear of a second failure; the agent finds a claim without an exit.
-            let _ = directory.record_exit(&Exit { failure, ..Exit::default() });
+            let exit = Exit { failure: Some(failure.clone()), ..Exit::default() };
+            let _ = directory.record_exit(&exit);
+            // On a full disk this is all that is heard of it.
+            answer(&failure);
             BROKEN
         }
     }
@@ -121,7 +124,7 @@ fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
     let exit = match &mut running {
         Ok(running) => {
             directory.record_started(&running.process())?;
-            answer();
+            answer(ANSWER);
             running.supervise()?
         }
         Err(failure) => Exit { failure: Some(failure.to_string()), ..Exit::default() },
@@ -132,7 +135,7 @@ fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
     } else {
         directory.record_exit(&exit)?;
     }
-    answer();
+    answer(ANSWER);
     let _ = running.map(Running::finish);
     Ok(0)
 }
@@ -151,8 +154,8 @@ fn when_there_is_room(pause: Duration, write: impl Fn() -> io::Result<()>) -> io
 }
 
 /// Wakes the agent; an agent that is gone meanwhile reads the directory instead.
-fn answer() {
-    let _ = io::stdout().write_all(ANSWER);
+fn answer(text: &str) {
+    let _ = io::stdout().write_all(text.as_bytes());
     let _ = io::stdout().flush();
 }
 
