@@ -273,13 +273,18 @@ fn or_orphaned(exit: io::Result<Option<Exit>>, directory: &RuntimeDirectory) -> 
     Exit { failure: Some(failure), ..Exit::default() }
 }
 
-/// Kills what a shim that was itself killed has left: its container's cgroup, and its session.
+/// Kills what a shim that was itself killed has left: its container's cgroup, or else its session.
 pub(crate) fn end_orphans(directory: &RuntimeDirectory) {
     if let Ok(Spec { tree: Some(tree), .. }) = directory.read_spec() {
         tree.end();
+        return;
     }
     let Ok(Some(first)) = directory.started() else { return };
     let Ok(processes) = process::all() else { return };
+    // No process gets the pid of a session that has any: this is a later one.
+    if processes.get(&first.pid).is_some_and(|now| now.process != first) {
+        return;
+    }
     for stat in processes.values() {
         // The session has the first process's pid; what started before that process is of another
         // session that had the number earlier.
@@ -314,6 +319,34 @@ mod tests {
         then(&directory);
         let started = started.await.expect("no panic");
         assert_eq!(started.map_err(|error| error.to_string()), expected.map_err(str::to_owned));
+    }
+
+    /// Whether the leader of a session is killed as an orphan of a container that began so much earlier with the same pid.
+    fn check_orphan(ticks_earlier: u64, expected: Signal) {
+        use std::os::unix::process::ExitStatusExt;
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let directory = RuntimeDirectory(temporary.path().to_owned());
+        let mut command = std::process::Command::new("setsid");
+        let mut leader = command.args(["sleep", "1000"]).spawn().expect("started");
+        let pid = leader.id() as i32;
+        while process::stat(pid).expect("a child").session != pid {
+            std::thread::yield_now();
+        }
+        let mut first = Process::find(pid).expect("a child");
+        first.start_time_ticks -= ticks_earlier;
+        directory
+            .claim(&first, false)
+            .and_then(|_| directory.record_started(&first))
+            .expect("written");
+        end_orphans(&directory);
+        kill(Pid::from_raw(pid), Signal::SIGTERM).expect("not reaped");
+        assert_eq!(leader.wait().expect("ended").signal(), Some(expected as i32));
+    }
+
+    #[test]
+    fn a_later_session_with_the_same_number_is_no_orphan() {
+        check_orphan(0, Signal::SIGKILL);
+        check_orphan(1, Signal::SIGTERM);
     }
 
     #[tokio::test]
