@@ -376,6 +376,28 @@ async fn who_chooses_no_limits_has_none() {
     master.wait_state("hog", TaskFinished).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_are_seen_to_by_an_agent_that_sets_none() {
+    if !can_be_had() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, mut agent) = connected(work.path(), &[]).await;
+    let go = work.path().join("go");
+    let script = format!("while [ ! -e {} ]; do sleep 0.01; done; {}", go.display(), hog(300));
+    master.launch_group("pod", vec![with(task("old", &script), 0.1, 64.0)]).await;
+    running(&master, "old").await;
+    agent.flags = vec!["--isolation=posix/cpu,posix/mem".to_owned()];
+    agent.restart();
+    master.wait_connected(2).await;
+    master.launch_group("pod", vec![with(task("more", "exec sleep 1000"), 0.1, 64.0)]).await;
+    running(&master, "more").await;
+    master.launch(with(task("free", &hog(300)), 0.1, 64.0)).await;
+    master.wait_state("free", TaskFinished).await;
+    std::fs::write(&go, "").expect("written");
+    assert_out_of_memory(&master.wait_state("old", TaskFailed).await, 128 + MORE);
+}
+
 /// No kernel is needed for it: the agent looks, and the task never ends by itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {

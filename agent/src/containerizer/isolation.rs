@@ -10,6 +10,7 @@ use super::cgroups::Trees;
 use super::cgroups::blkio::Blkio;
 use super::cgroups::cpu::Cpu;
 use super::cgroups::devices::Devices;
+use super::cgroups::former::Former;
 use super::cgroups::memory::Memory;
 use super::cgroups::own_group::OwnGroup;
 use super::cgroups::pids::Pids;
@@ -35,7 +36,7 @@ use super::secrets::SecretVolumes;
 use super::usage::ProcessUsage;
 use super::volumes::PersistentVolumes;
 use super::xfs::Xfs;
-use crate::cgroups::{Cgroups, Subsystem};
+use crate::cgroups::{Cgroups, Subsystem, files};
 use crate::config::Config;
 use crate::config::isolation::{LauncherKind, Optional};
 use crate::shim::spec::Limit;
@@ -100,6 +101,7 @@ impl Isolation {
                 Err(why) => warn(&kind, &why),
             }
         }
+        isolators.extend(cgroups.as_ref().ok().and_then(|it| former(config, it, &optional)));
         if optional.contains(&Optional::FileSystem) {
             volumes.close();
         }
@@ -161,6 +163,23 @@ fn keeps_together(
             Ok(false)
         }
     }
+}
+
+/// What sees to the limits of isolators that are not among these, if an earlier agent may have left any.
+fn former(
+    config: &Config,
+    cgroups: &Arc<Cgroups>,
+    chosen: &[Optional],
+) -> Option<Box<dyn Isolator>> {
+    let left = |kind, subsystem| {
+        let groups = files::directories(&cgroups.top(subsystem)).unwrap_or_default();
+        (!chosen.contains(&kind) && !groups.is_empty()).then(|| Arc::clone(cgroups))
+    };
+    let flags = &config.isolation;
+    let cpu = left(Optional::Cpu, Subsystem::Cpu).map(|it| Cpu::new(it, flags.cgroups_enable_cfs));
+    let memory = left(Optional::Memory, Subsystem::Memory);
+    let memory = memory.map(|it| Memory::new(it, flags.cgroups_limit_swap));
+    (cpu.is_some() || memory.is_some()).then(|| Box::new(Former { cpu, memory }) as _)
 }
 
 /// Makes one isolator beside those that there are already.

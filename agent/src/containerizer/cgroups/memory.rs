@@ -90,6 +90,12 @@ impl Memory {
         Ok(())
     }
 
+    /// Whether a container is held to any limit.
+    pub(super) fn limits(&self, container_id: &str) -> bool {
+        let place = self.cgroups.place(Subsystem::Memory, container_id);
+        place.is_some_and(|directory| self.limit(&directory).is_some())
+    }
+
     /// The hard limit in force, in bytes; nothing where there is none.
     fn limit(&self, directory: &Path) -> Option<u64> {
         let file = if self.cgroups.is_unified() { "memory.max" } else { "memory.limit_in_bytes" };

@@ -5,6 +5,7 @@ pub(crate) mod blkio;
 pub(crate) mod cpu;
 pub(crate) mod device_rule;
 pub(crate) mod devices;
+pub(crate) mod former;
 pub(crate) mod memory;
 pub(crate) mod oom;
 pub(crate) mod own_group;
