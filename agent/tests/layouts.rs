@@ -54,7 +54,9 @@ async fn the_work_directory_may_be_a_disk_of_its_own() {
 async fn the_runtime_directory_may_be_on_a_small_one() {
     if can_be_had(&[BUSYBOX]) {
         let (work, run) = (tempfile::tempdir().expect("a directory"), Disk::mount("size=2m"));
-        fs::create_dir_all(work.path().join("run/of-an-earlier-agent/root/upper")).expect("made");
+        let left = work.path().join("run/of-an-earlier-agent");
+        fs::create_dir_all(left.join("root/upper")).expect("made");
+        fs::write(left.join("mesolith-container"), "").expect("marked");
         check(work.path(), &[&format!("--runtime_dir={}", run.0.path().display())]).await;
     }
 }
@@ -64,7 +66,7 @@ async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
     let [work, run] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let launched = "run/0b0e7c36-5d0f-4f6b-9d0a-3c1f2e4a5b6c/root/upper";
     let others = ["d41d8cd98f00b204e9800998ecf8427e", "home", "link"];
-    for left in [launched, "run/named/root/upper", "run/home/root", "run/home/user/root/upper"] {
+    for left in [launched, "run/home/root/upper", "run/home/user/root/upper"] {
         fs::create_dir_all(work.path().join(left)).expect("made");
     }
     fs::create_dir(work.path().join("run").join(others[0])).expect("made");

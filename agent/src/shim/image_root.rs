@@ -27,8 +27,8 @@ use crate::root::{Root, is_directory};
 /// Where containers with an image find their sandbox.
 pub(crate) const SANDBOX: &str = "/mnt/mesos/sandbox";
 /// Among a container's changes: the top of an overlay, or the copy of all.
-pub(crate) const UPPER: &str = "upper";
-pub(crate) const COPY: &str = "copy";
+const UPPER: &str = "upper";
+const COPY: &str = "copy";
 /// From the directory of layers to one more, the lowest of all images: places at which something is mounted in every
 /// container. Those that an image lacks would have to be made for each container, and removed with it.
 const BASE: &str = "../base";
