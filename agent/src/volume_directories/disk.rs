@@ -93,6 +93,9 @@ impl Disk {
         }
         // Beside it, which is on the same disk whatever is mounted among the volumes.
         let name = volume.place().with_file_name(format!(".unknown-{}", Uuid::new_v4()));
+        // Who was let in no longer is known.
+        DirBuilder::new().mode(0o700).create(by_number(&self.volumes).join(&name))?;
+        let name = name.join(&volume.id);
         self.move_to(&directory, &name)?;
         let kept = Path::new("volumes").join(name);
         tracing::warn!(?volume, kept = %kept.display(), "a new volume begins empty: what was in its place is kept");

@@ -1,3 +1,5 @@
+use std::os::unix::fs::MetadataExt;
+
 use super::*;
 use crate::remove::remove;
 
@@ -98,7 +100,8 @@ fn what_nobody_has_destroyed_is_kept_when_a_new_volume_takes_its_place() {
     let kept = fs::read_dir(fixture.0.path().join("disk/volumes/roles/r")).expect("listed");
     let kept =
         kept.flatten().filter(|it| it.file_name().to_string_lossy().starts_with(".unknown-"));
-    let kept = kept.map(|it| fs::read(it.path().join("file")).expect("read"));
+    let kept = kept.inspect(|it| assert_eq!(it.metadata().expect("there").mode() & 0o777, 0o700));
+    let kept = kept.map(|it| fs::read(it.path().join("a/file")).expect("read"));
     assert_eq!(kept.collect::<Vec<_>>(), [b"x"]);
 }
 
