@@ -51,7 +51,9 @@ async fn main() {
         }
     }
     if is_wanted("many") {
-        many().await;
+        for (kind, flags) in [KINDS[1], KINDS[0]] {
+            many(kind, flags).await;
+        }
     }
     if is_wanted("idle") {
         idle().await;
@@ -98,13 +100,13 @@ async fn one_by_one(kind: &str, flags: &[&str]) {
     report_times(&format!("launch of `true` to running, {kind}:"), times);
 }
 
-async fn many() {
+async fn many(kind: &str, flags: &[&str]) {
     let [mut bare, mut running, mut gone, mut own] = [const { Vec::new() }; 4];
     // Removed at the end: some disks take longer to make files after many were removed.
     let works = [(); ROUNDS].map(|()| tempfile::tempdir().expect("a temporary directory"));
     for work in &works {
         bare.push(without_containers());
-        let (master, agent) = connected(work.path(), &[]).await;
+        let (master, agent) = connected(work.path(), flags).await;
         let started = Instant::now();
         launch(&master, TOGETHER).await;
         running.push(started.elapsed());
@@ -117,7 +119,7 @@ async fn many() {
         own.push(processor_time(&agent) / TOGETHER as u32);
     }
     report_times("1,000 programs started without containers: running after", bare);
-    report_times("1,000 containers launched together: running after", running);
+    report_times(&format!("1,000 containers launched together, {kind}: running after"), running);
     report_times("1,000 containers killed together: gone after", gone);
     report_times("processor time of the agent per container:", own);
 }
