@@ -66,9 +66,12 @@ async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
     let [work, run] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let launched = "run/0b0e7c36-5d0f-4f6b-9d0a-3c1f2e4a5b6c/root/upper";
     let others = ["d41d8cd98f00b204e9800998ecf8427e", "home", "link"];
-    for left in [launched, "run/home/root/upper", "run/home/user/root/upper"] {
+    for left in
+        [launched, "run/named/root/upper", "run/home/root/upper", "run/home/user/root/upper"]
+    {
         fs::create_dir_all(work.path().join(left)).expect("made");
     }
+    fs::write(work.path().join("run/named/mesolith-container"), "").expect("marked");
     fs::create_dir(work.path().join("run").join(others[0])).expect("made");
     symlink("home/user", work.path().join("run/link")).expect("a link");
     let _both = connected(work.path(), &[&format!("--runtime_dir={}", run.path().display())]).await;
