@@ -172,8 +172,8 @@ fn former(
     chosen: &[Optional],
 ) -> Option<Box<dyn Isolator>> {
     let left = |kind, subsystem| {
-        let groups = files::directories(&cgroups.top(subsystem)).unwrap_or_default();
-        (!chosen.contains(&kind) && !groups.is_empty()).then(|| Arc::clone(cgroups))
+        let has_any = || files::directories(&cgroups.top(subsystem)).is_ok_and(|it| !it.is_empty());
+        (!chosen.contains(&kind) && has_any()).then(|| Arc::clone(cgroups))
     };
     let flags = &config.isolation;
     let cpu = left(Optional::Cpu, Subsystem::Cpu).map(|it| Cpu::new(it, flags.cgroups_enable_cfs));

@@ -29,8 +29,7 @@ use super::access::Asker;
 use super::reply::{self, Reply};
 use super::request::Query;
 use crate::containerizer::sandbox::STANDALONE;
-use crate::containerizer::volumes::ROLES;
-use crate::containerizer::volumes::Volume;
+use crate::containerizer::volumes::{ROLES, Volume};
 use crate::reach::{Queue, disk_on_the_way};
 use crate::shim::file_system::{self, by_number};
 
