@@ -260,16 +260,19 @@ async fn tasks_run_as_their_user() {
         support::skip("only root switches users");
         return;
     }
-    let work = tempfile::Builder::new().permissions(open_to_all()).tempdir().expect("a directory");
-    let master = FakeMaster::start().await;
-    let _agent = AgentProcess::start(&master, work.path());
-    master.wait_connected(1).await;
-    let mut other = task("other", "[ $(id -un) = nobody ] && touch mine && ! touch /etc/not-mine");
-    if let Some(command) = &mut other.command {
-        command.user = Some("nobody".to_owned());
+    for (flag, script) in [
+        ("--switch_user=true", "[ $(id -un) = nobody ] && touch mine && ! touch /etc/not-mine"),
+        ("--switch_user=false", "[ $(id -un) = root ]"),
+    ] {
+        let work = tempfile::Builder::new().permissions(open_to_all()).tempdir().expect("made");
+        let (master, _agent) = support::connected(work.path(), &[flag]).await;
+        let mut other = task("other", script);
+        if let Some(command) = &mut other.command {
+            command.user = Some("nobody".to_owned());
+        }
+        master.launch(other).await;
+        master.wait_state("other", TaskFinished).await;
     }
-    master.launch(other).await;
-    master.wait_state("other", TaskFinished).await;
 }
 
 fn open_to_all() -> std::fs::Permissions {

@@ -1,16 +1,19 @@
 //! What the agent tells of itself: its metrics after real tasks, and its log.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 
 use axum::response::IntoResponse;
 use http::StatusCode;
+use protocol::agents::{FrameworkMessage, to_agent};
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::json;
 
+use crate::support::executor::{call, connect, custom, say, update};
 use crate::support::http::{get, post};
 use crate::support::outcome::{refusal, said, with_uri};
 use crate::support::server::Server;
-use crate::support::{AgentProcess, connected, poll, task};
+use crate::support::{AgentProcess, FRAMEWORK, connected, poll, task};
 
 /// All that `GET_METRICS` says.
 fn called(agent: &AgentProcess) -> BTreeMap<String, f64> {
@@ -67,6 +70,52 @@ async fn metrics_count_tasks_and_what_was_fetched_for_them() {
         let name = name.replace("slave/", "agent/").replace('/', "_");
         let line = format!("mesolith_{name} {value}");
         assert!(prometheus.lines().any(|it| it == line), "no {line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_count_what_executors_say_and_hear() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), &[]).await;
+    let refuse = || {
+        let said = call("UPDATE", &json!({ "update": { "status": update("t", "TASK_FAILED").0 } }));
+        assert!(post(agent.port, "/api/v1/executor", &said).status >= 400);
+    };
+    let message = |executor_id: &str| {
+        let (framework_id, executor_id) = (FRAMEWORK.to_owned(), executor_id.to_owned());
+        let message = FrameworkMessage { framework_id, executor_id, ..Default::default() };
+        master.say(to_agent::Message::FrameworkMessage(message))
+    };
+    refuse();
+    master.launch(custom("t", "exec sleep 1000")).await;
+    refuse();
+    let executor = connect(&agent, &json!({}));
+    executor.expect("LAUNCH");
+    say(&agent, &executor, "t", "TASK_RUNNING");
+    for executor_id in ["nobody", "e", "e"] {
+        message(executor_id).await;
+    }
+    for _ in 0..2 {
+        executor.expect("MESSAGE");
+    }
+    let called = called(&agent);
+    let counted = |name: &str| ["valid", "invalid"].map(|it| called[&format!("slave/{it}_{name}")]);
+    assert_eq!(counted("status_updates"), [1.0, 2.0]);
+    assert_eq!(counted("framework_messages"), [2.0, 1.0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_count_what_is_removed_and_what_cannot_be() {
+    let [work, place] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let program = place.path().join("untidy");
+    std::fs::write(&program, "#!/bin/sh\ncat > /dev/null\n[ $1 != cleanup ]\n").expect("written");
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("changed");
+    let isolation = format!("--isolation={}", program.display());
+    let flags = [&isolation, "--gc_delay=0secs", "--disk_watch_interval=20ms"];
+    let (master, agent) = connected(work.path(), &flags).await;
+    master.launch(task("t", "true")).await;
+    for name in ["containerizer/mesos/container_destroy_errors", "gc/path_removals_succeeded"] {
+        assert_eq!(poll(name, || Some(called(&agent)[name]).filter(|it| *it > 0.0)), 1.0);
     }
 }
 

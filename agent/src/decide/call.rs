@@ -51,7 +51,11 @@ impl Turn<'_> {
     /// Answers an executor, in the order of checks of semantics 253.
     pub(super) fn call(&mut self, call: ExecutorCall, reply: oneshot::Sender<Answer>) {
         let ExecutorCall { executor, ask } = call;
+        let is_update = matches!(ask, Ask::Update(_));
         let answer = self.answer(&executor, ask);
+        if is_update && matches!(answer, Answer::Invalid(_) | Answer::Forbidden(_)) {
+            self.live.counts.invalid_status_updates += 1;
+        }
         self.effect(Effect::Answer(reply, answer));
     }
 
