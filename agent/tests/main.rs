@@ -19,6 +19,7 @@ mod image_volumes;
 mod images;
 mod isolation;
 mod layouts;
+mod mappings;
 mod metrics;
 mod mishaps;
 mod networks;

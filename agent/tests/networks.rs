@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::support;
 use crate::support::containers::{in_container, output};
 use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::outcome::refusal;
 use crate::support::{AgentProcess, FakeMaster, free_port, poll, task};
 
 fn addresses(status: &v1::TaskStatus) -> Vec<String> {
@@ -117,6 +118,32 @@ async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
     master.launch(in_container(task("moon", "true"), &unknown)).await;
     let status = master.wait_state("moon", TaskFailed).await;
     assert!(status.message().contains("no network 'moon'"), "{}", status.message());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_gets_the_address_that_it_asks_for() {
+    if !can_be_had() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let bridge = Bridge::new();
+    let (master, _agent) = bridge.connected(work.path()).await;
+    let address = format!("{}.77", bridge.subnet);
+    let at = |id: &str, address: &str| {
+        let wanted = json!({ "ip_addresses": [{ "ip_address": address }, { "protocol": "IPv4" }] });
+        in_container(task(id, "exec sleep 1000"), &network(&wanted))
+    };
+    // The second comes while the plugins still take it back from the first.
+    for id in ["first", "second"] {
+        master.launch(at(id, &address)).await;
+        assert_eq!(addresses(&master.wait_state(id, TaskRunning).await), [&*address]);
+        let why = refusal(&master, at(&format!("beside-{id}"), &address)).await;
+        assert!(why.contains(&address), "{why}");
+        master.kill(id, None).await;
+        master.wait_state(id, TaskKilled).await;
+    }
+    let why = refusal(&master, at("nonsense", "moon")).await;
+    assert!(why.contains("moon"), "{why}");
 }
 
 /// It needs nothing of the kernel but what it tells.

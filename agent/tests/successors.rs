@@ -13,7 +13,7 @@ use crate::support::cgroups::can_be_had;
 use crate::support::containers::in_container;
 use crate::support::networks::{self, Bridge, network};
 use crate::support::outcome::end;
-use crate::support::{FakeMaster, connected, default_executor, free_port, poll, task};
+use crate::support::{FakeMaster, connected, free_port, poll, task};
 
 /// An isolator with one tape, which it takes back only when the test lets it. It looks seldom: dozens wait at once.
 const SLOW: &str = r#"#!/bin/sh
@@ -93,24 +93,17 @@ async fn a_port_is_mapped_again_when_the_plugins_have_taken_it_back() {
     let mapped =
         network(&json!({ "port_mappings": [{ "host_port": port, "container_port": 80 }] }));
     let with_port = |id| {
-        let mut task = task(id, "exec sleep 1000");
+        let mut task = in_container(task(id, "exec sleep 1000"), &mapped);
         task.resources.push(v1::Resource::ranges("ports", &[(port, port)]));
         task
     };
-    let mut executor = default_executor("pod");
-    executor.container = in_container(task("x", ""), &mapped).container;
-    master.launch_group_on(executor.clone(), vec![with_port("first")]).await;
-    master.launch_group_on(executor, vec![task("stays", "exec sleep 1000")]).await;
-    for id in ["first", "stays"] {
-        master.wait_state(id, TaskRunning).await;
-    }
-    // The port is free to the masters now, and still leads to the pod, as the next agent has to find out.
-    master.kill("first", None).await;
-    end(&master, "first").await;
+    master.launch(with_port("first")).await;
+    master.wait_state("first", TaskRunning).await;
+    // Where the port leads the next agent has to find out.
     agent.restart();
     master.wait_connected(2).await;
-    for (before, id) in [("stays", "second"), ("second", "third")] {
-        master.launch(in_container(with_port(id), &mapped)).await;
+    for (before, id) in [("first", "second"), ("second", "third")] {
+        master.launch(with_port(id)).await;
         master.kill(before, None).await;
         master.wait_state(id, TaskRunning).await;
         assert_eq!(fs::read_dir(work.path().join("networks")).expect("listed").count(), 1);

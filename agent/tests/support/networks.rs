@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::containers::can_make_namespaces;
 use super::{AgentProcess, FakeMaster};
 
-const PLUGINS: &str = "/usr/lib/cni";
+pub(crate) const PLUGINS: &str = "/usr/lib/cni";
 
 /// A bridge of the test's own, with a subnet that nobody else is likely to have.
 pub(crate) struct Bridge {

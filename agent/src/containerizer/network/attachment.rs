@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::config::Network;
-use super::host_ports::Port;
+use super::config::{Network, maps_ports};
+use super::host_ports::{Port, Ports};
 use crate::containerizer::namespaces;
 
 /// How long a plugin may take.
@@ -31,6 +31,18 @@ pub(super) struct Attachment {
     pub(super) labels: Value,
     /// What the last plugin said; null as long as none has.
     pub(super) result: Value,
+    #[serde(default)]
+    pub(super) mapped: Mapped,
+}
+
+/// Which of the ports that a container has asked for lead to it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) enum Mapped {
+    #[default]
+    All,
+    Only(Ports),
+    /// Plugins have begun to change that.
+    Unknown,
 }
 
 /// Where plugins are, and for whom they work.
@@ -45,12 +57,38 @@ pub(super) struct Site<'a> {
 }
 
 impl Attachment {
-    /// The ports of the machine that its plugins were told to map.
-    pub(super) fn ports(&self) -> impl Iterator<Item = Port> {
+    fn mappings(&self) -> impl Iterator<Item = (Port, &Value)> {
         let mappings = self.runtime["portMappings"].as_array().into_iter().flatten();
         mappings.filter_map(|it| {
-            Some((it["hostPort"].as_u64()? as u32, it["protocol"].as_str()?.into()))
+            Some(((it["hostPort"].as_u64()? as u32, it["protocol"].as_str()?.into()), it))
         })
+    }
+
+    /// The ports of the machine that were to be mapped.
+    pub(super) fn asked(&self) -> Ports {
+        self.mappings().map(|(port, _)| port).collect()
+    }
+
+    /// Those of them that may be so now.
+    pub(super) fn ports(&self) -> Ports {
+        if let Mapped::Only(ports) = &self.mapped { ports.clone() } else { self.asked() }
+    }
+
+    /// Whether it has mappings that can be undone alone. The first plugin would take the interface away with them.
+    pub(super) fn can_remap(&self) -> bool {
+        self.mappings().next().is_some() && !self.network.plugins.first().is_some_and(maps_ports)
+    }
+
+    /// Has only these ports be mapped. Plugins know no other change than to undo all, and to begin anew.
+    pub(super) fn remap(&mut self, site: Site<'_>, ports: Ports) -> Result<(), String> {
+        let mut mappers = self.clone();
+        mappers.network.plugins.retain(maps_ports);
+        mappers.remove(site)?;
+        let staying = self.mappings().filter(|(port, _)| ports.contains(port));
+        mappers.runtime["portMappings"] = staying.map(|(_, mapping)| mapping.clone()).collect();
+        mappers.add(site)?;
+        self.mapped = Mapped::Only(ports);
+        Ok(())
     }
 
     pub(super) fn add(&mut self, site: Site<'_>) -> Result<(), String> {
@@ -106,10 +144,16 @@ impl Attachment {
         let mut told = plugin.clone();
         told["name"] = json!(self.network.name);
         told["cniVersion"] = json!(self.network.version);
-        if plugin["capabilities"]["portMappings"] == true {
+        if maps_ports(plugin) {
             told["runtimeConfig"] = self.runtime.clone();
         }
         told["args"]["org.apache.mesos"] = json!({ "network_info": self.labels });
+        // where plugins look for the addresses that are asked for (CONVENTIONS.md of the Container Network Interface)
+        let asked = self.labels["ip_addresses"].as_array().into_iter().flatten();
+        let asked: Vec<_> = asked.filter_map(|it| it["ip_address"].as_str()).collect();
+        if !asked.is_empty() {
+            told["args"]["cni"]["ips"] = json!(asked);
+        }
         if !self.result.is_null() {
             told["prevResult"] = self.result.clone();
         }
@@ -166,7 +210,8 @@ mod tests {
         let runtime = json!({ "portMappings": [] });
         let (interface, labels, result) =
             ("eth0".to_owned(), json!({ "groups": ["g"] }), Value::Null);
-        let mut attachment = Attachment { network, interface, runtime, labels, result };
+        let mapped = Mapped::All;
+        let mut attachment = Attachment { network, interface, runtime, labels, result, mapped };
         let plugins = [directory.path().to_owned()];
         let namespace = Path::new("/proc/self/ns/net");
         let lock = File::create(directory.path().join("lock")).expect("a file");

@@ -54,7 +54,7 @@ impl Network {
     /// One plugin is described by itself, several in a list.
     fn parse(text: &[u8]) -> Result<Self, String> {
         let mut whole: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-        if whole.get("plugins").is_none() {
+        if whole.is_object() && whole.get("plugins").is_none() {
             let plugins = json!([whole]);
             whole["plugins"] = plugins;
         }
@@ -62,17 +62,30 @@ impl Network {
         let has_type = |plugin: &Value| {
             plugin["type"].as_str().is_some_and(|name| !name.is_empty() && !name.contains('/'))
         };
-        if network.plugins.iter().all(has_type) {
-            Ok(network)
-        } else {
+        // More is put into these.
+        let has_room = |plugin: &Value| {
+            [&plugin["args"], &plugin["args"]["cni"]]
+                .iter()
+                .all(|it| it.is_null() || it.is_object())
+        };
+        if !network.plugins.iter().all(has_type) {
             Err("a plugin has no type".to_owned())
+        } else if !network.plugins.iter().all(has_room) {
+            Err("the args of a plugin are no object".to_owned())
+        } else {
+            Ok(network)
         }
     }
 
     /// Whether one of its plugins passes ports of the machine on.
     pub(super) fn maps_ports(&self) -> bool {
-        self.plugins.iter().any(|plugin| plugin["capabilities"]["portMappings"] == true)
+        self.plugins.iter().any(maps_ports)
     }
+}
+
+/// Whether a plugin passes ports of the machine on.
+pub(super) fn maps_ports(plugin: &Value) -> bool {
+    plugin["capabilities"]["portMappings"] == true
 }
 
 #[cfg(test)]
@@ -94,6 +107,9 @@ mod tests {
         check(r#"{"name":"a"}"#, Err("no type"));
         check(r#"{"name":"a","type":"../sh"}"#, Err("no type"));
         check(r#"{"type":"bridge"}"#, Err("name"));
+        check(r#"{"name":"a","type":"bridge","args":[]}"#, Err("no object"));
+        check(r#"{"name":"a","type":"bridge","args":{"cni":1}}"#, Err("no object"));
+        check("7", Err("invalid type"));
     }
 
     #[test]

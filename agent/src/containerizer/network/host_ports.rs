@@ -1,105 +1,212 @@
 //! Ports of the machine that lead into containers: who may map which, and who has.
 //!
-//! A mapping lasts as long as its network namespace. That of a default executor may outlive the task whose resource the port
-//! was. Of two mappings of a port the older one would get all that comes.
+//! A port is the resource of an outermost container with all that live in it. That of an executor goes with its task, and may
+//! come back with another one; its mapping has to follow. Of two mappings of a port the older one would get all that comes.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use protocol::v1;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::containerizer::share::{Ranges, ports};
+use crate::containerizer::container_id::outermost;
+use crate::containerizer::share::Ranges;
 
 /// How long a port is waited for that another container has mapped.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Its number and its protocol.
 pub(super) type Port = (u32, String);
+pub(super) type Ports = BTreeSet<Port>;
 
 pub(super) fn port_of(mapping: &v1::network_info::PortMapping) -> Port {
     (mapping.host_port, mapping.protocol.as_deref().unwrap_or("tcp").to_lowercase())
 }
 
-/// See the module.
-#[derive(Debug, Default)]
-pub(super) struct HostPorts {
-    /// Those among the resources of each container.
-    allowed: Mutex<HashMap<String, Ranges>>,
-    /// The container to which each leads.
-    mapped: watch::Sender<BTreeMap<Port, String>>,
+fn is_among(ranges: &Ranges, (number, _): &Port) -> bool {
+    ranges.iter().any(|(begin, end)| (*begin..=*end).contains(&u64::from(*number)))
 }
 
-impl HostPorts {
-    /// A panic elsewhere leaves the map whole: every change to it is one call.
-    fn allowed(&self) -> MutexGuard<'_, HashMap<String, Ranges>> {
-        self.allowed.lock().unwrap_or_else(PoisonError::into_inner)
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct HostPorts(watch::Sender<Books>);
+
+#[derive(Debug, Default)]
+struct Books {
+    /// Those among the resources of each outermost container, once these are known.
+    allowed: HashMap<String, Ranges>,
+    /// The container to which each leads, or may lead.
+    mapped: BTreeMap<Port, String>,
+    /// Containers whose mappings follow their resources.
+    followed: HashMap<String, Followed>,
+}
+
+#[derive(Debug)]
+struct Followed {
+    asked: Ports,
+    /// Those of them that lead to it; unknown from when plugins begin to change that until they have done so.
+    in_force: Option<Ports>,
+}
+
+impl Books {
+    /// The ports that are to lead to a container, unless just these do.
+    fn due(&self, id: &str) -> Option<Ports> {
+        let (followed, allowed) = (self.followed.get(id)?, self.allowed.get(outermost(id))?);
+        let is_due = |port: &&Port| is_among(allowed, port) && self.other(id, port).is_none();
+        let due = followed.asked.iter().filter(is_due).cloned().collect();
+        (followed.in_force.as_ref() != Some(&due)).then_some(due)
     }
 
-    pub(super) fn allow(&self, id: &str, resources: &[v1::Resource]) {
-        self.allowed().insert(id.to_owned(), ports(resources));
+    fn other(&self, id: &str, port: &Port) -> Option<&String> {
+        self.mapped.get(port).filter(|holder| *holder != id)
     }
 
-    /// Notes a port that a container is about to map. Refuses those that may be another's, or the agent's.
-    pub(super) fn take(&self, id: &str, (number, protocol): Port) -> Result<(), String> {
-        let has_it = |(begin, end): &(u64, u64)| (*begin..=*end).contains(&u64::from(number));
-        if !self.allowed().get(id).is_some_and(|own| own.iter().any(has_it)) {
+    fn note(&mut self, id: &str, ports: impl IntoIterator<Item = Port>) {
+        for port in ports {
+            self.mapped.entry(port).or_insert_with(|| id.to_owned());
+        }
+    }
+
+    fn take(&mut self, id: &str, port: Port) -> Result<(), String> {
+        let (number, protocol) = &port;
+        if !self.allowed.get(outermost(id)).is_some_and(|allowed| is_among(allowed, &port)) {
             return Err(format!("the port {number} is not among the container's resources"));
         }
-        if !["tcp", "udp", "sctp"].contains(&&*protocol) {
+        if !["tcp", "udp", "sctp"].contains(&protocol.as_str()) {
             return Err(format!(
                 "the port {number} cannot be mapped for the protocol '{protocol}'"
             ));
         }
-        match self.note(id, (number, protocol)) {
-            None => Ok(()),
-            Some(other) if other == id => Err(format!("the port {number} is mapped twice")),
+        match self.mapped.get(&port) {
+            Some(holder) if holder == id => Err(format!("the port {number} is mapped twice")),
             Some(other) => Err(format!("the port {number} still leads to the container {other}")),
+            None => {
+                self.note(id, [port]);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl HostPorts {
+    fn change<T>(&self, mut outcome: T, change: impl FnOnce(&mut Books) -> T) -> T {
+        self.0.send_modify(|books| outcome = change(books));
+        outcome
+    }
+
+    /// What a container has now. Those in another one have what that has.
+    pub(super) fn allow(&self, id: &str, ranges: Ranges) {
+        if id == outermost(id) {
+            self.0.send_if_modified(|books| {
+                books.allowed.insert(id.to_owned(), ranges.clone()) != Some(ranges)
+            });
         }
     }
 
-    /// Notes that a port leads to a container, or else tells to which one it does already.
-    pub(super) fn note(&self, id: &str, port: Port) -> Option<String> {
-        let mut other = None;
-        self.mapped.send_modify(|all| {
-            other = all.get(&port).cloned();
-            all.entry(port).or_insert_with(|| id.to_owned());
-        });
-        other
+    /// Notes a port that a container is about to map. Refuses those that may be another's, or the agent's.
+    pub(super) fn take(&self, id: &str, port: Port) -> Result<(), String> {
+        self.change(Ok(()), |books| books.take(id, port))
     }
 
-    /// Waits until none of these leads to another container, but not for ever.
-    pub(super) fn free(&self, id: String, wanted: Vec<Port>) -> impl Future<Output = ()> + use<> {
-        let mut mapped = self.mapped.subscribe();
-        let are_free = move |all: &BTreeMap<Port, String>| {
-            wanted.iter().all(|port| all.get(port).is_none_or(|holder| *holder == id))
+    /// Notes ports that an earlier agent has mapped.
+    pub(super) fn note(&self, id: &str, ports: Ports) {
+        self.0.send_modify(|books| books.note(id, ports));
+    }
+
+    /// From now on the ports that a container has `asked` for are to lead to it while they are its own.
+    pub(super) fn follow(&self, id: &str, asked: Ports, in_force: Option<Ports>) {
+        let followed = Followed { asked, in_force };
+        self.0.send_modify(|books| _ = books.followed.insert(id.to_owned(), followed));
+    }
+
+    /// Waits until other ports are to lead to a container than do, or it is gone. Whether it is still there.
+    pub(super) async fn is_due(&self, id: &str) -> bool {
+        let is_there = |books: &Books| books.followed.contains_key(id);
+        let mut books = self.0.subscribe();
+        let books = books.wait_for(|books| !is_there(books) || books.due(id).is_some()).await;
+        books.is_ok_and(|books| is_there(&books))
+    }
+
+    /// The ports that plugins are now to have lead to a container, if these are others than do.
+    pub(super) fn begin(&self, id: &str) -> Option<Ports> {
+        self.change(None, |books| {
+            let due = books.due(id)?;
+            books.followed.get_mut(id)?.in_force = None;
+            books.note(id, due.clone());
+            Some(due)
+        })
+    }
+
+    /// They have done so.
+    pub(super) fn finish(&self, id: &str, in_force: Ports) {
+        self.0.send_modify(|Books { mapped, followed, .. }| {
+            let Some(followed) = followed.get_mut(id) else { return };
+            let gone = &followed.asked - &in_force;
+            mapped.retain(|port, holder| holder != id || !gone.contains(port));
+            followed.in_force = Some(in_force);
+        });
+    }
+
+    /// Waits, but not for ever, until none of a container's `own` ports leads to a stranger, and none that it is to map to any
+    /// other. `id` is the one whose networks it has; if that has joined them already, its mappings have to be up to date.
+    pub(super) fn free(
+        &self,
+        id: String,
+        own: Ranges,
+        to_map: Ports,
+    ) -> impl Future<Output = ()> + use<> {
+        let mut books = self.0.subscribe();
+        let is_free = move |books: &Books| {
+            let is_mapped = if books.followed.contains_key(&id) {
+                books.due(&id).is_some()
+            } else {
+                to_map.iter().any(|port| books.other(&id, port).is_some())
+            };
+            let is_astray = |(port, holder): (&Port, &String)| {
+                is_among(&own, port) && outermost(holder) != outermost(&id)
+            };
+            !is_mapped && !books.mapped.iter().any(is_astray)
         };
-        async move { drop(timeout(LIMIT, mapped.wait_for(are_free)).await) }
+        async move { drop(timeout(LIMIT, books.wait_for(is_free)).await) }
     }
 
     /// The plugins have taken back those of a container.
     pub(super) fn unmap(&self, id: &str) {
-        self.mapped.send_modify(|all| all.retain(|_, holder| holder != id));
+        self.0.send_if_modified(|books| {
+            let before = books.mapped.len();
+            books.mapped.retain(|_, holder| holder != id);
+            books.followed.remove(id).is_some() || books.mapped.len() < before
+        });
     }
 
     pub(super) fn forget(&self, id: &str) {
-        self.allowed().remove(id);
         self.unmap(id);
+        // Nobody waits for this.
+        self.0.send_if_modified(|books| {
+            books.allowed.remove(id);
+            false
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
-    /// What comes of a mapping of the container `b`, which has the ports from 1 to 2, while 1 leads to `a`.
+    fn tcp(numbers: &[u32]) -> Ports {
+        numbers.iter().map(|number| (*number, "tcp".to_owned())).collect()
+    }
+
+    /// What comes of a mapping of the container `b.c`. `b` has the ports from 1 to 2, while 1 leads to `a`.
     fn check(number: u32, protocol: &str, expected: Result<(), &str>) {
         let ports = HostPorts::default();
-        ports.note("a", (1, "tcp".to_owned()));
-        ports.allow("b", &[v1::Resource::ranges("ports", &[(1, 2)])]);
-        let take = || ports.take("b", (number, protocol.to_owned()));
+        ports.note("a", tcp(&[1]));
+        ports.allow("b", vec![(1, 2)]);
+        ports.allow("b.c", vec![(3, 3)]);
+        let take = || ports.take("b.c", (number, protocol.to_owned()));
         assert_eq!(take(), expected.map_err(str::to_owned));
         if expected.is_ok() {
             assert_eq!(take(), Err(format!("the port {number} is mapped twice")));
@@ -113,5 +220,55 @@ mod tests {
         check(1, "tcp", Err("the port 1 still leads to the container a"));
         check(3, "tcp", Err("the port 3 is not among the container's resources"));
         check(2, "ip", Err("the port 2 cannot be mapped for the protocol 'ip'"));
+    }
+
+    /// The ports 1 and 2 lead to `a`, as an agent finds that has just started.
+    fn recovered() -> HostPorts {
+        let ports = HostPorts::default();
+        ports.note("a", tcp(&[1, 2]));
+        ports.follow("a", tcp(&[1, 2]), Some(tcp(&[1, 2])));
+        ports
+    }
+
+    #[test]
+    fn nothing_is_taken_from_a_container_that_has_lost_nothing() {
+        let ports = recovered();
+        assert_eq!(ports.begin("a"), None, "what it has is not known yet");
+        ports.allow("a", vec![(1, 9)]);
+        assert_eq!(ports.begin("a"), None);
+    }
+
+    #[tokio::test]
+    async fn a_port_is_free_only_when_plugins_have_taken_it_back() {
+        let ports = recovered();
+        let is_free =
+            || ports.free("b".to_owned(), vec![(2, 2)], tcp(&[])).now_or_never().is_some();
+        ports.allow("a", vec![(1, 1)]);
+        assert_eq!(ports.begin("a"), Some(tcp(&[1])));
+        assert!(!is_free());
+        ports.finish("a", tcp(&[1]));
+        assert!(is_free());
+    }
+
+    #[test]
+    fn after_plugins_have_failed_nothing_is_taken_for_granted() {
+        let ports = recovered();
+        ports.allow("a", vec![]);
+        assert_eq!(ports.begin("a"), Some(tcp(&[])));
+        ports.allow("a", vec![(1, 2)]);
+        assert_eq!(ports.begin("a"), Some(tcp(&[1, 2])));
+    }
+
+    #[test]
+    fn a_port_that_comes_back_is_mapped_when_it_leads_nowhere_else() {
+        let ports = HostPorts::default();
+        ports.note("b", tcp(&[1]));
+        ports.follow("a", tcp(&[1]), Some(tcp(&[])));
+        ports.allow("a", vec![(1, 1)]);
+        assert_eq!(ports.is_due("a").now_or_never(), None);
+        ports.forget("b");
+        assert_eq!(ports.is_due("a").now_or_never(), Some(true));
+        ports.forget("a");
+        assert_eq!(ports.is_due("a").now_or_never(), Some(false));
     }
 }

@@ -7,6 +7,7 @@
 mod attachment;
 mod config;
 mod host_ports;
+mod remap;
 mod traffic;
 
 use std::collections::{BTreeSet, HashMap};
@@ -15,7 +16,7 @@ use std::io;
 use std::iter::successors;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
 use futures::FutureExt;
@@ -27,10 +28,10 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use serde_json::{Value, json};
 
-use self::attachment::{Attachment, PAUSE, PLUGIN_LIMIT, Site};
+use self::attachment::{Attachment, Mapped, PAUSE, PLUGIN_LIMIT, Site};
 use self::config::Network;
 use self::host_ports::{HostPorts, port_of};
-use super::share::Share;
+use super::share::{Share, ports};
 use super::{Container, IsolateError, Isolator, container_id, namespaces};
 use crate::config::network::NetworkFlags;
 use crate::shim::spec::Spec;
@@ -50,8 +51,8 @@ pub(crate) struct Networks {
     config_dir: PathBuf,
     /// Whether it is told what containers receive and send.
     has_metrics: bool,
-    /// One for each namespace that is being made: tasks of one executor share theirs.
-    making: Arc<Mutex<HashMap<String, Arc<Mutex<()>>>>>,
+    /// See [`Self::turn`].
+    turns: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
 }
 
@@ -75,7 +76,7 @@ impl Networks {
             plugins,
             config_dir,
             has_metrics: flags.network_cni_metrics,
-            making: Arc::default(),
+            turns: Arc::default(),
             ports: Arc::default(),
         })
     }
@@ -94,15 +95,26 @@ impl Networks {
         Site { plugins: &self.plugins, container_id: id, namespace, lock }
     }
 
+    /// `hosts` is written last, and a reboot leaves nothing of the namespace.
+    fn has_joined(&self, id: &str) -> bool {
+        let place = self.place(id);
+        place.join("hosts").exists() && namespaces::is_kept(&place.join("ns"))
+    }
+
+    /// What is locked while the networks of a container are changed: tasks of one executor share theirs.
+    fn turn(&self, id: &str) -> Arc<Mutex<()>> {
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = turns.get(id).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(id.to_owned(), Arc::downgrade(&turn));
+        turn
+    }
+
     /// Joins all networks, unless another task of the executor did.
     fn join(&self, id: &str, wanted: &[&v1::NetworkInfo], name: &str) -> Result<(), String> {
-        let making = {
-            let mut making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(making.entry(id.to_owned()).or_default())
-        };
-        let _alone = making.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = self.place(id);
-        if place.join("hosts").exists() {
+        let turn = self.turn(id);
+        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.has_joined(id) {
             return Ok(());
         }
         // An agent that was killed has begun it. What it has done cannot be done again.
@@ -110,6 +122,7 @@ impl Networks {
             tracing::warn!(container_id = id, error, "cannot leave networks to join them anew");
         }
         self.ports.unmap(id);
+        let place = self.place(id);
         let namespace = place.join("ns");
         fs::create_dir_all(&place)
             .and_then(|()| namespaces::keep(&namespace, "net", CloneFlags::CLONE_NEWNET))
@@ -145,7 +158,9 @@ impl Networks {
         if !resolver.is_empty() {
             write("resolv.conf", &resolver)?;
         }
-        write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))
+        write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))?;
+        self.follow(id);
+        Ok(())
     }
 
     /// All that a container may have joined of which nothing is written down any more: somebody has removed the work
@@ -162,6 +177,7 @@ impl Networks {
                 runtime: json!({ "portMappings": ports }),
                 labels: Value::Null,
                 result: Value::Null,
+                mapped: Mapped::All,
             })
         });
         attachments.collect()
@@ -169,9 +185,10 @@ impl Networks {
 
     /// Leaves all networks that a container joined or began to join.
     fn leave(&self, id: &str) -> Result<(), String> {
+        let turn = self.turn(id);
+        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
         let left = self.undo(id);
         self.ports.forget(id);
-        self.making.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
         left
     }
 
@@ -211,12 +228,14 @@ impl Isolator for Networks {
         let joined = joined.map(|entry| entry.file_name().to_string_lossy().into_owned());
         let joined: Vec<_> = joined.collect();
         for id in &joined {
-            for port in attachments(&self.place(id)).iter().flat_map(Attachment::ports) {
-                self.ports.note(id, port);
-            }
+            let attachments = attachments(&self.place(id));
+            self.ports.note(id, attachments.iter().flat_map(Attachment::ports).collect());
         }
         let is_known = |id: &String| known.iter().any(|known| container_id::belongs(known, id));
-        let unknown: Vec<_> = joined.into_iter().filter(|id| !is_known(id)).collect();
+        let (known, unknown): (Vec<_>, Vec<_>) = joined.into_iter().partition(is_known);
+        for id in known.iter().filter(|id| self.has_joined(id)) {
+            self.follow(id);
+        }
         let this = self.clone();
         // Each plugin may take its time.
         std::thread::spawn(move || {
@@ -233,7 +252,11 @@ impl Isolator for Networks {
     }
 
     fn share(&self, container_id: &str, share: &Share) -> Result<(), IsolateError> {
-        self.ports.allow(container_id, &share.resources);
+        self.update(container_id, share)
+    }
+
+    fn update(&self, container_id: &str, share: &Share) -> Result<(), IsolateError> {
+        self.ports.allow(container_id, ports(&share.resources));
         Ok(())
     }
 
@@ -243,18 +266,16 @@ impl Isolator for Networks {
     }
 
     fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
-        let (id, wanted) = container.networks()?;
-        let ports = wanted.iter().flat_map(|info| &info.port_mappings).map(port_of);
-        Some(self.ports.free(id.to_owned(), ports.collect()).boxed())
+        let (id, wanted) = container.networks().unwrap_or((&container.id, Vec::new()));
+        let to_map = wanted.iter().flat_map(|info| &info.port_mappings).map(port_of).collect();
+        let mut own = ports(&container.share.resources);
+        own.extend(container.above().into_iter().flat_map(|(_, resources)| ports(resources)));
+        Some(self.ports.free(id.to_owned(), own, to_map).boxed())
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        self.update(&container.id, &container.share)?;
         let place = if let Some((id, wanted)) = container.networks() {
-            if id == container.id {
-                // who launches it in another has what that one has
-                let host = container.host.as_ref().map(|host| &host.resources);
-                self.ports.allow(id, host.unwrap_or(&container.share.resources));
-            }
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
             self.join(id, &wanted, &name).map_err(IsolateError::Refused)?;
@@ -332,18 +353,20 @@ fn attach(
         runtime: json!({ "portMappings": ports.collect::<Vec<_>>() }),
         labels: serde_json::from_slice(&protocol::json::to_vec(info)).unwrap_or_default(),
         result: Value::Null,
+        mapped: Mapped::All,
     };
-    let file = place.join(format!("{interface}.json"));
-    let keep = |attachment: &Attachment| {
-        serde_json::to_vec(attachment)
-            .map_err(io::Error::other)
-            .and_then(|text| write_whole(&file, &text))
-            .map_err(|error| format!("cannot write {}: {error}", file.display()))
-    };
-    keep(&attachment)?;
+    keep(place, &attachment)?;
     attachment.add(site)?;
-    keep(&attachment)?;
+    keep(place, &attachment)?;
     Ok(attachment)
+}
+
+fn keep(place: &Path, attachment: &Attachment) -> Result<(), String> {
+    let file = place.join(format!("{}.json", attachment.interface));
+    serde_json::to_vec(attachment)
+        .map_err(io::Error::other)
+        .and_then(|text| write_whole(&file, &text))
+        .map_err(|error| format!("cannot write {}: {error}", file.display()))
 }
 
 /// An agent that is killed meanwhile leaves the file as it was, and never an empty one.

@@ -1,0 +1,56 @@
+//! Has the mappings of a container follow its ports, as these leave an executor with its tasks and come back.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use super::attachment::{Attachment, Mapped};
+use super::host_ports::Ports;
+use super::{Networks, attachments, keep, lock};
+
+/// Pause before plugins are asked again that have failed.
+const PAUSE: Duration = Duration::from_secs(5);
+
+impl Networks {
+    /// Sees to it for a container that has joined its networks, until it has left them.
+    pub(super) fn follow(&self, id: &str) {
+        let mut joined = attachments(&self.place(id));
+        joined.retain(Attachment::can_remap);
+        if joined.is_empty() {
+            return;
+        }
+        let is_known = joined.iter().all(|attachment| attachment.mapped != Mapped::Unknown);
+        let in_force = is_known.then(|| joined.iter().flat_map(Attachment::ports).collect());
+        self.ports.follow(id, joined.iter().flat_map(Attachment::asked).collect(), in_force);
+        let (this, id) = (self.clone(), id.to_owned());
+        tokio::spawn(async move {
+            while this.ports.is_due(&id).await {
+                let (this, container_id) = (this.clone(), id.clone());
+                let remapped = tokio::task::spawn_blocking(move || this.remap(&container_id));
+                if let Err(error) = remapped.await.unwrap_or_else(|error| Err(error.to_string())) {
+                    tracing::warn!(container_id = id, error, "cannot change a container's ports");
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
+        });
+    }
+
+    fn remap(&self, id: &str) -> Result<(), String> {
+        let turn = self.turn(id);
+        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(due) = self.ports.begin(id) else { return Ok(()) };
+        let place = self.place(id);
+        let (namespace, lock) = (place.join("ns"), lock(&place)?);
+        for mut attachment in attachments(&place).into_iter().filter(Attachment::can_remap) {
+            let own: Ports = &attachment.asked() & &due;
+            if attachment.mapped != Mapped::Unknown && attachment.ports() == own {
+                continue;
+            }
+            attachment.mapped = Mapped::Unknown;
+            keep(&place, &attachment)?;
+            attachment.remap(self.site(id, &namespace, &lock), own)?;
+            keep(&place, &attachment)?;
+        }
+        self.ports.finish(id, due);
+        Ok(())
+    }
+}
