@@ -11,13 +11,12 @@ mod support;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use protocol::v1::TaskState::{self, TaskFinished, TaskKilled, TaskRunning};
 use support::http::get;
-use support::{AgentProcess, FakeMaster, Heard, shim_of, task};
+use support::{AgentProcess, FakeMaster, Heard, connected, shim_of, task};
 
 /// Tasks that are launched one after the other.
 const SINGLE: usize = 200;
@@ -63,13 +62,6 @@ async fn main() {
     if is_wanted("others") {
         others::compare(ISOLATED).await;
     }
-}
-
-async fn connected(work: &Path, flags: &[&str]) -> (FakeMaster, AgentProcess) {
-    let master = FakeMaster::start().await;
-    let agent = AgentProcess::start_with(&master, work, flags);
-    master.wait_connected(1).await;
-    (master, agent)
 }
 
 /// What a launch has to wait for, whoever makes it.
