@@ -1,10 +1,8 @@
 //! Ports of the machine that lead into a pod, while the tasks come and go whose resources they are. They need root and
 //! Debian's containernetworking-plugins, and say so where they are skipped.
 
-use std::fs;
 use std::io::Read;
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use protocol::v1;
@@ -12,7 +10,7 @@ use protocol::v1::TaskState::TaskRunning;
 use serde_json::json;
 
 use crate::support::containers::{in_container, sandbox};
-use crate::support::networks::{Bridge, PLUGINS, can_be_had, network};
+use crate::support::networks::{Bridge, can_be_had, network};
 use crate::support::outcome::{end, said};
 use crate::support::{AgentProcess, FakeMaster, default_executor, free_port, poll, task};
 
@@ -54,14 +52,16 @@ impl Pod {
         master.launch_group_on(executor.clone(), vec![stays, goes]).await;
         master.wait_state("goes", TaskRunning).await;
         let pod = Self { agent, master, bridge, executor, ports, work };
-        ports.into_iter().for_each(|port| pod.check(port, Some("pod")));
+        for port in ports {
+            pod.check(port, Some("pod"));
+        }
         pod
     }
 
     /// Has `goes` finish, which leaves its group alone.
     fn let_go(&self) {
         let sandbox = sandbox(self.work.path(), "pod");
-        fs::write(sandbox.join("tasks/goes/end"), "").expect("written");
+        std::fs::write(sandbox.join("tasks/goes/end"), "").expect("written");
     }
 
     /// Ends the pod and another task, so that the machine keeps no rules for them.
@@ -138,12 +138,7 @@ async fn what_an_agent_has_left_half_done_the_next_one_finishes() {
     }
     let mut pod = Pod::start().await;
     let [kept, port] = pod.ports;
-    let plugins = tempfile::tempdir().expect("a temporary directory");
-    let only_undoes = plugins.path().join("portmap");
-    let script = format!("#!/bin/sh\n[ $CNI_COMMAND = DEL ] && exec {PLUGINS}/portmap\n");
-    fs::write(&only_undoes, script).expect("written");
-    fs::set_permissions(&only_undoes, PermissionsExt::from_mode(0o755)).expect("changed");
-    pod.agent.flags.push(format!("--network_cni_plugins_dir={}", plugins.path().display()));
+    pod.agent.flags.push(pod.bridge.before_portmap("[ $CNI_COMMAND = DEL ] || exit 1"));
     pod.agent.restart();
     pod.master.wait_connected(2).await;
     pod.let_go();

@@ -99,9 +99,10 @@ async fn metrics_count_what_executors_say_and_hear() {
         executor.expect("MESSAGE");
     }
     let called = called(&agent);
-    let counted = |name: &str| ["valid", "invalid"].map(|it| called[&format!("slave/{it}_{name}")]);
-    assert_eq!(counted("status_updates"), [1.0, 2.0]);
-    assert_eq!(counted("framework_messages"), [2.0, 1.0]);
+    let counted =
+        |name: &str| ["valid", "invalid"].map(|it| called[&format!("slave/{it}_{name}")] as u64);
+    assert_eq!(counted("status_updates"), [1, 2]);
+    assert_eq!(counted("framework_messages"), [2, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +116,7 @@ async fn metrics_count_what_is_removed_and_what_cannot_be() {
     let (master, agent) = connected(work.path(), &flags).await;
     master.launch(task("t", "true")).await;
     for name in ["containerizer/mesos/container_destroy_errors", "gc/path_removals_succeeded"] {
-        assert_eq!(poll(name, || Some(called(&agent)[name]).filter(|it| *it > 0.0)), 1.0);
+        assert_eq!(poll(name, || Some(called(&agent)[name] as u64).filter(|it| *it > 0)), 1);
     }
 }
 

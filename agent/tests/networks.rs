@@ -10,9 +10,9 @@ use serde_json::json;
 
 use crate::support;
 use crate::support::containers::{in_container, output};
-use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::networks::{Bridge, ISOLATION, can_be_had, network};
 use crate::support::outcome::refusal;
-use crate::support::{AgentProcess, FakeMaster, free_port, poll, task};
+use crate::support::{AgentProcess, FakeMaster, connected, free_port, poll, task};
 
 fn addresses(status: &v1::TaskStatus) -> Vec<String> {
     let container = status.container_status.clone().unwrap_or_default();
@@ -127,7 +127,8 @@ async fn a_container_gets_the_address_that_it_asks_for() {
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let bridge = Bridge::new();
-    let (master, _agent) = bridge.connected(work.path()).await;
+    let slow = bridge.before_portmap("[ $CNI_COMMAND = ADD ] || sleep 1");
+    let (master, _agent) = connected(work.path(), &[ISOLATION, &bridge.flag(), &slow]).await;
     let address = format!("{}.77", bridge.subnet);
     let at = |id: &str, address: &str| {
         let wanted = json!({ "ip_addresses": [{ "ip_address": address }, { "protocol": "IPv4" }] });

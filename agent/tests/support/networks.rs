@@ -1,14 +1,16 @@
 //! Networks made by real plugins, of Debian's containernetworking-plugins.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::containers::can_make_namespaces;
-use super::{AgentProcess, FakeMaster};
+use super::{AgentProcess, FakeMaster, connected};
 
-pub(crate) const PLUGINS: &str = "/usr/lib/cni";
+const PLUGINS: &str = "/usr/lib/cni";
+pub(crate) const ISOLATION: &str = "--isolation=filesystem/linux,network/cni";
 
 /// A bridge of the test's own, with a subnet that nobody else is likely to have.
 pub(crate) struct Bridge {
@@ -42,12 +44,17 @@ impl Bridge {
         format!("--network_cni_config_dir={}", self.files.path().join("config").display())
     }
 
+    /// The flag by which an agent runs a script before each call of `portmap`.
+    pub(crate) fn before_portmap(&self, script: &str) -> String {
+        let plugin = self.files.path().join("portmap");
+        let script = format!("#!/bin/sh\n{script}\nexec {PLUGINS}/portmap\n");
+        std::fs::write(&plugin, script).expect("written");
+        std::fs::set_permissions(&plugin, PermissionsExt::from_mode(0o755)).expect("changed");
+        format!("--network_cni_plugins_dir={}:{PLUGINS}", self.files.path().display())
+    }
+
     pub(crate) async fn connected(&self, work: &Path) -> (FakeMaster, AgentProcess) {
-        let master = FakeMaster::start().await;
-        let flags = ["--isolation=filesystem/linux,network/cni", &self.flag()];
-        let agent = AgentProcess::start_with(&master, work, &flags);
-        master.wait_connected(1).await;
-        (master, agent)
+        connected(work, &[ISOLATION, &self.flag()]).await
     }
 
     /// Addresses that are taken.
