@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::agents::{FromAgent, from_agent};
 use protocol::v1::executor;
@@ -126,11 +127,24 @@ impl Effects {
             Effect::Share { container_id, share } => {
                 self.containerizer.share(&container_id, &share);
             }
+            Effect::Adopt(container) => self.containerizer.adopt(&container),
+            Effect::ChangeVolumes { executor, container_id, staying, new } => {
+                let changed = self.containerizer.change_volumes(&container_id, staying, new);
+                self.hear(async {
+                    Input::VolumesChanged { executor, container_id, outcomes: changed.await }
+                });
+            }
             Effect::Tell { executor, stream, event } => self.tell(executor, &stream, *event),
             Effect::Again(message) => drop(self.inputs.try_send(Input::Directive(message))),
             Effect::Volumes(wanted) => self.volumes.want(wanted),
             Effect::Stop(end) => self.stopped = Some(end),
         }
+    }
+
+    /// Hands in what comes of something. The loop is gone only when the agent ends; the next one finds out for itself.
+    fn hear(&self, input: impl Future<Output = Input> + Send + 'static) {
+        let inputs = self.inputs.clone();
+        tokio::spawn(async move { drop(inputs.send(input.await).await) });
     }
 
     /// A stream that does not keep up is closed: the next one begins with all that is owed.
@@ -154,10 +168,7 @@ impl Effects {
             return;
         }
         if stream.sender.try_send(event).is_err() {
-            let (inputs, stream) = (self.inputs.clone(), stream.number);
-            tokio::spawn(async move {
-                let _ = inputs.send(Input::Unsubscribed { executor, stream }).await;
-            });
+            self.hear(std::future::ready(Input::Unsubscribed { executor, stream: stream.number }));
         }
     }
 
@@ -167,9 +178,9 @@ impl Effects {
         container_id: String,
         started: BoxFuture<'static, Result<Process, LaunchError>>,
     ) {
-        let (inputs, containerizer) = (self.inputs.clone(), Arc::clone(&self.containerizer));
+        let containerizer = Arc::clone(&self.containerizer);
         let first_beat = Arc::clone(&self.first_beat);
-        tokio::spawn(async move {
+        self.hear(async move {
             let input = match started.await {
                 Ok(process) => {
                     let networks = containerizer.networks(&container_id);
@@ -181,8 +192,7 @@ impl Effects {
                 let beats = first_beat.elapsed().div_duration_f64(BEAT).ceil();
                 sleep_until(*first_beat + BEAT.mul_f64(beats)).await;
             }
-            // The loop is gone only when the agent ends; the next one finds the container.
-            let _ = inputs.send(input).await;
+            input
         });
     }
 
@@ -191,33 +201,21 @@ impl Effects {
         container_id: String,
         started: BoxFuture<'static, Result<Process, LaunchError>>,
     ) {
-        let inputs = self.inputs.clone();
-        tokio::spawn(async move {
-            let started = started.await;
-            let _ = inputs.send(Input::GuestStarted { container_id, started }).await;
-        });
+        self.hear(started.map(|started| Input::GuestStarted { container_id, started }));
     }
 
     fn wait_for_guest(&self, container_id: String, has_limits: bool) {
-        let inputs = self.inputs.clone();
         let ended = if has_limits {
             self.containerizer.wait(&container_id)
         } else {
             self.containerizer.wait_for_guest(&container_id)
         };
-        tokio::spawn(async move {
-            let exit = ended.await;
-            let _ = inputs.send(Input::GuestExited { container_id, exit }).await;
-        });
+        self.hear(ended.map(|exit| Input::GuestExited { container_id, exit }));
     }
 
     fn discard(&self, container_id: String, with_sandbox: bool) {
-        let inputs = self.inputs.clone();
         let removed = self.remove(container_id.clone(), with_sandbox);
-        tokio::spawn(async move {
-            removed.await;
-            let _ = inputs.send(Input::Discarded { container_id }).await;
-        });
+        self.hear(removed.map(|()| Input::Discarded { container_id }));
     }
 
     /// Removes what a container has left.
@@ -261,11 +259,7 @@ impl Effects {
     }
 
     fn wait(&self, executor: ExecutorKey, container_id: String) {
-        let inputs = self.inputs.clone();
         let ended = self.containerizer.wait(&container_id);
-        tokio::spawn(async move {
-            let exit = ended.await;
-            let _ = inputs.send(Input::Exited { executor, container_id, exit }).await;
-        });
+        self.hear(ended.map(|exit| Input::Exited { executor, container_id, exit }));
     }
 }

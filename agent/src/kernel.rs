@@ -166,15 +166,33 @@ fn close_range(first: RawFd, last: RawFd, flags: u32) -> io::Result<()> {
     if closed < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// What can be changed of a mount.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum MountChange {
+    ReadOnly,
+    Writable,
+    /// What is mounted and unmounted in it is so nowhere else.
+    Slave,
+}
+
 /// Has nobody write through a mount; `with_all_below` through those that are mounted in it neither.
 pub(crate) fn make_mount_read_only(mount: impl AsFd, with_all_below: bool) -> io::Result<()> {
+    change_mount(mount, MountChange::ReadOnly, with_all_below)
+}
+
+/// See `mount_setattr(2)`.
+pub(crate) fn change_mount(
+    mount: impl AsFd,
+    change: MountChange,
+    with_all_below: bool,
+) -> io::Result<()> {
     let flags = libc::AT_EMPTY_PATH | if with_all_below { libc::AT_RECURSIVE } else { 0 };
-    let attributes = libc::mount_attr {
-        attr_set: libc::MOUNT_ATTR_RDONLY,
-        attr_clr: 0,
-        propagation: 0,
-        userns_fd: 0,
+    let (attr_set, attr_clr, propagation) = match change {
+        MountChange::ReadOnly => (libc::MOUNT_ATTR_RDONLY, 0, 0),
+        MountChange::Writable => (0, libc::MOUNT_ATTR_RDONLY, 0),
+        MountChange::Slave => (0, 0, libc::MS_SLAVE as _),
     };
+    let attributes = libc::mount_attr { attr_set, attr_clr, propagation, userns_fd: 0 };
     // SAFETY: the kernel only reads the empty path and the structure, whose size it is told; both outlive the
     // call.
     let result = unsafe {

@@ -116,6 +116,12 @@ impl Root {
     }
 }
 
+impl From<OwnedFd> for Root {
+    fn from(directory: OwnedFd) -> Self {
+        Self { directory, guest: None }
+    }
+}
+
 impl AsFd for Root {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.directory.as_fd()

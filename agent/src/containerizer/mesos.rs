@@ -1,6 +1,7 @@
 //! The containerizer: sandbox, isolators, fetcher and launcher in their order.
 
 mod get;
+mod volumes;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
@@ -24,8 +25,8 @@ use super::specify::specify;
 use super::unheld::Unheld;
 use super::user::SwitchUser;
 use super::{
-    Container, Containerizer, Counts, IsolateError, Isolator, LaunchError, Launcher, container_id,
-    in_words, sandbox,
+    Container, Containerizer, Counts, IsolateError, Isolator, LaunchError, Launcher, VolumeOutcome,
+    container_id, in_words, sandbox,
 };
 use crate::checks::Context;
 use crate::fetcher::Fetcher;
@@ -232,6 +233,21 @@ impl Containerizer for MesosContainerizer {
 
     fn update(&self, container_id: &str, share: &Share) {
         self.parts.set_share(container_id, share, |isolator| isolator.update(container_id, share));
+    }
+
+    fn adopt(&self, container: &Container) {
+        for isolator in &self.parts.isolation.isolators {
+            isolator.adopt(container);
+        }
+    }
+
+    fn change_volumes(
+        &self,
+        container_id: &str,
+        staying: Vec<v1::Resource>,
+        new: Vec<v1::Resource>,
+    ) -> BoxFuture<'static, Vec<VolumeOutcome>> {
+        Arc::clone(&self.parts).change_volumes(container_id.to_owned(), staying, new).boxed()
     }
 
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo> {

@@ -41,6 +41,7 @@ pub(crate) mod ports;
 pub(crate) mod program;
 pub(crate) mod recover;
 mod refuse;
+mod remount;
 pub(crate) mod rlimits;
 pub(crate) mod sandbox;
 pub(crate) mod sandbox_paths;
@@ -178,7 +179,7 @@ pub(crate) struct Parent {
     pub(crate) task_id: String,
 }
 
-/// A container with processes, in which a client launches another one.
+/// A container with processes, in which a client launches another one, or to which a task brings a volume.
 #[derive(Debug, Clone)]
 pub(crate) struct Host {
     /// With this all end that live in it.
@@ -271,6 +272,15 @@ pub(crate) trait Containerizer: fmt::Debug + Send + Sync {
     fn share(&self, container_id: &str, share: &Share);
     /// The container's resources have changed.
     fn update(&self, container_id: &str, share: &Share);
+    /// An earlier agent process has launched this one, which has persistent volumes. It does not block.
+    fn adopt(&self, container: &Container);
+    /// Has a container that runs lose all persistent volumes but those `staying`, and get `new` ones; what has come of each of these.
+    fn change_volumes(
+        &self,
+        container_id: &str,
+        staying: Vec<v1::Resource>,
+        new: Vec<v1::Resource>,
+    ) -> BoxFuture<'static, Vec<VolumeOutcome>>;
     /// The networks that the container has joined, with its addresses there.
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo>;
     /// What the container uses now.
@@ -288,6 +298,9 @@ pub(crate) trait Containerizer: fmt::Debug + Send + Sync {
     /// Totals since the agent started, for metrics.
     fn counts(&self) -> Counts;
 }
+
+/// See [`Containerizer::change_volumes`].
+pub(crate) type VolumeOutcome = (v1::Resource, Result<(), LaunchError>);
 
 /// See [`Containerizer::counts`].
 #[derive(Debug, Default, Clone, Copy)]
@@ -383,6 +396,24 @@ pub(crate) trait Isolator: fmt::Debug + Send + Sync {
 
     /// The container's resources have changed.
     fn update(&self, _container_id: &str, _share: &Share) -> Result<(), IsolateError> {
+        Ok(())
+    }
+
+    /// See [`Containerizer::adopt`].
+    fn adopt(&self, _container: &Container) {}
+
+    /// Takes the persistent volumes from a container that runs which are not among its resources any more.
+    fn take_volumes(&self, _container_id: &str, _host: &Host) -> Result<(), IsolateError> {
+        Ok(())
+    }
+
+    /// Does for a persistent volume that comes to a container that runs what [`Self::prepare`] does for the first ones.
+    fn add_volume(
+        &self,
+        _container_id: &str,
+        _host: &Host,
+        _volume: &v1::Resource,
+    ) -> Result<(), IsolateError> {
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! Isolator: persistent volumes appear in the sandbox: directories that outlive the task.
 
+mod running;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -18,18 +20,19 @@ use serde::{Deserialize, Serialize};
 use super::file_system::Place;
 use super::share::Share;
 use super::user::SwitchUser;
-use super::{Container, IsolateError, Isolator, Parent, container_id, sandbox};
+use super::{Container, Host, IsolateError, Isolator, Parent, sandbox};
 use crate::config::Config;
-use crate::shim::spec::{Credentials, Spec};
+use crate::shim::spec::{Credentials, ShownVolume, Spec, inode};
 use crate::volume_directories::VolumeDirectories;
 
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct PersistentVolumes {
     work_dir: PathBuf,
+    runtime_dir: PathBuf,
     directories: Arc<VolumeDirectories>,
     users: SwitchUser,
-    /// The volumes that each container writes to, if it has any.
+    /// The volumes that each container writes to, if it has any. A default executor has no process that could.
     written: Mutex<BTreeMap<String, BTreeSet<PathBuf>>>,
 }
 
@@ -156,6 +159,7 @@ impl PersistentVolumes {
     pub(crate) fn new(config: &Config, directories: Arc<VolumeDirectories>) -> Self {
         Self {
             work_dir: config.work_dir.clone(),
+            runtime_dir: config.runtime_dir(),
             directories,
             users: SwitchUser::new(config.switch_user),
             written: Mutex::default(),
@@ -168,13 +172,23 @@ impl PersistentVolumes {
     }
 
     /// Notes that a container writes to a volume. Whether it is alone with that.
-    fn is_alone(&self, directory: &Path, container: &Container) -> bool {
+    fn is_alone(&self, directory: &Path, container_id: &str) -> bool {
         let mut all = self.written();
-        all.entry(container.id.clone()).or_default().insert(directory.to_owned());
-        // A default executor has the volumes of its tasks, and no process that could write.
-        let executor = container.parent.as_ref().and(container_id::parent(&container.id));
-        let is_other = |id: &str| id != container.id && Some(id) != executor;
-        !all.iter().any(|(id, volumes)| is_other(id) && volumes.contains(directory))
+        all.entry(container_id.to_owned()).or_default().insert(directory.to_owned());
+        !all.iter().any(|(id, volumes)| id != container_id && volumes.contains(directory))
+    }
+
+    fn shown(&self, resource: &v1::Resource) -> Option<ShownVolume> {
+        let info = resource.disk.as_ref()?.volume.as_ref()?;
+        let directory = Volume::of(resource)?.directory(&self.work_dir);
+        let (inside, is_read_only) = (info.container_path.clone(), info.mode() == Mode::Ro);
+        Some(ShownVolume { directory, inside, is_read_only })
+    }
+
+    /// The directories of those among resources that are written to.
+    fn writable(&self, resources: &[v1::Resource]) -> BTreeSet<PathBuf> {
+        let shown = resources.iter().filter_map(|resource| self.shown(resource));
+        shown.filter(|it| !it.is_read_only).map(|it| it.directory).collect()
     }
 
     /// Has a resource, if it is a volume, appear in a sandbox for processes of `owner`.
@@ -189,17 +203,22 @@ impl PersistentVolumes {
         let Some(volume) = Volume::of(resource) else { return Ok(()) };
         let info = resource.disk.as_ref().and_then(|disk| disk.volume.as_ref());
         let Some(info) = info else { return Ok(()) };
-        let failed = |source: io::Error| IsolateError::Io {
-            doing: format!("cannot use the persistent volume {}", volume.id),
-            source,
-        };
+        let failed = cannot_use(&volume);
         let (directory, opened) = self.directories.find(&volume).map_err(failed)?;
         // Nobody is to take it from those who write.
-        if info.mode() == Mode::Rw && self.is_alone(&directory, container) {
-            sandbox::give(opened, owner).map_err(failed)?;
+        if info.mode() == Mode::Rw && self.is_alone(&directory, &container.id) {
+            sandbox::give(&opened, owner).map_err(failed)?;
         }
+        spec.volumes.extend(self.shown(resource).zip(inode(&opened)));
         let place = Place::new(sandbox, &info.container_path, info.mode());
         Place { is_agents: sandbox != container.sandbox, ..place }.link(&directory, spec)
+    }
+}
+
+fn cannot_use(volume: &Volume) -> impl Fn(io::Error) -> IsolateError + Copy {
+    |source| IsolateError::Io {
+        doing: format!("cannot use the persistent volume {}", volume.id),
+        source,
     }
 }
 
@@ -233,20 +252,33 @@ impl Isolator for PersistentVolumes {
             .try_for_each(|resource| self.show(container, sandbox, owner.as_ref(), resource, spec))
     }
 
-    /// An agent that has just started learns who writes to what, and an executor loses the volumes of tasks that have ended.
+    fn adopt(&self, container: &Container) {
+        let mut volumes = self.writable(&container.share.resources);
+        volumes.extend(container.parent.iter().flat_map(|it| self.writable(&it.resources)));
+        self.written().insert(container.id.clone(), volumes);
+    }
+
+    /// The next task may have the volume of one that has ended before [`Self::take_volumes`] is done.
     fn update(&self, container_id: &str, share: &Share) -> Result<(), IsolateError> {
-        let written = share.resources.iter().filter(|resource| {
-            let info = resource.disk.as_ref().and_then(|disk| disk.volume.as_ref());
-            info.is_some_and(|info| info.mode() == Mode::Rw)
-        });
-        let volumes = written.filter_map(Volume::of).map(|it| it.directory(&self.work_dir));
-        let volumes: BTreeSet<_> = volumes.collect();
-        if volumes.is_empty() {
-            self.release(container_id);
-        } else {
-            self.written().insert(container_id.to_owned(), volumes);
+        let staying = self.writable(&share.resources);
+        if let Some(volumes) = self.written().get_mut(container_id) {
+            volumes.retain(|volume| staying.contains(volume));
         }
         Ok(())
+    }
+
+    fn take_volumes(&self, container_id: &str, host: &Host) -> Result<(), IsolateError> {
+        let doing = "cannot take volumes from an executor".to_owned();
+        self.take_others(container_id, host).map_err(|source| IsolateError::Io { doing, source })
+    }
+
+    fn add_volume(
+        &self,
+        container_id: &str,
+        host: &Host,
+        volume: &v1::Resource,
+    ) -> Result<(), IsolateError> {
+        self.add(container_id, host, volume)
     }
 
     fn release(&self, container_id: &str) {

@@ -11,6 +11,7 @@ use super::ended::{command_ended, executor_ended, not_launched, overstepped};
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Timer, Verdict};
 use super::status::News;
+use super::volumes::volumes_in;
 use super::{Effect, Turn};
 use crate::checkpoint::apply::framework_id;
 use crate::checkpoint::event::Event;
@@ -31,6 +32,9 @@ impl Turn<'_> {
     pub(super) fn launch_container(&mut self, key: &ExecutorKey, container_id: &str) {
         if let Some(container) = self.container(key, container_id) {
             self.live.containers.insert(container.id.clone(), LiveContainer::default());
+            if let Some(live) = self.live.executors.get_mut(key) {
+                live.volumes = Some(volumes_in(&container.share.resources));
+            }
             let waits = container.waits();
             self.effect(Effect::Launch(key.clone(), Box::new(container)));
             if let Some(task) = self.state.task_in(key, container_id).filter(|_| !waits) {
@@ -174,6 +178,7 @@ impl Turn<'_> {
                 is_again: false,
             };
             self.live.timers.set(self.now + self.settings.registration_timeout, timer);
+            self.change_volumes(key);
         }
         self.effect(Effect::Await(key.clone(), container_id.to_owned()));
         let kill = kill.or(is_shut_down.then_some(Duration::ZERO));
@@ -283,7 +288,7 @@ impl Turn<'_> {
         }
     }
 
-    fn end_task(&mut self, key: &ExecutorKey, task: &TaskKey, verdict: &Verdict) {
+    pub(super) fn end_task(&mut self, key: &ExecutorKey, task: &TaskKey, verdict: &Verdict) {
         if self.state.tasks.get(task).is_some_and(|known| !known.is_terminal()) {
             let mut news = News::of_agent(verdict.state, verdict.reason, &verdict.message);
             news.limitation.clone_from(&verdict.limitation);

@@ -262,6 +262,7 @@ impl Turn<'_> {
                 let container_id = executor.container_id.clone();
                 self.effect(Effect::Update { container_id: container_id.clone(), share });
                 self.resize_guests_in(&container_id);
+                self.change_volumes(&key);
             }
         }
         self.effects.extend(told);

@@ -29,6 +29,7 @@ mod status;
 mod subscribe;
 mod timer;
 mod update;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -48,7 +49,7 @@ use crate::checkpoint::state::{ExecutorKey, State};
 use crate::checks::{Check, Found, Kind};
 use crate::containerizer::guest::GuestLaunch;
 use crate::containerizer::share::Share;
-use crate::containerizer::{Container, LaunchError};
+use crate::containerizer::{Container, LaunchError, VolumeOutcome};
 use crate::oversubscribe::Correction;
 use crate::shim::process::Process;
 use crate::shim::spec::Exit;
@@ -127,6 +128,12 @@ pub(crate) enum Input {
         executor: ExecutorKey,
         container_id: String,
         exit: Exit,
+    },
+    /// [`Effect::ChangeVolumes`] is done.
+    VolumesChanged {
+        executor: ExecutorKey,
+        container_id: String,
+        outcomes: Vec<VolumeOutcome>,
     },
     /// An executor says something.
     Call {
@@ -233,6 +240,15 @@ pub(crate) enum Effect {
         container_id: String,
         share: Share,
     },
+    /// An earlier run of the agent has launched this one, which has persistent volumes.
+    Adopt(Box<Container>),
+    /// A custom executor that runs is to lose all persistent volumes but those `staying`, and then to get `new` ones.
+    ChangeVolumes {
+        executor: ExecutorKey,
+        container_id: String,
+        staying: Vec<v1::Resource>,
+        new: Vec<v1::Resource>,
+    },
     /// This container, which has no process of its own, is to have this for those in it.
     Share {
         container_id: String,
@@ -301,6 +317,9 @@ impl<'a> Turn<'a> {
             }
             Input::Exited { executor, container_id, exit } => {
                 self.container_exited(&executor, &container_id, &exit);
+            }
+            Input::VolumesChanged { executor, container_id, outcomes } => {
+                self.volumes_changed(&executor, &container_id, outcomes);
             }
             Input::Call { call, reply } => self.call(*call, reply),
             Input::Guest { container_id, call, reply } => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol::v1;
 
 use super::live::{LiveContainer, LiveExecutor, Timer};
+use super::volumes::volumes_in;
 use super::{Effect, Turn};
 use crate::checkpoint::event::Event;
 use crate::checkpoint::state::{ExecutorKey, TaskKey};
@@ -81,7 +82,11 @@ impl Turn<'_> {
         let live = LiveContainer { process, networks, kill_at_start, ..LiveContainer::default() };
         self.live.containers.insert(container_id.to_owned(), live);
         let share = self.state.share_in(key, container_id);
+        let has_volumes = !volumes_in(&self.state.resources_of(key)).is_empty();
         self.effect(Effect::Update { container_id: container_id.to_owned(), share });
+        if let Some(container) = has_volumes.then(|| self.container(key, container_id)).flatten() {
+            self.effect(Effect::Adopt(Box::new(container)));
+        }
         self.live.resized.insert(key.clone());
         let task = self.state.task_in(key, container_id);
         if let Some(task) = task.as_ref().filter(|_| has_started) {

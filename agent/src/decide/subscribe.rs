@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::live::Stream;
+use super::volumes::volumes_in;
 use super::{Answer, Turn};
 use crate::checkpoint::state::{ExecutorKey, TaskKey};
 
@@ -89,7 +90,7 @@ impl Turn<'_> {
         })
     }
 
-    fn deliver_all(&mut self, key: &ExecutorKey) {
+    pub(super) fn deliver_all(&mut self, key: &ExecutorKey) {
         let live = self.live.executors.get(key);
         let is_new = |task_id: &str| live.is_some_and(|live| !live.delivered.contains(task_id));
         let waiting: Vec<(String, Option<u64>)> = self
@@ -106,8 +107,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Gives a task, or a group of them, to its executor if that listens; else they wait for the
-    /// subscription.
+    /// Gives a task, or a group of them, to its executor if that listens and has their volumes; else they wait for
+    /// that.
     pub(super) fn deliver(&mut self, key: &ExecutorKey, task_ids: &[String]) {
         let framework_id = &key.framework_id;
         let known = task_ids.iter().filter_map(|task_id| {
@@ -115,13 +116,16 @@ impl Turn<'_> {
             self.state.tasks.get(&TaskKey { framework_id, task_id })
         });
         let is_group = known.clone().any(|task| task.group.is_some());
-        let infos =
+        let infos: Vec<v1::TaskInfo> =
             known.filter_map(|task| task.info.as_ref()).map(|info| info.0.clone()).collect();
         let Some(executor) = self.state.executors.get(key).map(|known| known.info.0.clone()) else {
             return;
         };
         let Some(live) = self.live.executors.get_mut(key) else { return };
         let Some(stream) = live.stream.clone() else { return };
+        if !infos.iter().flat_map(|it| volumes_in(&it.resources)).all(|it| live.has_volume(&it)) {
+            return;
+        }
         for task_id in task_ids {
             live.gave(task_id);
         }

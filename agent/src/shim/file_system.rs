@@ -13,7 +13,7 @@ use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;
 use serde::{Deserialize, Serialize};
 
-use super::image_root::{ImageRoot, make_terminals, mount_terminals};
+use super::image_root::{Backend, ImageRoot, make_terminals, mount_terminals};
 use super::mounts::{self, attach};
 use super::program::say;
 use super::spec::{Credentials, Spec};
@@ -100,6 +100,17 @@ impl FileSystem {
     /// Whether the container does not see the machine's files.
     pub(crate) fn is_image(&self) -> bool {
         self.image.is_some()
+    }
+
+    /// Whether it has an image whose files no other container has.
+    pub(crate) fn has_own_image(&self) -> bool {
+        self.image.as_ref().is_some_and(|image| image.backend != Backend::Bind)
+    }
+
+    /// Whether a path is hidden, and nothing is mounted above it.
+    pub(crate) fn is_blank(&self, path: &Path) -> bool {
+        let mut above = path.ancestors().skip(1);
+        self.hides(path) && !above.any(|above| self.mounts.iter().any(|it| it.target == above))
     }
 
     pub(crate) fn hides(&self, path: &Path) -> bool {

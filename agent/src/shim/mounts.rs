@@ -50,7 +50,7 @@ pub(crate) fn again(source: impl AsFd, with_all_below: bool) -> io::Result<Owned
 }
 
 /// Puts what is mounted nowhere yet at its place.
-pub(super) fn attach(mount: &OwnedFd, place: impl AsFd) -> io::Result<()> {
+pub(crate) fn attach(mount: &OwnedFd, place: impl AsFd) -> io::Result<()> {
     let by_descriptor =
         MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     Ok(move_mount(mount, "", place, "", by_descriptor)?)

@@ -14,7 +14,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -47,7 +47,7 @@ pub(crate) struct Spec {
     pub(crate) directory: PathBuf,
     /// The device and the inode of that, as its shim finds it: in the container something else may have its name.
     #[serde(skip)]
-    pub(crate) sandbox_inode: Option<(u64, u64)>,
+    pub(crate) sandbox_inode: Option<Inode>,
     /// Where the container finds its sandbox, if that is another's, or in another's.
     #[serde(default)]
     pub(crate) sandbox_inside: Option<PathBuf>,
@@ -81,6 +81,9 @@ pub(crate) struct Spec {
     /// The file system that it has to itself; the machine's when unset.
     #[serde(default)]
     pub(crate) file_system: Option<FileSystem>,
+    /// The persistent volumes that it starts with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) volumes: Vec<(ShownVolume, Inode)>,
     /// The file that stands for its network namespace; the machine's network when unset.
     #[serde(default)]
     pub(crate) network: Option<PathBuf>,
@@ -145,7 +148,20 @@ impl Spec {
     }
 }
 
-fn inode(file: &OwnedFd) -> Option<(u64, u64)> {
+/// A persistent volume in a container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShownVolume {
+    /// Where the machine has it.
+    pub(crate) directory: PathBuf,
+    /// Relative to the sandbox, or absolute.
+    pub(crate) inside: String,
+    pub(crate) is_read_only: bool,
+}
+
+/// The device and the number by which a file is known, whatever it is called.
+pub(crate) type Inode = (u64, u64);
+
+pub(crate) fn inode(file: impl AsFd) -> Option<Inode> {
     fstat(file).ok().map(|found| (found.st_dev, found.st_ino))
 }
 
@@ -347,6 +363,15 @@ impl RuntimeDirectory {
         let started = self.after_claim()?.unwrap_or_default();
         let exit = started.get(RECORD_BYTES..).filter(|exit| !exit.is_empty());
         Ok(exit.map(serde_json::from_slice).transpose()?)
+    }
+
+    pub(crate) fn record_volumes(&self, volumes: &[(ShownVolume, Inode)]) -> io::Result<()> {
+        replace(&self.0.join("volumes"), &volumes, Durability::Volatile)
+    }
+
+    /// Those that the container has now; nothing while these are the ones that it started with.
+    pub(crate) fn volumes(&self) -> io::Result<Option<Vec<(ShownVolume, Inode)>>> {
+        read(&self.0.join("volumes"))
     }
 
     pub(crate) fn write_spec(&self, spec: &Spec) -> io::Result<()> {

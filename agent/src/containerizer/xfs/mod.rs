@@ -22,7 +22,7 @@ use self::projects::Projects;
 use super::disk::{Quota, exceeded, quotas};
 use super::du::Measured;
 use super::share::Share;
-use super::{Container, IsolateError, Isolator, Limitation, container_id, image_changes};
+use super::{Container, Host, IsolateError, Isolator, Limitation, container_id, image_changes};
 use crate::config::Config;
 use crate::shim::spec::{RuntimeDirectory, Spec};
 
@@ -147,6 +147,16 @@ impl Xfs {
         projects::join(&changes, project)
     }
 
+    fn count_volumes(&self, resources: &[v1::Resource]) -> Result<(), IsolateError> {
+        for (directory, quota) in quotas(resources, &self.work_dir) {
+            // Who has a whole disk has its limit.
+            if quota.disk.is_some() && !quota.is_whole_disk() {
+                self.count_volume(&directory, quota.bytes).map_err(failed(&directory))?;
+            }
+        }
+        Ok(())
+    }
+
     fn count_volume(&self, directory: &Path, bytes: u64) -> io::Result<()> {
         fs::create_dir_all(directory)?;
         let project = self.projects.find_or_make(directory)?;
@@ -191,22 +201,15 @@ impl Isolator for Xfs {
     }
 
     fn prepare(&self, container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
-        let failed = |what: &Path| {
-            let doing = format!("cannot have the kernel count what is in {}", what.display());
-            move |source| IsolateError::Io { doing, source }
-        };
         self.count_sandbox(container).map_err(failed(&container.sandbox))?;
         self.count_changes(container).map_err(failed(&self.work_dir))?;
         let above = container.parent.iter().flat_map(|parent| &parent.resources);
         let resources = container.share.resources.iter().chain(above);
-        let resources: Vec<_> = resources.cloned().collect();
-        for (directory, quota) in quotas(&resources, &self.work_dir) {
-            // Who has a whole disk has its limit.
-            if quota.disk.is_some() && !quota.is_whole_disk() {
-                self.count_volume(&directory, quota.bytes).map_err(failed(&directory))?;
-            }
-        }
-        Ok(())
+        self.count_volumes(&resources.cloned().collect::<Vec<_>>())
+    }
+
+    fn add_volume(&self, _: &str, _: &Host, volume: &v1::Resource) -> Result<(), IsolateError> {
+        self.count_volumes(std::slice::from_ref(volume))
     }
 
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
@@ -266,6 +269,11 @@ impl Isolator for Xfs {
         self.containers().remove(container_id);
         Ok(())
     }
+}
+
+fn failed(what: &Path) -> impl FnOnce(io::Error) -> IsolateError {
+    let doing = format!("cannot have the kernel count what is in {}", what.display());
+    move |source| IsolateError::Io { doing, source }
 }
 
 /// The id of the container that one lives in, or its own.

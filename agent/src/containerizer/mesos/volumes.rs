@@ -1,0 +1,66 @@
+//! The persistent volumes of a container that runs are changed.
+
+use std::io;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use protocol::v1;
+
+use super::Parts;
+use crate::containerizer::share::Share;
+use crate::containerizer::{
+    Container, Host, IsolateError, Isolator, LaunchError, VolumeOutcome, in_words,
+};
+
+impl Parts {
+    /// See [`crate::containerizer::Containerizer::change_volumes`].
+    pub(super) async fn change_volumes(
+        self: Arc<Self>,
+        id: String,
+        staying: Vec<v1::Resource>,
+        new: Vec<v1::Resource>,
+    ) -> Vec<VolumeOutcome> {
+        let taken = self.in_running(&id, staying, |it, id, host| it.take_volumes(id, host)).await;
+        if let Err(error) = taken {
+            tracing::warn!(container_id = id, error = in_words(&error), "a volume stays");
+        }
+        let mut outcomes = Vec::new();
+        for volume in new {
+            let share = Share { resources: vec![volume.clone()], ..Share::default() };
+            let container = Container { id: id.clone(), share, ..Container::default() };
+            join_all(self.isolation.isolators.iter().filter_map(|it| it.reach(&container))).await;
+            let one = volume.clone();
+            let add = move |it: &dyn Isolator, id: &str, host: &Host| it.add_volume(id, host, &one);
+            outcomes.push((volume, self.in_running(&id, Vec::new(), add).await));
+        }
+        outcomes
+    }
+
+    /// Has each isolator do something for a container that runs. If that has ended, its end says more than any error.
+    async fn in_running(
+        self: &Arc<Self>,
+        id: &str,
+        resources: Vec<v1::Resource>,
+        work: impl Fn(&dyn Isolator, &str, &Host) -> Result<(), IsolateError> + Send + 'static,
+    ) -> Result<(), LaunchError> {
+        let (parts, id) = (Arc::clone(self), id.to_owned());
+        let done = tokio::task::spawn_blocking(move || {
+            let directory = parts.launcher.directory(&id);
+            let mut isolators = parts.isolation.isolators.iter();
+            let Some(first) = directory.started().map_err(LaunchError::Sandbox)? else {
+                return Ok(());
+            };
+            let done = directory.read_spec().map_err(LaunchError::Sandbox).and_then(|spec| {
+                let host = Host { first, spec, resources };
+                isolators.try_for_each(|isolator| {
+                    work(isolator.as_ref(), &id, &host).map_err(|source| LaunchError::Isolate {
+                        isolator: isolator.name(),
+                        source,
+                    })
+                })
+            });
+            if first.is_gone() { Ok(()) } else { done }
+        });
+        done.await.map_err(|error| LaunchError::Sandbox(io::Error::other(error)))?
+    }
+}

@@ -1,0 +1,87 @@
+//! The volumes of a custom executor come and go with its tasks. It hears of a task when those of the task are there
+//! (semantics 255).
+
+use protocol::v1;
+
+use super::ended::not_launched;
+use super::{Effect, Turn};
+use crate::checkpoint::state::{ExecutorKey, TaskKey};
+use crate::containerizer::volumes::Volume;
+use crate::containerizer::{LaunchError, VolumeOutcome};
+
+/// The persistent volumes among resources, each once.
+pub(super) fn volumes_in(resources: &[v1::Resource]) -> Vec<v1::Resource> {
+    let mut volumes = Vec::new();
+    for resource in resources {
+        if resource.disk.is_some() && Volume::of(resource).is_some() && !volumes.contains(resource)
+        {
+            volumes.push(resource.clone());
+        }
+    }
+    volumes
+}
+
+impl Turn<'_> {
+    /// Has an executor that runs get the volumes that it is to have, and lose the others. One change is made at a time.
+    pub(super) fn change_volumes(&mut self, key: &ExecutorKey) {
+        let Some(executor) = self.running(key).filter(|it| it.is_custom()) else { return };
+        let container_id = executor.container_id.clone();
+        let runs = self.live.containers.get(&container_id).is_some_and(|it| it.process.is_some());
+        let Some(live) = self.live.executors.get_mut(key) else { return };
+        let all = volumes_in(&self.state.resources_of(key));
+        if let Some(volumes) = &mut live.volumes {
+            // At once: one that comes back may be another of the same name.
+            live.has_lost_volumes |= volumes.extract_if(.., |it| !all.contains(it)).count() > 0;
+        }
+        let new: Vec<_> = all.iter().filter(|volume| !live.has_volume(volume)).cloned().collect();
+        let is_due = live.has_lost_volumes || live.volumes.is_none() || !new.is_empty();
+        if is_due && runs && !live.is_changing_volumes {
+            (live.is_changing_volumes, live.has_lost_volumes) = (true, false);
+            let staying = live.volumes.clone().unwrap_or(all);
+            self.effect(Effect::ChangeVolumes {
+                executor: key.clone(),
+                container_id,
+                staying,
+                new,
+            });
+        }
+    }
+
+    pub(super) fn volumes_changed(
+        &mut self,
+        key: &ExecutorKey,
+        container_id: &str,
+        outcomes: Vec<VolumeOutcome>,
+    ) {
+        let is_current = self.current(key, container_id).is_some();
+        let Some(live) = self.live.executors.get_mut(key).filter(|_| is_current) else { return };
+        live.is_changing_volumes = false;
+        // Also those that have failed: what was done for them is undone like the rest.
+        live.volumes.get_or_insert_default().extend(outcomes.iter().map(|it| it.0.clone()));
+        for (volume, outcome) in outcomes {
+            if let Err(error) = outcome {
+                self.fail_tasks_with(key, &volume, &error);
+            }
+        }
+        self.deliver_all(key);
+        self.change_volumes(key);
+    }
+
+    /// Ends those that wait for a volume, with their groups.
+    fn fail_tasks_with(&mut self, key: &ExecutorKey, volume: &v1::Resource, error: &LaunchError) {
+        let live = self.live.executors.get(key);
+        let waits = |task: &TaskKey| live.is_some_and(|it| !it.delivered.contains(&task.task_id));
+        let failed = self.tasks_of(key).into_iter().filter(|(task, known)| {
+            let has_it = known.info.as_ref().is_some_and(|info| info.resources.contains(volume));
+            has_it && known.statuses.is_empty() && waits(task)
+        });
+        let failed: Vec<_> = failed.map(|(task, _)| task).collect();
+        let verdict = not_launched(error);
+        for task in failed {
+            for task in self.unfinished_of_group(key, &task).iter().chain([&task]) {
+                self.end_task(key, task, &verdict);
+            }
+            self.shut_down_if_idle(key);
+        }
+    }
+}
