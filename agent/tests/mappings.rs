@@ -2,17 +2,20 @@
 //! Debian's containernetworking-plugins, and say so where they are skipped.
 
 use std::io::Read;
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
+use std::path::Path;
 use std::time::Duration;
 
 use protocol::v1;
 use protocol::v1::TaskState::TaskRunning;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::containers::{in_container, sandbox};
-use crate::support::networks::{Bridge, can_be_had, network};
-use crate::support::outcome::{end, said};
-use crate::support::{AgentProcess, FakeMaster, default_executor, free_port, poll, task};
+use crate::support::networks::{Bridge, ISOLATION, can_be_had, network};
+use crate::support::outcome::{end, refusal, said};
+use crate::support::{
+    AgentProcess, FakeMaster, connected, default_executor, free_port, poll, task,
+};
 
 /// A pod to which two ports lead. The task `stays` answers on both, and has the first; `goes` has the second.
 struct Pod {
@@ -36,6 +39,25 @@ fn with_port(id: &str, script: &str, port: u16) -> v1::TaskInfo {
     task
 }
 
+fn mapping(port: u16, protocol: &str) -> Value {
+    network(
+        &json!({ "port_mappings": [{ "host_port": port, "container_port": 80, "protocol": protocol }] }),
+    )
+}
+
+fn executor_in(container: &Value) -> v1::ExecutorInfo {
+    let container = in_container(task("x", ""), container).container;
+    v1::ExecutorInfo { container, ..default_executor("pod") }
+}
+
+/// A task in the machine's network calls itself once, at once: who is started is not left to wait for its port.
+async fn check_reached(master: &FakeMaster, work: &Path, bridge: &Bridge, port: u16) {
+    let call = format!("socket.create_connection((\"{}.1\", {port}))", bridge.subnet);
+    let calls_itself = format!("c = {call}\ns.settimeout(30)\ns.accept()\nprint(\"me\")\nexit()");
+    let next = with_port("next", &server("next", port, &calls_itself), port);
+    assert_eq!(said(master, work, next).await, "me\n");
+}
+
 impl Pod {
     async fn start() -> Self {
         let work = tempfile::tempdir().expect("a temporary directory");
@@ -44,9 +66,7 @@ impl Pod {
         let first = free_port();
         let ports = [first, poll("another port", || Some(free_port()).filter(|it| *it != first))];
         let mappings = ports.map(|port| json!({ "host_port": port, "container_port": 80 }));
-        let mut executor = default_executor("pod");
-        let mapped = network(&json!({ "port_mappings": mappings }));
-        executor.container = in_container(task("x", ""), &mapped).container;
+        let executor = executor_in(&network(&json!({ "port_mappings": mappings })));
         let stays = with_port("stays", &server("pod", 80, ""), ports[0]);
         let goes = with_port("goes", "until [ -e end ]; do sleep 0.1; done", ports[1]);
         master.launch_group_on(executor.clone(), vec![stays, goes]).await;
@@ -93,11 +113,7 @@ async fn a_port_leaves_a_pod_with_its_task_and_comes_back_with_another() {
     let [kept, port] = pod.ports;
     pod.let_go();
     end(&pod.master, "goes").await;
-    // It calls once, at once: who is started is not left to wait for its port.
-    let call = format!("socket.create_connection((\"{}.1\", {port}))", pod.bridge.subnet);
-    let calls_itself = format!("c = {call}\ns.settimeout(30)\ns.accept()\nprint(\"me\")\nexit()");
-    let next = with_port("next", &server("next", port, &calls_itself), port);
-    assert_eq!(said(&pod.master, pod.work.path(), next).await, "me\n");
+    check_reached(&pod.master, pod.work.path(), &pod.bridge, port).await;
     pod.check(kept, Some("pod"));
     let again = with_port("again", "exec sleep 1000", port);
     pod.master.launch_group_on(pod.executor.clone(), vec![again]).await;
@@ -122,10 +138,8 @@ async fn a_port_that_has_left_while_no_agent_ran_is_taken_back_by_the_next() {
     // This one may be killed before it has written down what it did.
     pod.agent.restart();
     pod.master.wait_connected(3).await;
-    let mapped =
-        network(&json!({ "port_mappings": [{ "host_port": port, "container_port": 80 }] }));
     let next = with_port("next", &server("next", 80, ""), port);
-    pod.master.launch(in_container(next, &mapped)).await;
+    pod.master.launch(in_container(next, &mapping(port, "tcp"))).await;
     pod.check(port, Some("next"));
     pod.check(kept, Some("pod"));
     pod.end("next").await;
@@ -143,6 +157,8 @@ async fn what_an_agent_has_left_half_done_the_next_one_finishes() {
     pod.master.wait_connected(2).await;
     pod.let_go();
     pod.check(kept, None);
+    // What was undone is free, though the rest is not done.
+    check_reached(&pod.master, pod.work.path(), &pod.bridge, port).await;
     // The next agent finds that the pod has all that it asked for at first.
     let before = pod.master.heard.lock().expect("heard").confirmed;
     let again = with_port("again", "exec sleep 1000", port);
@@ -153,4 +169,81 @@ async fn what_an_agent_has_left_half_done_the_next_one_finishes() {
     pod.check(kept, Some("pod"));
     pod.check(port, Some("pod"));
     pod.end("again").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_keeps_its_socket_reaches_the_next_task() {
+    if !can_be_had() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (bridge, port) = (Bridge::new(), free_port());
+    let (master, _agent) = bridge.connected(work.path()).await;
+    let serve = |id: &str, inside: u16| {
+        let bind = format!("s = socket.socket(type=socket.SOCK_DGRAM); s.bind((\"\", {inside}))");
+        let answer = format!("while True: s.sendto(b\"{id}\", s.recvfrom(1)[1])");
+        with_port(id, &format!("exec python3 -c 'import socket; {bind}\n{answer}'"), port)
+    };
+    let client = UdpSocket::bind("0.0.0.0:0").expect("a socket");
+    client.set_read_timeout(Some(Duration::from_millis(100))).expect("set");
+    let check = |expected: &str| {
+        poll(expected, || {
+            client.send_to(&[0], (format!("{}.1", bridge.subnet), port)).ok()?;
+            let mut name = [0; 8];
+            let length = client.recv(&mut name).ok()?;
+            (name[..length] == *expected.as_bytes()).then_some(())
+        });
+    };
+    let executor = executor_in(&mapping(port, "udp"));
+    master.launch_group_on(executor.clone(), vec![serve("first", 80)]).await;
+    master.launch_group_on(executor, vec![task("stays", "exec sleep 1000")]).await;
+    master.wait_state("first", TaskRunning).await;
+    check("first");
+    master.kill("first", None).await;
+    end(&master, "first").await;
+    master.launch(serve("next", port)).await;
+    check("next");
+    master.kill("stays", None).await;
+    poll("the last address", || (bridge.taken() == 0).then_some(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_that_cannot_join_all_its_networks_keeps_no_port() {
+    if !can_be_had() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (bridge, port) = (Bridge::new(), free_port());
+    let (master, _agent) = bridge.connected(work.path()).await;
+    let mut container = mapping(port, "tcp");
+    container["network_infos"].as_array_mut().expect("a list").push(json!({ "name": "moon" }));
+    let none = json!({ "network_infos": [{ "name": "none" }] });
+    let stays = in_container(task("stays", "exec sleep 1000"), &none);
+    for task in [stays, with_port("fails", "true", port)] {
+        master.launch_group_on(executor_in(&container), vec![task]).await;
+    }
+    assert!(end(&master, "fails").await.message().contains("no network 'moon'"));
+    assert_eq!(bridge.taken(), 0);
+    check_reached(&master, work.path(), &bridge, port).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_stays_taken_for_as_long_as_a_port_leads_to_it() {
+    if !can_be_had() {
+        return;
+    }
+    let [work, place] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let (bridge, port, mended) = (Bridge::new(), free_port(), place.path().join("mended"));
+    let script = format!("[ $CNI_COMMAND = ADD ] || [ -e {} ] || exit 1", mended.display());
+    let flags = [ISOLATION, &bridge.flag(), &bridge.before_portmap(&script)];
+    let (master, _agent) = connected(work.path(), &flags).await;
+    let first = in_container(with_port("first", "true", port), &mapping(port, "tcp"));
+    said(&master, work.path(), first).await;
+    let address = format!("{}.2", bridge.subnet);
+    let there = network(&json!({ "ip_addresses": [{ "ip_address": address }] }));
+    let why = refusal(&master, in_container(task("thief", "true"), &there)).await;
+    assert!(why.contains(&address), "{why}");
+    std::fs::write(mended, "").expect("written");
+    check_reached(&master, work.path(), &bridge, port).await;
+    poll("the last address", || (bridge.taken() == 0).then_some(()));
 }

@@ -128,14 +128,18 @@ async fn a_container_gets_the_address_that_it_asks_for() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let bridge = Bridge::new();
     let slow = bridge.before_portmap("[ $CNI_COMMAND = ADD ] || sleep 1");
-    let (master, _agent) = connected(work.path(), &[ISOLATION, &bridge.flag(), &slow]).await;
+    let (master, mut agent) = connected(work.path(), &[ISOLATION, &bridge.flag(), &slow]).await;
     let address = format!("{}.77", bridge.subnet);
     let at = |id: &str, address: &str| {
         let wanted = json!({ "ip_addresses": [{ "ip_address": address }, { "protocol": "IPv4" }] });
         in_container(task(id, "exec sleep 1000"), &network(&wanted))
     };
-    // The second comes while the plugins still take it back from the first.
-    for id in ["first", "second"] {
+    // Each comes while the plugins still take it back from the one before, the last to another agent.
+    for id in ["first", "second", "third"] {
+        if id == "third" {
+            agent.restart();
+            master.wait_connected(2).await;
+        }
         master.launch(at(id, &address)).await;
         assert_eq!(addresses(&master.wait_state(id, TaskRunning).await), [&*address]);
         let why = refusal(&master, at(&format!("beside-{id}"), &address)).await;

@@ -68,6 +68,8 @@ struct Parts {
 struct Known {
     cancelled: CancellationToken,
     share: Share,
+    /// Held while a container is prepared that has its networks.
+    joining: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MesosContainerizer {
@@ -131,15 +133,13 @@ impl Containerizer for MesosContainerizer {
                 container = parts.complete(container) => container?,
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
             };
-            tokio::select! {
-                () = parts.reach(&container) => {}
+            let turn = tokio::select! {
+                biased;
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
-            }
+                turn = parts.reach(&container).then(|()| parts.turn(&container)) => turn,
+            };
             let (container, spec) = {
-                // Plugins of networks may take their time, for which nobody else has to wait.
-                let joins = container.networks().is_some();
-                let turns = if joins { &parts.joinings } else { &parts.preparations };
-                let _permit = turns.acquire().await;
+                let _turn = turn;
                 let parts = Arc::clone(&parts);
                 let prepared = tokio::task::spawn_blocking(move || parts.prepare(container));
                 prepared
@@ -326,6 +326,16 @@ impl Parts {
             self.leftovers.gone().await;
         }
         join_all(isolators.filter_map(|isolator| isolator.reach(container))).await;
+    }
+
+    /// Waits until a container may be prepared.
+    async fn turn(&self, container: &Container) -> impl Sized + use<'_> {
+        let Some((id, _)) = container.networks() else {
+            return (None, self.preparations.acquire().await);
+        };
+        // Plugins of networks may take their time, for which nobody has to wait but the tasks that share these.
+        let shared = self.containers().get(id).map(|known| Arc::clone(&known.joining));
+        (Some(shared.unwrap_or_default().lock_owned().await), self.joinings.acquire().await)
     }
 
     fn describe(&self, guest: GuestLaunch) -> Result<Described, IsolateError> {

@@ -2,16 +2,19 @@
 //! by their environment and standard input.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{self, Read, Seek};
 use std::net::IpAddr;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::config::{Network, maps_ports};
+use super::flows;
 use super::host_ports::{Port, Ports};
 use crate::containerizer::namespaces;
 
@@ -41,8 +44,8 @@ pub(super) enum Mapped {
     #[default]
     All,
     Only(Ports),
-    /// Plugins have begun to change that.
-    Unknown,
+    /// Plugins have begun to change that: it may be any of these.
+    Changing(Ports),
 }
 
 /// Where plugins are, and for whom they work.
@@ -71,7 +74,14 @@ impl Attachment {
 
     /// Those of them that may be so now.
     pub(super) fn ports(&self) -> Ports {
-        if let Mapped::Only(ports) = &self.mapped { ports.clone() } else { self.asked() }
+        match &self.mapped {
+            Mapped::All => self.asked(),
+            Mapped::Only(ports) | Mapped::Changing(ports) => ports.clone(),
+        }
+    }
+
+    pub(super) fn is_changing(&self) -> bool {
+        matches!(self.mapped, Mapped::Changing(_))
     }
 
     /// Whether it has mappings that can be undone alone. The first plugin would take the interface away with them.
@@ -79,16 +89,29 @@ impl Attachment {
         self.mappings().next().is_some() && !self.network.plugins.first().is_some_and(maps_ports)
     }
 
-    /// Has only these ports be mapped. Plugins know no other change than to undo all, and to begin anew.
-    pub(super) fn remap(&mut self, site: Site<'_>, ports: Ports) -> Result<(), String> {
+    /// The same with no other plugins than those that map ports.
+    fn mappers(&self) -> Self {
         let mut mappers = self.clone();
         mappers.network.plugins.retain(maps_ports);
-        mappers.remove(site)?;
-        let staying = self.mappings().filter(|(port, _)| ports.contains(port));
-        mappers.runtime["portMappings"] = staying.map(|(_, mapping)| mapping.clone()).collect();
-        mappers.add(site)?;
-        self.mapped = Mapped::Only(ports);
+        mappers
+    }
+
+    /// Undoes all of its mappings: plugins know no other way to undo one. Nothing reaches it any more by those that are `going`.
+    pub(super) fn unmap(&self, site: Site<'_>, going: &Ports) -> Result<(), String> {
+        self.mappers().remove(site)?;
+        if let Err(error) = flows::forget(going, &self.addresses()) {
+            let container_id = site.container_id;
+            tracing::warn!(container_id, %error, "datagrams may go on to where they went before");
+        }
         Ok(())
+    }
+
+    /// Makes some of its mappings again.
+    pub(super) fn map(&self, site: Site<'_>, ports: &Ports) -> Result<(), String> {
+        let mut mappers = self.mappers();
+        let wanted = self.mappings().filter(|(port, _)| ports.contains(port));
+        mappers.runtime["portMappings"] = wanted.map(|(_, mapping)| mapping.clone()).collect();
+        mappers.add(site)
     }
 
     pub(super) fn add(&mut self, site: Site<'_>) -> Result<(), String> {
@@ -161,15 +184,16 @@ impl Attachment {
     }
 }
 
-/// Runs a plugin to its end. What it says is far less than a pipe holds.
+/// Runs a plugin to its end. It reads and writes files: at a pipe it, or what it leaves running, could keep us waiting.
 fn run(mut command: Command, told: &[u8]) -> Result<Vec<u8>, String> {
-    let in_words = |error: std::io::Error| format!("cannot be run: {error}");
-    let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = pipes.spawn().map_err(in_words)?;
-    if let Some(mut stdin) = child.stdin.take() {
-        // One that does not read says itself what it lacks.
-        let _ = stdin.write_all(told);
-    }
+    let in_words = |error: io::Error| format!("cannot be run: {error}");
+    let mut start = || {
+        let file = || memfd_create("plugin", MemfdFlags::CLOEXEC).map(File::from);
+        let (stdin, stdout) = (file()?, file()?);
+        stdin.write_all_at(told, 0)?;
+        Ok((command.stdin(stdin).stdout(stdout.try_clone()?).spawn()?, stdout))
+    };
+    let (mut child, mut stdout) = start().map_err(in_words)?;
     let started = Instant::now();
     let status = loop {
         if let Some(status) = child.try_wait().map_err(in_words)? {
@@ -183,9 +207,7 @@ fn run(mut command: Command, told: &[u8]) -> Result<Vec<u8>, String> {
         std::thread::sleep(PAUSE);
     };
     let mut said = Vec::new();
-    if let Some(mut stdout) = child.stdout.take() {
-        stdout.read_to_end(&mut said).map_err(in_words)?;
-    }
+    stdout.rewind().and_then(|()| stdout.read_to_end(&mut said)).map_err(in_words)?;
     if status.success() {
         return Ok(said);
     }
@@ -232,6 +254,11 @@ mod tests {
         assert_eq!(attachment.result["runtimeConfig"], attachment.runtime);
         let info = &attachment.result["args"]["org.apache.mesos"]["network_info"];
         assert_eq!(*info, json!({ "groups": ["g"] }));
+    }
+
+    #[test]
+    fn what_a_plugin_leaves_running_is_not_waited_for() {
+        add(r#"(while [ -e "$0" ]; do sleep 0.1; done) & echo {}"#).expect("added");
     }
 
     #[test]

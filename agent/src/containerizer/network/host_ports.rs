@@ -40,6 +40,8 @@ struct Books {
     mapped: BTreeMap<Port, String>,
     /// Containers whose mappings follow their resources.
     followed: HashMap<String, Followed>,
+    /// Those to which ports still lead though they have ended.
+    ended: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -95,12 +97,27 @@ impl HostPorts {
         outcome
     }
 
+    /// Makes a change for which nobody waits.
+    fn unnoticed(&self, change: impl FnOnce(&mut Books)) {
+        self.0.send_if_modified(|books| {
+            change(books);
+            false
+        });
+    }
+
     /// What a container has now. Those in another one have what that has.
     pub(super) fn allow(&self, id: &str, ranges: Ranges) {
         if id == outermost(id) {
             self.0.send_if_modified(|books| {
                 books.allowed.insert(id.to_owned(), ranges.clone()) != Some(ranges)
             });
+        }
+    }
+
+    /// The same as it was when its launch began, unless something newer is known.
+    pub(super) fn allow_at_first(&self, id: &str, ranges: Ranges) {
+        if id == outermost(id) {
+            self.unnoticed(|books| _ = books.allowed.entry(id.to_owned()).or_insert(ranges));
         }
     }
 
@@ -138,18 +155,25 @@ impl HostPorts {
         })
     }
 
-    /// They have done so.
-    pub(super) fn finish(&self, id: &str, in_force: Ports) {
+    /// They have taken back all but these.
+    pub(super) fn unmap_others(&self, id: &str, due: &Ports) {
         self.0.send_modify(|Books { mapped, followed, .. }| {
-            let Some(followed) = followed.get_mut(id) else { return };
-            let gone = &followed.asked - &in_force;
+            let gone = followed.get(id).map(|it| &it.asked - due).unwrap_or_default();
             mapped.retain(|port, holder| holder != id || !gone.contains(port));
-            followed.in_force = Some(in_force);
         });
     }
 
-    /// Waits, but not for ever, until none of a container's `own` ports leads to a stranger, and none that it is to map to any
-    /// other. `id` is the one whose networks it has; if that has joined them already, its mappings have to be up to date.
+    /// And they have mapped these.
+    pub(super) fn finish(&self, id: &str, in_force: Ports) {
+        self.0.send_modify(|books| {
+            if let Some(followed) = books.followed.get_mut(id) {
+                followed.in_force = Some(in_force);
+            }
+        });
+    }
+
+    /// Waits, but not for ever, until none of a container's `own` ports leads to a stranger or to one that has ended, and none
+    /// that it is to map to any other. `id` is the one whose networks it has; if that has joined them already, its mappings have to be up to date.
     pub(super) fn free(
         &self,
         id: String,
@@ -164,28 +188,40 @@ impl HostPorts {
                 to_map.iter().any(|port| books.other(&id, port).is_some())
             };
             let is_astray = |(port, holder): (&Port, &String)| {
-                is_among(&own, port) && outermost(holder) != outermost(&id)
+                is_among(&own, port)
+                    && (outermost(holder) != outermost(&id) || books.ended.contains(holder))
             };
             !is_mapped && !books.mapped.iter().any(is_astray)
         };
         async move { drop(timeout(LIMIT, books.wait_for(is_free)).await) }
     }
 
-    /// The plugins have taken back those of a container.
-    pub(super) fn unmap(&self, id: &str) {
-        self.0.send_if_modified(|books| {
-            let before = books.mapped.len();
-            books.mapped.retain(|_, holder| holder != id);
-            books.followed.remove(id).is_some() || books.mapped.len() < before
+    /// A container has ended.
+    pub(super) fn release(&self, id: &str) {
+        self.unnoticed(|books| {
+            if books.mapped.values().any(|holder| holder == id) {
+                books.ended.insert(id.to_owned());
+            }
         });
     }
 
+    /// It has no resources any more.
     pub(super) fn forget(&self, id: &str) {
-        self.unmap(id);
-        // Nobody waits for this.
+        self.unnoticed(|books| _ = books.allowed.remove(id));
+    }
+
+    /// It begins to leave its networks.
+    pub(super) fn unfollow(&self, id: &str) {
+        self.0.send_if_modified(|books| books.followed.remove(id).is_some());
+    }
+
+    /// The plugins have taken back all of its ports.
+    pub(super) fn unmap(&self, id: &str) {
         self.0.send_if_modified(|books| {
-            books.allowed.remove(id);
-            false
+            let before = books.mapped.len();
+            books.ended.remove(id);
+            books.mapped.retain(|_, holder| holder != id);
+            books.mapped.len() < before
         });
     }
 }
@@ -246,8 +282,27 @@ mod tests {
         ports.allow("a", vec![(1, 1)]);
         assert_eq!(ports.begin("a"), Some(tcp(&[1])));
         assert!(!is_free());
-        ports.finish("a", tcp(&[1]));
+        ports.unmap_others("a", &tcp(&[1]));
         assert!(is_free());
+    }
+
+    #[tokio::test]
+    async fn a_task_waits_for_another_of_its_executor_only_if_that_has_ended() {
+        let ports = HostPorts::default();
+        let is_free = || ports.free("a.c".to_owned(), vec![(1, 1)], tcp(&[])).now_or_never();
+        ports.note("a.b", tcp(&[1]));
+        assert!(is_free().is_some());
+        ports.release("a.b");
+        assert!(is_free().is_none());
+    }
+
+    #[test]
+    fn what_a_container_had_when_its_launch_began_is_no_news() {
+        let ports = HostPorts::default();
+        ports.allow("a", vec![(2, 2)]);
+        ports.allow_at_first("a", vec![(1, 1)]);
+        let taken = [1, 2].map(|number| ports.take("a", (number, "tcp".to_owned())).is_ok());
+        assert_eq!(taken, [false, true]);
     }
 
     #[test]
@@ -266,9 +321,9 @@ mod tests {
         ports.follow("a", tcp(&[1]), Some(tcp(&[])));
         ports.allow("a", vec![(1, 1)]);
         assert_eq!(ports.is_due("a").now_or_never(), None);
-        ports.forget("b");
+        ports.unmap("b");
         assert_eq!(ports.is_due("a").now_or_never(), Some(true));
-        ports.forget("a");
+        ports.unfollow("a");
         assert_eq!(ports.is_due("a").now_or_never(), Some(false));
     }
 }

@@ -6,7 +6,9 @@
 
 mod attachment;
 mod config;
+mod flows;
 mod host_ports;
+mod leave;
 mod remap;
 mod traffic;
 
@@ -21,12 +23,13 @@ use std::time::Instant;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use nix::mount::{MntFlags, umount2};
 use nix::sched::CloneFlags;
 use protocol::v1;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use serde_json::{Value, json};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use self::attachment::{Attachment, Mapped, PAUSE, PLUGIN_LIMIT, Site};
 use self::config::Network;
@@ -54,6 +57,8 @@ pub(crate) struct Networks {
     /// See [`Self::turn`].
     turns: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
+    /// Cancelled when nothing is left of containers that ended under an earlier agent.
+    recovered: CancellationToken,
 }
 
 impl Networks {
@@ -78,6 +83,7 @@ impl Networks {
             has_metrics: flags.network_cni_metrics,
             turns: Arc::default(),
             ports: Arc::default(),
+            recovered: CancellationToken::new(),
         })
     }
 
@@ -118,10 +124,21 @@ impl Networks {
             return Ok(());
         }
         // An agent that was killed has begun it. What it has done cannot be done again.
-        if let Err(error) = self.undo(id) {
-            tracing::warn!(container_id = id, error, "cannot leave networks to join them anew");
+        self.undo_or_warn(id);
+        if self.place(id).exists() {
+            return Err("plugins have yet to undo what they did before".to_owned());
         }
-        self.ports.unmap(id);
+        let joined = self.attach_all(id, wanted, name);
+        // An executor may live on, with tasks that have networks of their own.
+        if joined.is_ok() {
+            self.follow(id)
+        } else {
+            self.undo_or_warn(id)
+        }
+        joined
+    }
+
+    fn attach_all(&self, id: &str, wanted: &[&v1::NetworkInfo], name: &str) -> Result<(), String> {
         let place = self.place(id);
         let namespace = place.join("ns");
         fs::create_dir_all(&place)
@@ -158,63 +175,7 @@ impl Networks {
         if !resolver.is_empty() {
             write("resolv.conf", &resolver)?;
         }
-        write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))?;
-        self.follow(id);
-        Ok(())
-    }
-
-    /// All that a container may have joined of which nothing is written down any more: somebody has removed the work
-    /// directory, up to the namespace, which is mounted. Plugins do not mind to undo what they have not done.
-    fn possible(&self) -> Vec<Attachment> {
-        let networks = Network::all(&self.config_dir).into_iter().flatten();
-        let networks: Vec<_> = networks.filter_map(|(_, network)| network.ok()).collect();
-        // `portmap` forgets all ports of a container, whichever it is told, and none if it is told of none.
-        let ports = json!([{ "hostPort": 1, "containerPort": 1, "protocol": "tcp" }]);
-        let attachments = networks.iter().flat_map(|network| {
-            (0..networks.len()).map(|number| Attachment {
-                network: network.clone(),
-                interface: format!("eth{number}"),
-                runtime: json!({ "portMappings": ports }),
-                labels: Value::Null,
-                result: Value::Null,
-                mapped: Mapped::All,
-            })
-        });
-        attachments.collect()
-    }
-
-    /// Leaves all networks that a container joined or began to join.
-    fn leave(&self, id: &str) -> Result<(), String> {
-        let turn = self.turn(id);
-        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
-        let left = self.undo(id);
-        self.ports.forget(id);
-        left
-    }
-
-    fn undo(&self, id: &str) -> Result<(), String> {
-        let place = self.place(id);
-        if !place.exists() {
-            return Ok(());
-        }
-        let lock = lock(&place)?;
-        let namespace = place.join("ns");
-        let mut joined = attachments(&place);
-        if joined.is_empty() && namespaces::is_kept(&namespace) {
-            joined = self.possible();
-        }
-        let left: Vec<_> = joined
-            .iter()
-            .filter(|attachment| attachment.interface != LOOPBACK)
-            .map(|attachment| attachment.remove(self.site(id, &namespace, &lock)))
-            .collect();
-        if namespaces::is_kept(&namespace) {
-            umount2(&namespace, MntFlags::MNT_DETACH)
-                .map_err(|error| format!("cannot let the network namespace go: {error}"))?;
-        }
-        // An address that its plugin does not take back now it will not take back later.
-        fs::remove_dir_all(&place).map_err(|error| error.to_string())?;
-        left.into_iter().collect()
+        write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))
     }
 }
 
@@ -233,21 +194,22 @@ impl Isolator for Networks {
         }
         let is_known = |id: &String| known.iter().any(|known| container_id::belongs(known, id));
         let (known, unknown): (Vec<_>, Vec<_>) = joined.into_iter().partition(is_known);
-        for id in known.iter().filter(|id| self.has_joined(id)) {
-            self.follow(id);
+        let (whole, half): (Vec<_>, Vec<_>) = known.into_iter().partition(|id| self.has_joined(id));
+        for id in whole {
+            self.follow(&id);
         }
         let this = self.clone();
         // Each plugin may take its time.
-        std::thread::spawn(move || {
+        tokio::task::spawn_blocking(move || {
             for id in unknown {
                 if let Err(error) = this.leave(&id) {
-                    tracing::warn!(
-                        container_id = id,
-                        error,
-                        "cannot clean up the networks of nobody"
-                    );
+                    tracing::warn!(container_id = id, error, "cannot leave the networks of nobody");
                 }
             }
+            for id in half {
+                this.tidy(&id);
+            }
+            this.recovered.cancel();
         });
     }
 
@@ -270,11 +232,19 @@ impl Isolator for Networks {
         let to_map = wanted.iter().flat_map(|info| &info.port_mappings).map(port_of).collect();
         let mut own = ports(&container.share.resources);
         own.extend(container.above().into_iter().flat_map(|(_, resources)| ports(resources)));
-        Some(self.ports.free(id.to_owned(), own, to_map).boxed())
+        let free = self.ports.free(id.to_owned(), own, to_map);
+        let recovered = self.needs_leftovers_gone(container).then(|| self.recovered.clone());
+        let reached = async move {
+            if let Some(recovered) = recovered {
+                let _ = timeout(PLUGIN_LIMIT, recovered.cancelled()).await;
+            }
+            free.await;
+        };
+        Some(reached.boxed())
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        self.update(&container.id, &container.share)?;
+        self.ports.allow_at_first(&container.id, ports(&container.share.resources));
         let place = if let Some((id, wanted)) = container.networks() {
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
@@ -324,6 +294,10 @@ impl Isolator for Networks {
         if let Err(error) = traffic::measure(&place.join("ns"), &joined, statistics) {
             tracing::debug!(container_id, %error, "cannot count what a container receives and sends");
         }
+    }
+
+    fn release(&self, container_id: &str) {
+        self.ports.release(container_id);
     }
 
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {

@@ -4,11 +4,10 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use super::attachment::{Attachment, Mapped};
-use super::host_ports::Ports;
 use super::{Networks, attachments, keep, lock};
 
 /// Pause before plugins are asked again that have failed.
-const PAUSE: Duration = Duration::from_secs(5);
+pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
 impl Networks {
     /// Sees to it for a container that has joined its networks, until it has left them.
@@ -18,7 +17,7 @@ impl Networks {
         if joined.is_empty() {
             return;
         }
-        let is_known = joined.iter().all(|attachment| attachment.mapped != Mapped::Unknown);
+        let is_known = !joined.iter().any(Attachment::is_changing);
         let in_force = is_known.then(|| joined.iter().flat_map(Attachment::ports).collect());
         self.ports.follow(id, joined.iter().flat_map(Attachment::asked).collect(), in_force);
         let (this, id) = (self.clone(), id.to_owned());
@@ -40,14 +39,22 @@ impl Networks {
         let Some(due) = self.ports.begin(id) else { return Ok(()) };
         let place = self.place(id);
         let (namespace, lock) = (place.join("ns"), lock(&place)?);
-        for mut attachment in attachments(&place).into_iter().filter(Attachment::can_remap) {
-            let own: Ports = &attachment.asked() & &due;
-            if attachment.mapped != Mapped::Unknown && attachment.ports() == own {
-                continue;
-            }
-            attachment.mapped = Mapped::Unknown;
-            keep(&place, &attachment)?;
-            attachment.remap(self.site(id, &namespace, &lock), own)?;
+        let site = self.site(id, &namespace, &lock);
+        let mut changed = attachments(&place);
+        changed
+            .retain(|it| it.can_remap() && (it.is_changing() || it.ports() != &it.asked() & &due));
+        for attachment in &mut changed {
+            let (before, after) = (attachment.ports(), &attachment.asked() & &due);
+            attachment.mapped = Mapped::Changing(&before | &after);
+            keep(&place, attachment)?;
+            attachment.unmap(site, &(&before - &after))?;
+            attachment.mapped = Mapped::Changing(after);
+            keep(&place, attachment)?;
+        }
+        self.ports.unmap_others(id, &due);
+        for mut attachment in changed {
+            attachment.map(site, &attachment.ports())?;
+            attachment.mapped = Mapped::Only(attachment.ports());
             keep(&place, &attachment)?;
         }
         self.ports.finish(id, due);
