@@ -18,7 +18,7 @@ use crate::support::{AgentProcess, FakeMaster, connected, default_executor, poll
 
 const LINUX: &str = "--isolation=filesystem/linux";
 
-fn volume(id: &str, path: &str, mode: &str) -> v1::Resource {
+pub(crate) fn volume(id: &str, path: &str, mode: &str) -> v1::Resource {
     let volume = json!({
         "name": "disk",
         "type": "SCALAR",
@@ -39,7 +39,7 @@ struct Executor {
     stream: Subscription,
     agent: AgentProcess,
     master: FakeMaster,
-    info: v1::ExecutorInfo,
+    info: Box<v1::ExecutorInfo>,
     user: String,
     work: tempfile::TempDir,
 }
@@ -53,7 +53,7 @@ impl Executor {
         let info = first.executor.as_mut().expect("an executor");
         info.container = in_container(task("x", ""), container).container;
         info.command.as_mut().expect("a command").user = Some(user.to_owned());
-        let info = info.clone();
+        let info = Box::new(info.clone());
         master.launch(first).await;
         let stream = connect(&agent, &json!({}));
         let executor = Self { stream, agent, master, info, user: user.to_owned(), work };
@@ -62,7 +62,7 @@ impl Executor {
     }
 
     fn task(&self, id: &str, volume: v1::Resource) -> v1::TaskInfo {
-        let mut task = v1::TaskInfo { executor: Some(self.info.clone()), ..custom(id, "") };
+        let mut task = v1::TaskInfo { executor: Some(*self.info.clone()), ..custom(id, "") };
         task.resources.push(volume);
         task
     }

@@ -11,9 +11,11 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
 
+use crate::executor_volumes::volume;
 use crate::support;
 use crate::support::busybox::{BUSYBOX, image, save};
 use crate::support::containers::{in_container, sandbox, statistics};
+use crate::support::executor::custom;
 use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
@@ -164,17 +166,9 @@ async fn only_a_seccomp_profile_keeps_files_in_their_project() {
 async fn volumes_have_limits_of_their_own() {
     let Some(disk) = Disk::new() else { return };
     let (master, agent) = connected(&disk, &[ISOLATION]).await;
-    let volume = json!({
-        "name": "disk",
-        "type": "SCALAR",
-        "scalar": { "value": 8 },
-        "reservations": [{ "type": "DYNAMIC", "role": "r" }],
-        "disk": { "persistence": { "id": "v" }, "volume": { "container_path": "data", "mode": "RW" } },
-    });
-    let volume = protocol::json::from_slice(volume.to_string().as_bytes()).expect("a volume");
     let script = format!("dd if=/dev/zero of=own bs=1M count=2; {}", fill("data/file", 16));
     let mut task = sized("task", 4.0, &script);
-    task.resources.push(volume);
+    task.resources.push(volume("v", "data", "RW"));
     master.launch(task).await;
     master.wait_state("task", TaskRunning).await;
     let errors = errors(&sandbox(&agent.work_dir, "task"));
@@ -188,6 +182,20 @@ async fn volumes_have_limits_of_their_own() {
         (&json!("v"), &json!(8 * MEBIBYTE))
     );
     assert_full(&volume["used_bytes"], 8);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_comes_with_a_later_task_has_its_limit_too() {
+    let Some(disk) = Disk::new() else { return };
+    let (master, agent) = connected(&disk, &[ISOLATION]).await;
+    let script = format!("until [ -L data ]; do sleep 0.1; done; {}", fill("data/file", 16));
+    let mut later = custom("later", &script);
+    later.resources.push(volume("v", "data", "RW"));
+    for task in [custom("first", &script), later] {
+        master.launch(task).await;
+    }
+    let errors = errors(&sandbox(&agent.work_dir, "e"));
+    assert_eq!(errors.matches(FULL).count(), 1, "{errors}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ use super::ended::{command_ended, executor_ended, not_launched, overstepped};
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Timer, Verdict};
 use super::status::News;
-use super::volumes::volumes_in;
+use super::volumes::LiveVolumes;
 use super::{Effect, Turn};
 use crate::checkpoint::apply::framework_id;
 use crate::checkpoint::event::Event;
@@ -33,7 +33,7 @@ impl Turn<'_> {
         if let Some(container) = self.container(key, container_id) {
             self.live.containers.insert(container.id.clone(), LiveContainer::default());
             if let Some(live) = self.live.executors.get_mut(key) {
-                live.volumes = Some(volumes_in(&container.share.resources));
+                live.volumes = LiveVolumes::of(&container.share.resources);
             }
             let waits = container.waits();
             self.effect(Effect::Launch(key.clone(), Box::new(container)));

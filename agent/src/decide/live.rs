@@ -15,6 +15,7 @@ use super::End;
 use super::check::Checked;
 use super::discard::{Relaunch, Removal};
 use super::guest::{GuestAnswer, Reply};
+use super::volumes::LiveVolumes;
 use crate::admit::Shortage;
 use crate::checkpoint::state::{ExecutorKey, TaskKey};
 use crate::shim::process::Process;
@@ -119,18 +120,10 @@ pub(crate) struct LiveExecutor {
     pub(crate) kills: BTreeMap<String, Option<v1::KillPolicy>>,
     /// Why its tasks failed, when the agent ended it.
     pub(crate) verdict: Option<Verdict>,
-    /// The persistent volumes in its container; unknown if an earlier run of the agent has launched that.
-    pub(super) volumes: Option<Vec<v1::Resource>>,
-    /// Whether there are others, too, that are to go.
-    pub(super) has_lost_volumes: bool,
-    pub(super) is_changing_volumes: bool,
+    pub(super) volumes: LiveVolumes,
 }
 
 impl LiveExecutor {
-    pub(super) fn has_volume(&self, volume: &v1::Resource) -> bool {
-        self.volumes.as_ref().is_some_and(|volumes| volumes.contains(volume))
-    }
-
     /// The executor has this task.
     pub(crate) fn gave(&mut self, task_id: &str) {
         self.delivered.insert(task_id.to_owned());

@@ -8,7 +8,6 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::live::Stream;
-use super::volumes::volumes_in;
 use super::{Answer, Turn};
 use crate::checkpoint::state::{ExecutorKey, TaskKey};
 
@@ -123,7 +122,7 @@ impl Turn<'_> {
         };
         let Some(live) = self.live.executors.get_mut(key) else { return };
         let Some(stream) = live.stream.clone() else { return };
-        if !infos.iter().flat_map(|it| volumes_in(&it.resources)).all(|it| live.has_volume(&it)) {
+        if !infos.iter().all(|info| live.volumes.missing(&info.resources).is_empty()) {
             return;
         }
         for task_id in task_ids {

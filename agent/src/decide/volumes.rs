@@ -9,6 +9,30 @@ use crate::checkpoint::state::{ExecutorKey, TaskKey};
 use crate::containerizer::volumes::Volume;
 use crate::containerizer::{LaunchError, VolumeOutcome};
 
+/// The persistent volumes in the container of one executor.
+#[derive(Debug, Default)]
+pub(super) struct LiveVolumes {
+    /// Unknown if an earlier run of the agent has launched it.
+    there: Option<Vec<v1::Resource>>,
+    /// Whether there are others, too, that are to go.
+    has_lost_any: bool,
+    is_changing: bool,
+}
+
+impl LiveVolumes {
+    /// Those of a container that is made with these resources.
+    pub(super) fn of(resources: &[v1::Resource]) -> Self {
+        Self { there: Some(volumes_in(resources)), ..Self::default() }
+    }
+
+    /// Those among resources that are not known to be there.
+    pub(super) fn missing(&self, resources: &[v1::Resource]) -> Vec<v1::Resource> {
+        let mut volumes = volumes_in(resources);
+        volumes.retain(|volume| !self.there.iter().flatten().any(|there| there == volume));
+        volumes
+    }
+}
+
 /// The persistent volumes among resources, each once.
 pub(super) fn volumes_in(resources: &[v1::Resource]) -> Vec<v1::Resource> {
     let mut volumes = Vec::new();
@@ -28,16 +52,16 @@ impl Turn<'_> {
         let container_id = executor.container_id.clone();
         let runs = self.live.containers.get(&container_id).is_some_and(|it| it.process.is_some());
         let Some(live) = self.live.executors.get_mut(key) else { return };
-        let all = volumes_in(&self.state.resources_of(key));
-        if let Some(volumes) = &mut live.volumes {
+        let (live, all) = (&mut live.volumes, volumes_in(&self.state.resources_of(key)));
+        if let Some(there) = &mut live.there {
             // At once: one that comes back may be another of the same name.
-            live.has_lost_volumes |= volumes.extract_if(.., |it| !all.contains(it)).count() > 0;
+            live.has_lost_any |= there.extract_if(.., |it| !all.contains(it)).count() > 0;
         }
-        let new: Vec<_> = all.iter().filter(|volume| !live.has_volume(volume)).cloned().collect();
-        let is_due = live.has_lost_volumes || live.volumes.is_none() || !new.is_empty();
-        if is_due && runs && !live.is_changing_volumes {
-            (live.is_changing_volumes, live.has_lost_volumes) = (true, false);
-            let staying = live.volumes.clone().unwrap_or(all);
+        let new = live.missing(&all);
+        let is_due = live.has_lost_any || live.there.is_none() || !new.is_empty();
+        if is_due && runs && !live.is_changing {
+            (live.is_changing, live.has_lost_any) = (true, false);
+            let staying = live.there.clone().unwrap_or(all);
             self.effect(Effect::ChangeVolumes {
                 executor: key.clone(),
                 container_id,
@@ -55,9 +79,9 @@ impl Turn<'_> {
     ) {
         let is_current = self.current(key, container_id).is_some();
         let Some(live) = self.live.executors.get_mut(key).filter(|_| is_current) else { return };
-        live.is_changing_volumes = false;
+        live.volumes.is_changing = false;
         // Also those that have failed: what was done for them is undone like the rest.
-        live.volumes.get_or_insert_default().extend(outcomes.iter().map(|it| it.0.clone()));
+        live.volumes.there.get_or_insert_default().extend(outcomes.iter().map(|it| it.0.clone()));
         for (volume, outcome) in outcomes {
             if let Err(error) = outcome {
                 self.fail_tasks_with(key, &volume, &error);

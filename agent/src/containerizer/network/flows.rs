@@ -44,17 +44,17 @@ pub(super) fn forget(ports: &Ports, addresses: &[IpAddr]) -> io::Result<()> {
 
 fn leads(flow: &[ConntrackAttribute], ports: &Ports, addresses: &[IpAddr]) -> bool {
     let is_to_port = |tuple: &Tuple| {
-        let Tuple::Proto(parts) = tuple else { return false };
+        let Tuple::Proto(fields) = tuple else { return false };
         ports.iter().any(|(number, name)| {
             let protocol = if name == "udp" { Protocol::Udp } else { Protocol::Sctp };
             name != "tcp"
-                && parts.contains(&ProtoTuple::Protocol(protocol))
-                && parts.contains(&ProtoTuple::DestinationPort(*number as u16))
+                && fields.contains(&ProtoTuple::Protocol(protocol))
+                && fields.contains(&ProtoTuple::DestinationPort(*number as u16))
         })
     };
     let is_from_address = |tuple: &Tuple| {
-        let Tuple::Ip(parts) = tuple else { return false };
-        addresses.iter().any(|address| parts.contains(&IPTuple::SourceAddress(*address)))
+        let Tuple::Ip(fields) = tuple else { return false };
+        addresses.iter().any(|address| fields.contains(&IPTuple::SourceAddress(*address)))
     };
     let fitting = flow.iter().filter(|part| match part {
         ConntrackAttribute::CtaTupleOrig(tuples) => tuples.iter().any(is_to_port),

@@ -131,9 +131,9 @@ impl Networks {
         let joined = self.attach_all(id, wanted, name);
         // An executor may live on, with tasks that have networks of their own.
         if joined.is_ok() {
-            self.follow(id)
+            self.follow(id);
         } else {
-            self.undo_or_warn(id)
+            self.undo_or_warn(id);
         }
         joined
     }
