@@ -102,9 +102,9 @@ async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
     let words: Vec<&str> = said.split_whitespace().collect();
     assert_eq!(words, ["web-1", address, "web-1", address, "eth0", "lo"]);
     let mut executor = support::default_executor("pod");
-    executor.container = in_container(task("x", ""), &network(&json!({}))).container;
+    executor.container = in_container(task("x", ""), &named).container;
     let asks = "while ! python3 -c 'import socket; socket.create_connection((\"127.0.0.1\", 8000))'; \
-                do sleep 0.1; done";
+                do sleep 0.1; done; [ $(hostname) = web-1 ] && getent hosts web-1";
     master.launch_group_on(executor, vec![task("serves", SERVE), task("asks", asks)]).await;
     master.wait_state("asks", TaskFinished).await;
     let serves = master.wait_state("serves", TaskRunning).await;

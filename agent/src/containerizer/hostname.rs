@@ -1,4 +1,4 @@
-//! Isolator: a container that asks for it has another name for the machine.
+//! Isolator: a container that asks for it, or whose default executor does, has another name for the machine.
 
 use super::{Container, IsolateError, Isolator, namespaces};
 use crate::shim::spec::Spec;
@@ -16,7 +16,7 @@ impl Isolator for Hostname {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let name = container.info.as_ref().and_then(|info| info.hostname.clone());
+        let name = container.infos().find_map(|info| info.hostname.clone());
         let Some(name) = name else { return Ok(()) };
         if !is_one(&name) {
             return Err(IsolateError::Refused(format!("'{name}' is no host name")));

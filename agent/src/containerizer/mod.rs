@@ -127,6 +127,11 @@ impl Container {
         })
     }
 
+    /// What it asks for, and what its default executor does.
+    pub(crate) fn infos(&self) -> impl Iterator<Item = &v1::ContainerInfo> {
+        self.info.iter().chain(self.parent.iter().flat_map(|parent| &parent.info))
+    }
+
     /// Whether something has to be got for it first, which may take its time or come to nothing.
     pub(crate) fn waits(&self) -> bool {
         !self.command.uris.is_empty()

@@ -19,7 +19,7 @@ pub(super) fn refuse_unsupported(
         let why = "this agent has no named networks (network/cni is off)".to_owned();
         return Err(IsolateError::Refused(why));
     }
-    let Some(info) = &container.info else { return Ok(()) };
+    let info = &container.info.clone().unwrap_or_default();
     let has_own = container.above().is_some() && !container.shares_cgroups();
     let linux = info.linux_info.clone().unwrap_or_default();
     let is_own_ipc = linux.ipc_mode() == IpcMode::Private || linux.shm_size.is_some();
@@ -45,7 +45,7 @@ pub(super) fn refuse_unsupported(
             "cgroups of a task's own (its isolators for them are off)",
         ),
         (
-            !info.volumes.iter().all(is_known),
+            !container.infos().flat_map(|info| &info.volumes).all(is_known),
             "volumes but those of host paths, sandbox paths, images and secrets",
         ),
         (
@@ -119,5 +119,8 @@ mod tests {
         assert!(is_taken(of(Mesos, Some(false)), true));
         assert!(!is_taken(of(Mesos, Some(false)), false), "nothing would hold it to its own");
         assert!(is_taken(Container::default(), false));
+        let info = v1::ContainerInfo { volumes: vec![v1::Volume::default()], ..Default::default() };
+        let parent = Some(Parent { info: Some(info), ..Parent::default() });
+        assert!(!is_taken(Container { parent, ..Container::default() }, true), "of no known kind");
     }
 }
