@@ -6,14 +6,17 @@ use std::os::unix::fs::PermissionsExt;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use protocol::agents::{FrameworkMessage, to_agent};
+use protocol::v1;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::json;
 
+use crate::executor_volumes::volume;
+use crate::support::cgroups::can_be_had;
 use crate::support::executor::{call, connect, custom, say, update};
 use crate::support::http::{get, post};
 use crate::support::outcome::{refusal, said, with_uri};
 use crate::support::server::Server;
-use crate::support::{AgentProcess, FRAMEWORK, connected, poll, task};
+use crate::support::{AgentProcess, FRAMEWORK, connected, poll, session, task};
 
 /// All that `GET_METRICS` says.
 fn called(agent: &AgentProcess) -> BTreeMap<String, f64> {
@@ -118,6 +121,53 @@ async fn metrics_count_what_is_removed_and_what_cannot_be() {
     for name in ["containerizer/mesos/container_destroy_errors", "gc/path_removals_succeeded"] {
         assert_eq!(poll(name, || Some(called(&agent)[name] as u64).filter(|it| *it > 0)), 1);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_tasks_have_is_shown_as_it_is() {
+    if !can_be_had() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), &[]).await;
+    for id in ["one", "other"] {
+        let mut task = task(id, "exec sleep 1000");
+        let shared = Some(v1::resource::SharedInfo::default());
+        task.resources.push(v1::Resource { shared, ..volume("v", "data", "RW") });
+        let limits = [("cpus", f64::INFINITY), ("mem", 100.0)];
+        task.limits = limits.map(|(name, value)| (name.into(), v1::value::Scalar { value })).into();
+        master.launch(task).await;
+        master.wait_state(id, TaskRunning).await;
+    }
+    let launched = session::call(agent.port, "LAUNCH_CONTAINER", &["c"], {
+        let mut launch = session::with_limits("true");
+        launch["command"] = json!({ "shell": false, "value": "/no/such/program" });
+        launch["container"].take();
+        launch
+    });
+    assert!(launched.text().contains("/no/such/program"), "{}", launched.text());
+    let called = called(&agent);
+    let names = ["slave/disk_used", "slave/container_launch_errors"];
+    assert_eq!(names.map(|name| called[name] as u64), [8, 1]);
+    let state = get(agent.port, "/state").json();
+    let limits = &state["frameworks"][0]["executors"][0]["tasks"][0]["limits"];
+    assert_eq!(*limits, json!({ "cpus": "Infinity", "mem": 100.0 }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_update_that_waits_for_its_acknowledgement_is_shown() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), &[]).await;
+    master.acknowledge(false);
+    master.launch(task("t", "true")).await;
+    let ended = poll("its end", || {
+        let tasks = post(agent.port, "/api/v1", &json!({ "type": "GET_TASKS" })).json();
+        tasks["get_tasks"]["terminated_tasks"].get(0).cloned()
+    });
+    assert_eq!(
+        [&ended["state"], &ended["status_update_state"]],
+        ["TASK_FINISHED", "TASK_STARTING"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

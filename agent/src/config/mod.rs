@@ -107,6 +107,10 @@ pub struct Config {
     )]
     pub switch_user: bool,
 
+    /// For those who come from Mesos: an agent always takes up what runs. SIGUSR1 has it end all and leave
+    #[arg(long, env = "MESOLITH_RECOVER", default_value = "reconnect", value_parser = ["reconnect"])]
+    pub recover: String,
+
     /// Whether the agent ends if it cannot read its checkpoint; if not it goes on as a new one, and all that runs there ends
     #[arg(long, env = "MESOLITH_STRICT", default_value_t = true, default_missing_value = "true",
           num_args = 0..=1, require_equals = true, action = ArgAction::Set)]
@@ -217,6 +221,7 @@ impl Config {
                 "registration_backoff_factor",
                 duration_text::format(self.registration_backoff_factor),
             ),
+            ("recover", self.recover.clone()),
             ("resources", self.resources.clone()),
             ("runtime_dir", path(&self.runtime_dir())),
             ("strict", self.strict.to_string()),
@@ -292,7 +297,7 @@ pub(crate) mod tests {
              --load_threshold_15min 1 --ssl_cert_file /c --ssl_key_file /k --ssl_ca_file /a \
              --ssl_enabled true --ssl_support_downgrade --ssl_require_client_cert --isolation cgroups/cpu --launcher posix \
              --default_container_shm_size 64MB --fetcher_cache_dir /f --domain_socket_location /x/y \
-             --hadoop_home /h --docker_config {} --image_gc_config {} \
+             --recover reconnect --hadoop_home /h --docker_config {} --image_gc_config {} \
              --image_provisioner_backend bind \
              --max_stdout_size 1MB --max_stderr_size 1MB --secret_resolver /r --jwt_secret_key /j \
              --credential /i --http_credentials /h --acls {} \

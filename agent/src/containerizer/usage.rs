@@ -57,7 +57,7 @@ pub(crate) fn scalar(resources: &[v1::Resource], name: &str) -> f64 {
     let named = resources.iter().filter(|resource| resource.name == name);
     let values = named.filter_map(|resource| resource.scalar.as_ref().map(|scalar| scalar.value));
     // Summed in thousandths, as Mesos compares them (semantics 116).
-    values.map(|value| (value * 1000.0).round()).sum::<f64>() / 1000.0
+    values.fold(0.0, |sum, value| sum + (value * 1000.0).round()) / 1000.0
 }
 
 #[cfg(test)]
@@ -82,6 +82,6 @@ mod tests {
             ..Default::default()
         };
         assert!((scalar(&[cpus(0.1), cpus(0.2)], "cpus") - 0.3).abs() < f64::EPSILON);
-        assert!(scalar(&[cpus(0.1)], "mem").abs() < f64::EPSILON);
+        assert_eq!(scalar(&[cpus(0.1)], "mem").to_string(), "0");
     }
 }

@@ -224,6 +224,8 @@ impl Turn<'_> {
                 self.await_guest(id);
             }
             Err(error) => {
+                let has_failed = !matches!(error, LaunchError::Cancelled);
+                self.live.counts.container_launch_errors += u64::from(has_failed);
                 let answer = GuestAnswer::Refused(in_words(&error));
                 self.answer_waiting(&id, &GuestAnswer::IsUnknown);
                 self.discard(id, true, reply.map(|reply| (reply, answer)));

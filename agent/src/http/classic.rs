@@ -1,6 +1,6 @@
 //! The classic read-only endpoints, in which agents still are slaves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::access::Action;
 use protocol::agents::Draining;
@@ -15,6 +15,7 @@ use super::request::Query;
 use super::views::{self, RunningContainer, Stage};
 use crate::checkpoint::state::{Executor, ExecutorKey, Task, TaskKey};
 use crate::containerizer::sandbox;
+use crate::containerizer::volumes::Volume;
 use crate::decide::CAPABILITIES;
 use crate::turns::Known;
 
@@ -92,13 +93,15 @@ fn total(known: &Known, info: &v1::AgentInfo) -> Vec<v1::Resource> {
     known.state.total.iter().map(|resource| resource.0.clone()).collect()
 }
 
-/// What executors and unfinished tasks use.
+/// What executors and unfinished tasks use; what they share, once.
 pub(super) fn used(known: &Known) -> Vec<v1::Resource> {
     let executors = known.state.executors.values().filter(|executor| !executor.has_ended);
     let of_executors = executors.flat_map(|executor| executor.info.resources.iter());
     let tasks = known.state.tasks.values().filter(|task| !task.is_terminal());
     let of_tasks = tasks.filter_map(|task| task.info.as_ref()).flat_map(|info| &info.resources);
-    of_executors.chain(of_tasks).cloned().collect()
+    let mut shared = BTreeSet::new();
+    let is_first = |it: &&v1::Resource| it.shared.is_none() || shared.insert(Volume::of(it));
+    of_executors.chain(of_tasks).filter(is_first).cloned().collect()
 }
 
 fn resources(total: &[v1::Resource], used: &[v1::Resource]) -> Map<String, Value> {
@@ -264,6 +267,11 @@ fn task(key: &TaskKey, task: &Task, agent_id: &str) -> Value {
     }
     if let Some(labels) = &info.labels {
         shown["labels"] = wire(&labels.labels);
+    }
+    for (name, limit) in &info.limits {
+        // JSON has no number for it.
+        shown["limits"][name] =
+            if limit.value.is_finite() { json!(limit.value) } else { json!("Infinity") };
     }
     let described = [
         ("discovery", info.discovery.as_ref().map(wire)),

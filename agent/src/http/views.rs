@@ -261,7 +261,7 @@ pub(super) fn get_tasks(known: &Known) -> GetTasks {
 pub(super) fn task(key: &TaskKey, task: &Task, agent_id: &str) -> v1::Task {
     let info = task.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
     let executor_id = task.executor_id.as_deref().filter(|_| !task.is_command);
-    let latest = task.statuses.last();
+    let on_its_way = task.unacknowledged.first().or(task.statuses.last().map(|it| &it.0));
     let statuses =
         task.statuses.iter().map(|status| v1::TaskStatus { data: None, ..status.0.clone() });
     v1::Task {
@@ -273,8 +273,8 @@ pub(super) fn task(key: &TaskKey, task: &Task, agent_id: &str) -> v1::Task {
         state: task.state().into(),
         resources: info.resources,
         statuses: statuses.collect(),
-        status_update_state: latest.map(|status| status.state),
-        status_update_uuid: latest.and_then(|status| status.uuid.clone()),
+        status_update_state: on_its_way.map(|status| status.state),
+        status_update_uuid: on_its_way.and_then(|status| status.uuid.clone()),
         labels: info.labels,
         discovery: info.discovery,
         container: info.container,
