@@ -173,7 +173,8 @@ impl HostPorts {
     }
 
     /// Waits, but not for ever, until none of a container's `own` ports leads to a stranger or to one that has ended, and none
-    /// that it is to map to any other. `id` is the one whose networks it has; if that has joined them already, its mappings have to be up to date.
+    /// that it is to map to any other. `id` is the one whose networks it has; if that has joined them already, its mappings have
+    /// to be up to date.
     pub(super) fn free(
         &self,
         id: String,
