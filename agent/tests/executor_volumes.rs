@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use crate::support::busybox::{self, BUSYBOX, image, save};
 use crate::support::containers::{can_make_namespaces, in_container, sandbox};
-use crate::support::executor::{connect, custom, say};
-use crate::support::http::{Subscription, get};
+use crate::support::executor::{call, connect, custom, say, update};
+use crate::support::http::{Subscription, get, post};
 use crate::support::outcome::{refusal, said};
 use crate::support::session::Output;
 use crate::support::{AgentProcess, FakeMaster, connected, default_executor, poll, task};
@@ -157,7 +157,7 @@ async fn a_volume_that_cannot_come_fails_its_task_alone() {
     }
     let executor = Executor::start(&[LINUX], &json!({}), "root").await;
     let outside = tempfile::tempdir().expect("a temporary directory");
-    executor.run(&format!("mkdir taken; ln -s {} out", outside.path().display()));
+    executor.run(&format!("mkdir -p taken/x empty; ln -s {} out", outside.path().display()));
     for (id, volume, why) in [
         ("taken", volume("v", "taken", "RW"), "has something else in its place"),
         ("out", volume("v", "out/data", "RW"), "cannot use the persistent volume v"),
@@ -169,10 +169,35 @@ async fn a_volume_that_cannot_come_fails_its_task_alone() {
         assert!(said.contains(why), "{id}: {said}");
     }
     assert_eq!(fs::read_dir(&outside).expect("listed").count(), 0);
-    executor.launch("reads", volume("v", "data", "RO")).await;
-    let script = "[ -d data/ ] && ! touch data/x && ! touch data/../x && touch first/x && echo ok";
+    executor.launch("reads", volume("v", "empty", "RO")).await;
+    let script =
+        "[ -d empty/ ] && ! touch empty/x && ! touch empty/../x && touch first/x && echo ok";
     assert_eq!(executor.run(script), "ok\n");
     assert!(!executor.master.heard.lock().expect("heard").states("first").contains(&TaskFailed));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_volumes_of_a_task_that_is_killed_while_they_come_are_the_next_ones() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let executor = Executor::start(&[LINUX], &json!({}), "root").await;
+    let volumes = (0..40).map(|number| format!("v{number}")).map(|id| volume(&id, &id, "RW"));
+    let mut killed = executor.task("killed", volume("last", "last", "RW"));
+    killed.resources.splice(..0, volumes);
+    let mut next = task("next", "for it in v* last; do touch $it/x || exit 1; done");
+    next.resources.clone_from(&killed.resources);
+    next.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    executor.master.launch(killed).await;
+    executor.master.kill("killed", None).await;
+    // It may have reached its executor before the kill has.
+    let ended = json!({ "update": { "status": update("killed", "TASK_KILLED").0 } });
+    poll("its end", || {
+        post(executor.agent.port, "/api/v1/executor", &call("UPDATE", &ended));
+        executor.master.heard.lock().expect("heard").has_ended("killed").then_some(())
+    });
+    executor.check_gone("v", "last");
+    said(&executor.master, executor.work.path(), next).await;
 }
 
 /// As the programs of databases do, which start as root.

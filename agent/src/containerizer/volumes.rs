@@ -1,6 +1,7 @@
 //! Isolator: persistent volumes appear in the sandbox: directories that outlive the task.
 
 mod running;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,6 +18,7 @@ use protocol::v1::resource::disk_info::source::Type;
 use protocol::v1::volume::Mode;
 use serde::{Deserialize, Serialize};
 
+use self::writers::Writers;
 use super::file_system::Place;
 use super::share::Share;
 use super::user::SwitchUser;
@@ -32,8 +34,8 @@ pub(crate) struct PersistentVolumes {
     runtime_dir: PathBuf,
     directories: Arc<VolumeDirectories>,
     users: SwitchUser,
-    /// The volumes that each container writes to, if it has any. A default executor has no process that could.
-    written: Mutex<BTreeMap<String, BTreeSet<PathBuf>>>,
+    /// Containers that have volumes to write to.
+    writers: Mutex<Writers>,
 }
 
 /// One persistent volume of the agent.
@@ -162,20 +164,13 @@ impl PersistentVolumes {
             runtime_dir: config.runtime_dir(),
             directories,
             users: SwitchUser::new(config.switch_user),
-            written: Mutex::default(),
+            writers: Mutex::default(),
         }
     }
 
     /// A panic elsewhere leaves the map whole: every change to it is one call.
-    fn written(&self) -> MutexGuard<'_, BTreeMap<String, BTreeSet<PathBuf>>> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Notes that a container writes to a volume. Whether it is alone with that.
-    fn is_alone(&self, directory: &Path, container_id: &str) -> bool {
-        let mut all = self.written();
-        all.entry(container_id.to_owned()).or_default().insert(directory.to_owned());
-        !all.iter().any(|(id, volumes)| id != container_id && volumes.contains(directory))
+    fn writers(&self) -> MutexGuard<'_, Writers> {
+        self.writers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn shown(&self, resource: &v1::Resource) -> Option<ShownVolume> {
@@ -206,7 +201,7 @@ impl PersistentVolumes {
         let failed = cannot_use(&volume);
         let (directory, opened) = self.directories.find(&volume).map_err(failed)?;
         // Nobody is to take it from those who write.
-        if info.mode() == Mode::Rw && self.is_alone(&directory, &container.id) {
+        if info.mode() == Mode::Rw && self.writers().add(&container.id, &directory) {
             sandbox::give(&opened, owner).map_err(failed)?;
         }
         spec.volumes.extend(self.shown(resource).zip(inode(&opened)));
@@ -255,15 +250,15 @@ impl Isolator for PersistentVolumes {
     fn adopt(&self, container: &Container) {
         let mut volumes = self.writable(&container.share.resources);
         volumes.extend(container.parent.iter().flat_map(|it| self.writable(&it.resources)));
-        self.written().insert(container.id.clone(), volumes);
+        for directory in volumes {
+            self.writers().add(&container.id, &directory);
+        }
     }
 
     /// The next task may have the volume of one that has ended before [`Self::take_volumes`] is done.
     fn update(&self, container_id: &str, share: &Share) -> Result<(), IsolateError> {
-        let staying = self.writable(&share.resources);
-        if let Some(volumes) = self.written().get_mut(container_id) {
-            volumes.retain(|volume| staying.contains(volume));
-        }
+        let own = self.writable(&share.resources);
+        self.writers().update(container_id, own);
         Ok(())
     }
 
@@ -282,7 +277,7 @@ impl Isolator for PersistentVolumes {
     }
 
     fn release(&self, container_id: &str) {
-        self.written().remove(container_id);
+        self.writers().update(container_id, BTreeSet::new());
     }
 }
 

@@ -122,7 +122,7 @@ impl Turn<'_> {
         };
         let Some(live) = self.live.executors.get_mut(key) else { return };
         let Some(stream) = live.stream.clone() else { return };
-        if !infos.iter().all(|info| live.volumes.missing(&info.resources).is_empty()) {
+        if infos.iter().filter(|info| live.volumes.lack_any(&info.resources)).count() > 0 {
             return;
         }
         for task_id in task_ids {

@@ -16,7 +16,10 @@ pub(super) struct LiveVolumes {
     there: Option<Vec<v1::Resource>>,
     /// Whether there are others, too, that are to go.
     has_lost_any: bool,
-    is_changing: bool,
+    /// While a change is under way: those that it brings, as far as they have been wanted ever since.
+    coming: Option<Vec<v1::Resource>>,
+    /// Those that could not be brought. They are tried again for the next task that has one.
+    failed: Vec<v1::Resource>,
 }
 
 impl LiveVolumes {
@@ -25,8 +28,14 @@ impl LiveVolumes {
         Self { there: Some(volumes_in(resources)), ..Self::default() }
     }
 
+    /// Whether a task with these resources has to wait.
+    pub(super) fn lack_any(&mut self, resources: &[v1::Resource]) -> bool {
+        self.failed.retain(|volume| !resources.contains(volume));
+        !self.missing(resources).is_empty()
+    }
+
     /// Those among resources that are not known to be there.
-    pub(super) fn missing(&self, resources: &[v1::Resource]) -> Vec<v1::Resource> {
+    fn missing(&self, resources: &[v1::Resource]) -> Vec<v1::Resource> {
         let mut volumes = volumes_in(resources);
         volumes.retain(|volume| !self.there.iter().flatten().any(|there| there == volume));
         volumes
@@ -53,15 +62,17 @@ impl Turn<'_> {
         let runs = self.live.containers.get(&container_id).is_some_and(|it| it.process.is_some());
         let Some(live) = self.live.executors.get_mut(key) else { return };
         let (live, all) = (&mut live.volumes, volumes_in(&self.state.resources_of(key)));
-        if let Some(there) = &mut live.there {
+        for known in live.there.iter_mut().chain(&mut live.coming).chain([&mut live.failed]) {
             // At once: one that comes back may be another of the same name.
-            live.has_lost_any |= there.extract_if(.., |it| !all.contains(it)).count() > 0;
+            live.has_lost_any |= known.extract_if(.., |it| !all.contains(it)).count() > 0;
         }
-        let new = live.missing(&all);
+        let mut new = live.missing(&all);
+        new.retain(|volume| !live.failed.contains(volume));
         let is_due = live.has_lost_any || live.there.is_none() || !new.is_empty();
-        if is_due && runs && !live.is_changing {
-            (live.is_changing, live.has_lost_any) = (true, false);
-            let staying = live.there.clone().unwrap_or(all);
+        if is_due && runs && live.coming.is_none() {
+            (live.coming, live.has_lost_any) = (Some(new.clone()), false);
+            let mut staying = all;
+            staying.retain(|volume| live.there.is_none() || !new.contains(volume));
             self.effect(Effect::ChangeVolumes {
                 executor: key.clone(),
                 container_id,
@@ -79,13 +90,19 @@ impl Turn<'_> {
     ) {
         let is_current = self.current(key, container_id).is_some();
         let Some(live) = self.live.executors.get_mut(key).filter(|_| is_current) else { return };
-        live.volumes.is_changing = false;
-        // Also those that have failed: what was done for them is undone like the rest.
-        live.volumes.there.get_or_insert_default().extend(outcomes.iter().map(|it| it.0.clone()));
-        for (volume, outcome) in outcomes {
-            if let Err(error) = outcome {
-                self.fail_tasks_with(key, &volume, &error);
+        let (live, mut errors) = (&mut live.volumes, Vec::new());
+        let (coming, there) =
+            (live.coming.take().unwrap_or_default(), live.there.get_or_insert_default());
+        for (volume, outcome) in outcomes.into_iter().filter(|(volume, _)| coming.contains(volume))
+        {
+            match outcome {
+                Ok(()) => there.push(volume),
+                Err(error) => errors.push((volume, error)),
             }
+        }
+        live.failed.extend(errors.iter().map(|(volume, _)| volume.clone()));
+        for (volume, error) in errors {
+            self.fail_tasks_with(key, &volume, &error);
         }
         self.deliver_all(key);
         self.change_volumes(key);

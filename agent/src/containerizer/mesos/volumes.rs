@@ -29,6 +29,10 @@ impl Parts {
             let share = Share { resources: vec![volume.clone()], ..Share::default() };
             let container = Container { id: id.clone(), share, ..Container::default() };
             join_all(self.isolation.isolators.iter().filter_map(|it| it.reach(&container))).await;
+            // Its task may have been killed meanwhile, and the volume be another's, or destroyed.
+            if !self.containers().get(&id).is_some_and(|it| it.share.resources.contains(&volume)) {
+                continue;
+            }
             let one = volume.clone();
             let add = move |it: &dyn Isolator, id: &str, host: &Host| it.add_volume(id, host, &one);
             outcomes.push((volume, self.in_running(&id, Vec::new(), add).await));

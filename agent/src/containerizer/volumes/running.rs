@@ -32,21 +32,12 @@ impl PersistentVolumes {
         let wanted: Vec<_> = host.resources.iter().filter_map(|it| self.shown(it)).collect();
         let (staying, going): (Shown, Shown) =
             shown.into_iter().partition(|(shown, _)| wanted.contains(shown));
-        for (volume, inode) in &going {
-            // One that is shared may be there for several tasks.
-            let mut same = staying.iter().filter(|(other, _)| other.directory == volume.directory);
-            if !same.clone().any(|(other, _)| other.inside == volume.inside)
-                && let Some(above) = linked(host, volume)
-            {
-                unlinkat(above, name(volume), UnlinkatFlags::NoRemoveDir)?;
-            }
-            if host.spec.file_system.is_some()
-                && !same.any(|(other, _)| target(other) == target(volume))
-            {
-                remount::unmount(host.first, target(volume), *inode)?;
-            }
+        // What cannot be taken now cannot be later, and must not be taken for the next volume of its name.
+        let taken: Vec<_> = going.iter().map(|volume| take(host, volume, &staying)).collect();
+        if !going.is_empty() {
+            books.record_volumes(&staying)?;
         }
-        if going.is_empty() { Ok(()) } else { books.record_volumes(&staying) }
+        taken.into_iter().collect()
     }
 
     /// Has one of its resources appear in its sandbox, unless it is there.
@@ -61,11 +52,9 @@ impl PersistentVolumes {
         };
         let failed = cannot_use(&volume);
         let (books, mut shown) = self.books(id, host).map_err(failed)?;
-        let is_known = shown.iter().any(|(known, _)| *known == new);
-        // The link comes last. Older agents have written nothing down.
-        if linked(host, &new).is_some() && (is_known || shown.is_empty())
-            || is_known && Path::new(&new.inside).is_absolute()
-        {
+        // The link comes last. It is there, too, if an older agent has made it, which has written nothing down.
+        let is_there = linked(host, &new).is_some() || Path::new(&new.inside).is_absolute();
+        if is_there && shown.iter().any(|(known, _)| *known == new) {
             return Ok(());
         }
         refuse(host, &new, &shown)?;
@@ -76,14 +65,8 @@ impl PersistentVolumes {
         let above = Root::open_straight(&host.spec.directory)
             .and_then(|sandbox| check_writable(open_below(sandbox, above, user, false)?, user))
             .map_err(failed)?;
-        if !new.is_read_only {
-            let is_alone = self.is_alone(&new.directory, id);
-            // It may have been released while its disk was waited for.
-            if !host.first.is_alive() {
-                self.written().remove(id);
-            } else if is_alone {
-                sandbox::give(&opened, user).map_err(failed)?;
-            }
+        if !new.is_read_only && self.writers().add_if_own(id, &new.directory) && !is_there {
+            sandbox::give(&opened, user).map_err(failed)?;
         }
         shown.retain(|(known, _)| *known != new);
         shown.extend(inode(&opened).map(|inode| (new.clone(), inode)));
@@ -92,12 +75,28 @@ impl PersistentVolumes {
             remount::mount((host.first, file_system), (&new.directory, &opened), new.is_read_only)
                 .map_err(failed)?;
         }
+        // An empty directory may have been made for an earlier volume in it.
+        let _ = unlinkat(&above, name(&new), UnlinkatFlags::RemoveDir);
         match symlinkat(&new.directory, above, name(&new)) {
             Err(_) if linked(host, &new).is_some() => Ok(()),
             Err(nix::Error::EEXIST) => Err(refused(&new, "has something else in its place")),
             linked => linked.map_err(|error| failed(error.into())),
         }
     }
+}
+
+fn take(host: &Host, (volume, inode): &(ShownVolume, Inode), staying: &Shown) -> io::Result<()> {
+    // One that is shared may be there for several tasks.
+    let mut same = staying.iter().filter(|(other, _)| other.directory == volume.directory);
+    if !same.clone().any(|(other, _)| other.inside == volume.inside)
+        && let Some(above) = linked(host, volume)
+    {
+        unlinkat(above, name(volume), UnlinkatFlags::NoRemoveDir)?;
+    }
+    if host.spec.file_system.is_none() || same.any(|(other, _)| target(other) == target(volume)) {
+        return Ok(());
+    }
+    remount::unmount(host.first, target(volume), *inode)
 }
 
 /// Errors unless a volume can come to a container beside these.
