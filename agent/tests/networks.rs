@@ -12,7 +12,7 @@ use crate::support;
 use crate::support::containers::{in_container, output};
 use crate::support::networks::{Bridge, ISOLATION, can_be_had, network};
 use crate::support::outcome::refusal;
-use crate::support::{AgentProcess, FakeMaster, connected, free_port, poll, task};
+use crate::support::{connected, free_port, poll, task};
 
 fn addresses(status: &v1::TaskStatus) -> Vec<String> {
     let container = status.container_status.clone().unwrap_or_default();
@@ -151,18 +151,17 @@ async fn a_container_gets_the_address_that_it_asks_for() {
     assert!(why.contains("moon"), "{why}");
 }
 
+const PORTS: [&str; 3] = [
+    "--isolation=network/ports",
+    "--enforce_container_ports",
+    "--container_ports_watch_interval=20ms",
+];
+
 /// It needs nothing of the kernel but what it tells.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_thief_is_ended_and_told_the_port() {
     let work = tempfile::tempdir().expect("a temporary directory");
-    let master = FakeMaster::start().await;
-    let flags = [
-        "--isolation=network/ports",
-        "--enforce_container_ports",
-        "--container_ports_watch_interval=20ms",
-    ];
-    let _agent = AgentProcess::start_with(&master, work.path(), &flags);
-    master.wait_connected(1).await;
+    let (master, _agent) = connected(work.path(), &PORTS).await;
     let [own, stolen] = [free_port(), free_port()].map(u64::from);
     let serve = |id: &str, port: u64| {
         let mut task = task(id, &format!("exec python3 -m http.server --bind 127.0.0.1 {port}"));
@@ -179,4 +178,23 @@ async fn a_port_thief_is_ended_and_told_the_port() {
     assert_eq!(limitation.resources, [v1::Resource::ranges("ports", &[(stolen, stolen)])]);
     let said = master.heard.lock().expect("heard").states("honest");
     assert_eq!(said.last(), Some(&TaskRunning));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ports_are_those_of_an_executor_with_all_that_lives_in_it() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), &PORTS).await;
+    let [own, stolen] = [free_port(), free_port()];
+    let serve = |port| format!("exec python3 -m http.server --bind 127.0.0.1 {port}");
+    let mut executor = support::default_executor("pod");
+    executor.resources.push(v1::Resource::ranges("ports", &[(own.into(), own.into())]));
+    master.launch_group_on(executor, vec![task("serves", &serve(own))]).await;
+    let status = master.wait_state("serves", TaskRunning).await.container_status;
+    let id = status.and_then(|status| status.container_id).expect("a container");
+    poll("a server", || TcpStream::connect(("127.0.0.1", own)).ok());
+    let path = [&*id.parent.as_ref().expect("an executor").value, &id.value, "thief"];
+    let launch = json!({ "command": { "value": serve(stolen) } });
+    support::session::call(agent.port, "LAUNCH_CONTAINER", &path, launch);
+    let status = master.wait_state("serves", TaskFailed).await;
+    assert!(status.message().ends_with(&format!(": {stolen}")), "{}", status.message());
 }

@@ -11,10 +11,10 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::share::{Ranges, Share, ports};
-use super::{Container, IsolateError, Isolator, Limitation, Limited};
+use super::{Container, IsolateError, Isolator, Limitation, Limited, container_id};
 use crate::config::network::NetworkFlags;
 use crate::kernel::have_the_same_files;
-use crate::shim::process::descendants;
+use crate::shim::process::{Process, descendants};
 use crate::shim::spec::{RuntimeDirectory, Spec};
 
 /// How the kernel writes that a socket listens.
@@ -26,7 +26,7 @@ pub(crate) struct Ports {
     runtime_dir: PathBuf,
     interval: Duration,
     is_enforced: bool,
-    /// What each container asked for.
+    /// What each outermost container asked for: all that live in it may listen there, as in Mesos.
     allowed: Arc<Mutex<HashMap<String, Ranges>>>,
 }
 
@@ -39,14 +39,29 @@ impl Ports {
 
     fn allow(&self, container_id: &str, share: &Share) {
         let mut allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
-        allowed.insert(container_id.to_owned(), ports(&share.resources));
+        if container_id::parent(container_id).is_none() {
+            allowed.insert(container_id.to_owned(), ports(&share.resources));
+        }
+    }
+
+    /// The shims of those that clients have launched in a container.
+    fn guests(&self, container_id: &str) -> impl Iterator<Item = i32> {
+        let all = fs::read_dir(&self.runtime_dir).into_iter().flatten().flatten();
+        let guests = all.filter(move |entry| {
+            let name = entry.file_name();
+            name != container_id && container_id::belongs(&name.to_string_lossy(), container_id)
+        });
+        let shims = guests.filter_map(|entry| RuntimeDirectory(entry.path()).claimant().ok()?);
+        shims.filter(Process::is_alive).map(|shim| shim.pid)
     }
 
     /// Ports on which the container listens without having asked for them.
     fn look(&self, container_id: &str, shim: i32) -> BTreeSet<u16> {
-        let sockets = sockets(shim);
+        let sockets: HashSet<_> =
+            self.guests(container_id).chain([shim]).flat_map(sockets).collect();
         let allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
-        let ranges = allowed.get(container_id).map_or(&[][..], Vec::as_slice);
+        let ranges =
+            allowed.get(container_id::outermost(container_id)).map_or(&[][..], Vec::as_slice);
         let is_allowed = |port: u16| {
             ranges.iter().any(|(begin, end)| (*begin..=*end).contains(&u64::from(port)))
         };
@@ -68,6 +83,10 @@ impl Isolator for Ports {
         Ok(())
     }
 
+    fn share(&self, container_id: &str, share: &Share) -> Result<(), IsolateError> {
+        self.update(container_id, share)
+    }
+
     fn update(&self, container_id: &str, share: &Share) -> Result<(), IsolateError> {
         self.allow(container_id, share);
         Ok(())
@@ -75,8 +94,11 @@ impl Isolator for Ports {
 
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
         let directory = RuntimeDirectory(self.runtime_dir.join(container_id));
-        // In a network of its own all ports are its own.
-        directory.read_spec().ok().filter(|spec| spec.network.is_none())?;
+        // In a network of its own all ports are its own. A guest is looked at with its host.
+        directory
+            .read_spec()
+            .ok()
+            .filter(|spec| spec.network.is_none() && spec.ends_with.is_none())?;
         let shim = directory.claimant().ok()??.pid;
         let (this, id) = (self.clone(), container_id.to_owned());
         let watched = async move {
