@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::support::busybox::{self, BUSYBOX};
 use crate::support::containers::{in_container, sandbox};
 use crate::support::networks::{self, Bridge, network};
+use crate::support::session::{call, wait};
 use crate::support::{Heard, connected, poll, skip, task};
 
 /// A check as JSON says, which begins at once and comes as often as any does.
@@ -131,4 +132,31 @@ async fn an_http_check_asks_the_container_and_not_the_machine() {
     fs::remove_file(sandbox(work.path(), "serves").join("page")).expect("removed");
     agent.restart();
     master.wait_for("word that it is gone", has_found(404)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checks_and_containers_of_clients_have_their_argv_and_secrets() {
+    let [work, secrets] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    fs::write(secrets.path().join("word"), "sesame").expect("written");
+    let resolver = format!("--secret_resolver={}", secrets.path().display());
+    let (master, agent) = connected(work.path(), &[&resolver]).await;
+    let secret = json!({ "type": "REFERENCE", "reference": { "name": "word" } });
+    let command = json!({
+        "shell": false,
+        "value": "/bin/sh",
+        "arguments": ["name", "-c", "[ \"$0 $WORD\" = 'name sesame' ] && exit 7"],
+        "environment": { "variables": [{ "name": "WORD", "type": "SECRET", "secret": secret }] },
+    });
+    let check = at_once(json!({ "type": "COMMAND", "command": { "command": command } }));
+    let mut checked = task("checked", "exec sleep 1000");
+    checked.check = Some(protocol::json::from_slice(&check).expect("a check"));
+    master.launch(checked).await;
+    let found = |heard: &Heard| heard.statuses("checked").pop()?.check_status?.command?.exit_code;
+    assert_eq!(master.wait_for("what it finds", found).await, 7);
+    let status = master.wait_state("checked", TaskRunning).await.container_status;
+    let host = status.and_then(|status| status.container_id).expect("a container").value;
+    let launched =
+        call(agent.port, "LAUNCH_CONTAINER", &[&host, "a"], json!({ "command": command }));
+    assert_eq!(launched.status, 200, "{}", launched.text());
+    assert_eq!(wait(agent.port, &[&host, "a"]), Some(7 << 8));
 }

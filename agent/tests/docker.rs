@@ -1,16 +1,28 @@
 //! What those who come from Docker count on. They need root and Debian's busybox-static, and say so where they are skipped.
 
+use std::fs;
+use std::path::Path;
+
+use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use serde_json::{Value, json};
 
-use crate::support::busybox::{BUSYBOX, can_be_had, save};
+use crate::executor_volumes::volume;
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
 use crate::support::containers::{in_container, output};
-use crate::support::{connected, task};
+use crate::support::outcome::{refusal, said, with_uri};
+use crate::support::{AgentProcess, FakeMaster, connected, task};
 
 fn docker(parameters: &[(&str, &str)]) -> Value {
     let parameters = parameters.iter().map(|(key, value)| json!({ "key": key, "value": value }));
     let parameters: Vec<_> = parameters.collect();
     json!({ "type": "DOCKER", "docker": { "image": "tiny:1", "parameters": parameters } })
+}
+
+async fn with_image(work: &Path, images: &Path) -> (FakeMaster, AgentProcess) {
+    save(&images.join("tiny:1.tar"), |_| ());
+    let registry = format!("--docker_registry={}", images.display());
+    connected(work, &["--isolation=filesystem/linux", &registry]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,10 +31,7 @@ async fn an_image_may_be_read_only_and_have_directories_in_memory() {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    save(&images.path().join("tiny:1.tar"), |_| ());
-    let registry = format!("--docker_registry={}", images.path().display());
-    let (master, _agent) =
-        connected(work.path(), &["--isolation=filesystem/linux", &registry]).await;
+    let (master, _agent) = with_image(work.path(), images.path()).await;
     let script = "for place in /etc /run /mnt $MESOS_SANDBOX; do \
                       busybox cp /bin/busybox $place && echo $place written && $place/busybox echo run; \
                   done; echo home $HOME";
@@ -36,4 +45,54 @@ async fn an_image_may_be_read_only_and_have_directories_in_memory() {
         let status = master.wait_state(key, TaskFailed).await;
         assert!(status.message().contains(&format!("parameter '{key}'")), "{}", status.message());
     }
+}
+
+/// The image's entrypoint is `echo`, and busybox is the program that it is called by.
+#[tokio::test(flavor = "multi_thread")]
+async fn words_follow_the_entrypoint_for_docker_and_are_the_whole_argv_for_mesos() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (master, _agent) = with_image(work.path(), images.path()).await;
+    let (value, arguments) = (Some(BUSYBOX.to_owned()), vec!["echo".to_owned(), "a".to_owned()]);
+    let command =
+        Some(v1::CommandInfo { shell: Some(false), value, arguments, ..Default::default() });
+    for (id, container, expected) in
+        [("docker", docker(&[]), "/bin/busybox echo a\n"), ("mesos", image("tiny:1"), "a\n")]
+    {
+        let task = v1::TaskInfo { command: command.clone(), ..task(id, "") };
+        assert_eq!(said(&master, work.path(), in_container(task, &container)).await, expected);
+    }
+}
+
+/// As Marathon's users are told to.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_in_the_sandbox_may_be_anywhere_in_an_image() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (master, _agent) = with_image(work.path(), images.path()).await;
+    let file = images.path().join("app.conf");
+    fs::write(&file, "fetched\n").expect("written");
+    let mut container = docker(&[]);
+    let volumes =
+        [("./new", "/app/new"), (".", "/app"), ("app.conf", "/etc/app.conf"), ("data", "/db")];
+    let volumes =
+        volumes.map(|(of, at)| json!({ "host_path": of, "container_path": at, "mode": "RW" }));
+    container["volumes"] = json!(volumes);
+    let using = |id, script, mode| {
+        let mut task = with_uri(id, script, &file.to_string_lossy());
+        task.resources.push(volume("v", "data", mode));
+        in_container(task, &container)
+    };
+    let writes =
+        using("writes", "busybox cat /etc/app.conf /app/app.conf > /db/kept; : > /app/new/x", "RW");
+    said(&master, work.path(), writes).await;
+    let reads = using("reads", "busybox cat /db/kept && ! busybox touch /db/x", "RO");
+    assert_eq!(said(&master, work.path(), reads).await, "fetched\nfetched\n");
+    container["docker"]["volume_driver"] = json!("rexray");
+    let why = refusal(&master, in_container(task("driver", "true"), &container)).await;
+    assert!(why.contains("volume_driver"), "{why}");
 }

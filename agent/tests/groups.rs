@@ -8,18 +8,17 @@ use protocol::v1::TaskState::{
     TaskDropped, TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskRunning, TaskStarting,
 };
 use protocol::v1::task_status::{Reason, Source};
-use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 use serde_json::json;
 
+use crate::support;
+use crate::support::containers::{can_make_namespaces, in_container, statistics};
 use crate::support::http::{get, post};
+use crate::support::outcome::end;
 use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, poll, task};
 
 /// A master and an agent that has registered with it.
 async fn connected(work: &Path) -> (FakeMaster, AgentProcess) {
-    let master = FakeMaster::start().await;
-    let agent = AgentProcess::start(&master, work);
-    master.wait_connected(1).await;
-    (master, agent)
+    support::connected(work, &[]).await
 }
 
 /// The executor's newest sandbox.
@@ -230,31 +229,61 @@ async fn groups_live_on_without_their_agent() {
     });
 }
 
+/// A task that finds the directory `shared/by/all` of its executor at `common`.
+fn with_volume(task: v1::TaskInfo) -> v1::TaskInfo {
+    let path = json!({ "type": "PARENT", "path": "shared/by/all" });
+    let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": path });
+    let volume = json!({ "mode": "RW", "container_path": "common", "source": source });
+    in_container(task, &json!({ "volumes": [volume] }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_root_and_another_user_share_both_can_write_to() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = support::connected(work.path(), &["--isolation=filesystem/linux"]).await;
+    master.launch_group("pod", vec![with_volume(task("root", "exec sleep 1000"))]).await;
+    master.wait_state("root", TaskRunning).await;
+    let mut other = with_volume(task("other", "touch common/word"));
+    other.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    master.launch_group("pod", vec![other]).await;
+    assert_eq!(end(&master, "other").await.state(), TaskFinished);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_task_has_left_in_its_sandbox_does_not_count_against_the_others() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let watch = "--container_disk_watch_interval=20ms";
+    let flags = ["--isolation=disk/du", "--enforce_container_disk_quota", watch];
+    let (master, agent) = support::connected(work.path(), &flags).await;
+    let mut executor = default_executor("pod");
+    executor.resources = vec![v1::Resource::scalar("disk", 1.0)];
+    let sized = |id, script, disk| {
+        let mut task = task(id, script);
+        task.resources.push(v1::Resource::scalar("disk", disk));
+        vec![task]
+    };
+    master.launch_group_on(executor.clone(), sized("stays", "exec sleep 1000", 4.0)).await;
+    master.launch_group_on(executor, sized("job", "head -c 8M /dev/zero > file", 16.0)).await;
+    master.wait_state("job", TaskFinished).await;
+    // Whatever look finds the second file has begun after the one that has found the first had ended.
+    for megabytes in [1, 2] {
+        let file = sandbox(work.path(), "pod").join("tasks/stays/file");
+        std::fs::write(file, vec![1; megabytes << 20]).expect("written");
+        let used = || statistics(&agent, "pod")["disk_used_bytes"].as_u64();
+        poll("a look", || used().filter(|used| *used >> 20 == megabytes as u64));
+    }
+    std::fs::write(sandbox(work.path(), "pod").join("shared"), vec![1; 4 << 20]).expect("written");
+    let status = master.wait_state("stays", TaskFailed).await;
+    assert!(status.message().ends_with("exceeds quota (5MB)"), "{}", status.message());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_share_directories_of_their_executor() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
-    let with_volume = |task: v1::TaskInfo| {
-        let sandbox_path =
-            SandboxPath { r#type: Some(sandbox_path::Type::Parent.into()), path: "shared".into() };
-        let source = v1::volume::Source {
-            r#type: Some(source::Type::SandboxPath.into()),
-            sandbox_path: Some(sandbox_path),
-            ..Default::default()
-        };
-        let volume = v1::Volume {
-            mode: v1::volume::Mode::Rw.into(),
-            container_path: "common".to_owned(),
-            source: Some(source),
-            ..Default::default()
-        };
-        let container = v1::ContainerInfo {
-            r#type: v1::container_info::Type::Mesos.into(),
-            volumes: vec![volume],
-            ..Default::default()
-        };
-        v1::TaskInfo { container: Some(container), ..task }
-    };
     let writer = task("writer", "echo hello > common/draft; mv common/draft common/word");
     let reader = task("reader", "while [ ! -e common/word ]; do sleep 0.01; done; cat common/word");
     master.launch_group("pod", vec![with_volume(writer), with_volume(reader)]).await;
@@ -262,7 +291,7 @@ async fn tasks_share_directories_of_their_executor() {
     let executor = sandbox(work.path(), "pod");
     let output = std::fs::read_to_string(executor.join("tasks/reader/stdout"));
     assert_eq!(output.expect("output"), "hello\n");
-    assert!(executor.join("shared/word").exists());
+    assert!(executor.join("shared/by/all/word").exists());
 }
 
 /// semantics 286

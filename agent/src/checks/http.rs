@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Uri;
+use http::header::LOCATION;
 use http_body_util::Empty;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
@@ -19,31 +20,47 @@ use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, Signature
 
 use super::Found;
 use super::connect::connect;
+use crate::fetcher::download::follow;
 
-/// The status with which a server in the container's network answers, whatever certificate it has.
+/// Redirects that one try follows.
+const REDIRECTS_MAX: usize = 10;
+
+/// The status with which a server in the container's network answers, whatever certificate it has. Redirects are followed as
+/// long as they lead to the container itself.
 pub(super) async fn get(
     scheme: &str,
     network: Option<PathBuf>,
     address: SocketAddr,
     path: &str,
 ) -> Found {
-    let Ok(uri) = format!("{scheme}://{address}{path}").parse() else { return Found::Nothing };
+    let Ok(mut uri) = format!("{scheme}://{address}{path}").parse::<Uri>() else {
+        return Found::Nothing;
+    };
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let Ok(builder) = builder.with_safe_default_protocol_versions() else { return Found::Nothing };
     let anybody = Arc::new(Anybody(provider));
     let tls = builder.dangerous().with_custom_certificate_verifier(anybody).with_no_client_auth();
-    let plain = tower::service_fn(move |_: Uri| {
-        let connected = connect(network.clone(), address);
+    let plain = tower::service_fn(move |uri: Uri| {
+        let port =
+            uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+        let connected = connect(network.clone(), (address.ip(), port).into());
         async move { connected.await.map(TokioIo::new) }
     });
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
     let connector = connector.enable_http1().wrap_connector(plain);
     let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
-    match client.get(uri).await {
-        Ok(response) => Found::Status(response.status().as_u16()),
-        Err(_) => Found::Nothing,
+    for _ in 0..=REDIRECTS_MAX {
+        let Ok(response) = client.get(uri.clone()).await else { break };
+        let location =
+            response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
+        let next = location.and_then(|location| follow(&uri, location.to_str().ok()?).ok());
+        match next.filter(|next| matches!(next.host(), Some("localhost" | "127.0.0.1" | "[::1]"))) {
+            Some(next) => uri = next,
+            None => return Found::Status(response.status().as_u16()),
+        }
     }
+    Found::Nothing
 }
 
 /// Believes every certificate, as Mesos's checks do: a task is asked by its address, which no certificate names, and

@@ -6,7 +6,6 @@ mod connect;
 mod http;
 mod probe;
 
-use std::ffi::OsString;
 use std::time::Duration;
 
 use protocol::v1;
@@ -113,17 +112,6 @@ pub(crate) fn seconds(seconds: f64) -> Duration {
         return LONGEST;
     }
     Duration::try_from_secs_f64(seconds).unwrap_or_default()
-}
-
-/// What a check needs to know of its task's container.
-impl Context {
-    pub(crate) fn new(
-        environment: Vec<(String, String)>,
-        beside: Vec<OsString>,
-        network: Option<std::path::PathBuf>,
-    ) -> Self {
-        Self { environment, beside, network }
-    }
 }
 
 #[cfg(test)]

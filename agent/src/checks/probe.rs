@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::Arc;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -13,7 +14,9 @@ use tokio::process::Command;
 
 use super::connect::connect;
 use super::{Found, http};
-use crate::containerizer::environment;
+use crate::containerizer::specify::command_line;
+use crate::containerizer::{environment, in_words, secrets};
+use crate::secrets::SecretResolver;
 use crate::shim::beside;
 
 /// Where a check looks.
@@ -33,11 +36,12 @@ pub(crate) enum Probe {
 /// The container that a check is for.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
-    pub(super) environment: Vec<(String, String)>,
+    pub(crate) environment: Vec<(String, String)>,
     /// What is to be said before a command so that it runs in the container.
-    pub(super) beside: Vec<OsString>,
+    pub(crate) beside: Vec<OsString>,
     /// The file that stands for its network namespace; the machine's network when unset.
-    pub(super) network: Option<PathBuf>,
+    pub(crate) network: Option<PathBuf>,
+    pub(crate) secrets: Arc<dyn SecretResolver>,
 }
 
 type Refusal = &'static str;
@@ -114,28 +118,28 @@ fn own_address(protocol: Protocol, port: u32) -> Result<SocketAddr, Refusal> {
 }
 
 /// Runs as the task does. What this starts for it is root at first, and finds nothing that the task chooses.
-async fn run_command(info: &CommandInfo, context: &Context) -> Found {
-    let value = info.value.as_deref().unwrap_or_default();
-    let own: Vec<&str> = if info.shell() {
-        vec!["/bin/sh", "-c", value]
-    } else {
-        let arguments = info.arguments.iter().skip(1).map(String::as_str);
-        std::iter::once(value).chain(arguments).collect()
-    };
-    let mut words = context.beside.iter().cloned().chain(own.into_iter().map(OsString::from));
+async fn describe(mut info: CommandInfo, context: &Context) -> Result<Command, String> {
+    let resolved = secrets::resolve_variables(&mut info, context.secrets.as_ref()).await;
+    resolved.map_err(|error| in_words(&error))?;
+    let (program, arguments) = command_line(&info, None).map_err(|error| in_words(&error))?;
+    let own = std::iter::once(program).chain(arguments).map(OsString::from);
+    let mut words = context.beside.iter().cloned().chain(own);
     let mut command = Command::new(words.next().unwrap_or_default());
-    command.args(words);
-    let Ok(environment) = environment::merge(context.environment.clone(), info) else {
-        return Found::Nothing;
-    };
-    command.env_clear().envs(environment.into_iter().map(beside::carried)).current_dir("/");
+    let environment = environment::merge(context.environment.clone(), &info);
+    let environment = environment.map_err(|error| in_words(&error))?;
+    command.args(words).env_clear().envs(environment.into_iter().map(beside::carried));
     // All that it starts ends once nobody has the other end of its input.
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.process_group(0);
-    let mut child = match command.spawn() {
+    command.process_group(0).current_dir("/");
+    Ok(command)
+}
+
+async fn run_command(info: &CommandInfo, context: &Context) -> Found {
+    let command = describe(info.clone(), context).await;
+    let mut child = match command.and_then(|mut it| it.spawn().map_err(|error| error.to_string())) {
         Ok(child) => child,
         Err(error) => {
-            tracing::warn!(%error, "a check's command cannot be run");
+            tracing::warn!(error, "a check's command cannot be run");
             return Found::Nothing;
         }
     };
@@ -157,8 +161,10 @@ mod tests {
     use super::*;
 
     fn context() -> Context {
-        let variable = ("CODE".to_owned(), "7".to_owned());
-        Context::new(vec![variable], Vec::new(), None)
+        let environment = vec![("CODE".to_owned(), "7".to_owned())];
+        let beside = ["/bin/sh", "-c", r#"shift; exec "$0" "$@""#].map(OsString::from).into();
+        let secrets = crate::secrets::resolver(None).expect("none").into();
+        Context { environment, beside, network: None, secrets }
     }
 
     #[tokio::test]
@@ -177,6 +183,36 @@ mod tests {
         assert_eq!(Probe::Tcp(address).run(&context()).await, Found::Connected(false));
         let http = Probe::Http { scheme: "http", address, path: "/".to_owned() };
         assert_eq!(http.run(&context()).await, Found::Nothing);
+    }
+
+    /// Each path says where it leads.
+    #[tokio::test]
+    async fn redirects_are_followed_within_the_container() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut asked = [0; 1024];
+                let _ = stream.read(&mut asked).await;
+                let asked = String::from_utf8_lossy(&asked);
+                let status = match asked.split(' ').nth(1).and_then(|path| path.split_once('?')) {
+                    Some((_, "circle")) => "302 Found\r\nLocation: /?circle".to_owned(),
+                    Some((_, next)) => format!("302 Found\r\nLocation: {next}"),
+                    None => "503 Ill".to_owned(),
+                };
+                let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+                let _ = stream.write_all(answer.as_bytes()).await;
+            }
+        });
+        for (next, expected) in [
+            ("/?/ill", Found::Status(503)),
+            (&format!("http://localhost:{}/", address.port()), Found::Status(503)),
+            ("https://login.example/", Found::Status(302)),
+            ("circle", Found::Nothing),
+        ] {
+            let probe = Probe::http("http", address, &format!("/?{next}"));
+            assert_eq!(probe.run(&context()).await, expected, "{next}");
+        }
     }
 
     /// gaps 65

@@ -2,6 +2,7 @@
 //! from time to time, and its end when it is more than it asked for, if that is wanted.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -110,6 +111,18 @@ impl Disk {
         std::iter::once(changes(container_id)).chain(guests).collect()
     }
 
+    /// Bytes in the sandboxes of the tasks beside this one that have ended: what they asked for has gone with them.
+    fn ended(&self, container_id: &str, sandbox: &Path) -> u64 {
+        let executor = container_id::parent(container_id).unwrap_or_default();
+        let all = sandbox.parent().map(fs::read_dir).into_iter().flatten().flatten().flatten();
+        let ended = all.filter(|entry| {
+            let name = entry.file_name();
+            let own = container_id::outermost(name.to_str().unwrap_or_default());
+            !self.containers().contains_key(&format!("{executor}{}{own}", container_id::SEPARATOR))
+        });
+        ended.filter_map(|entry| du::measure(&entry.path()).ok()).map(|it| it.bytes).sum()
+    }
+
     /// What a container may have, and where. A default executor has no process by which it would be watched: the
     /// volumes that it has beside those of its tasks are for the first of their containers to look at.
     fn quotas(&self, container_id: &str) -> BTreeMap<PathBuf, Quota> {
@@ -190,6 +203,9 @@ impl Disk {
     ) -> Option<Limitation> {
         places.into_iter().find_map(|(place, quota)| {
             let (is_own, path) = (place.as_os_str().is_empty(), sandbox.join(&place));
+            // First: what is removed meanwhile must not be counted without being taken off.
+            let ended =
+                if place == Path::new(EXECUTOR) { self.ended(container_id, sandbox) } else { 0 };
             let mut measured = match du::measure(&path) {
                 Ok(measured) => measured,
                 Err(error) => {
@@ -198,6 +214,7 @@ impl Disk {
                     return None;
                 }
             };
+            measured.bytes = measured.bytes.saturating_sub(ended);
             let beside = if is_own { self.beside(container_id, sandbox) } else { Vec::new() };
             for more in beside.iter().filter_map(|more| du::measure(more).ok()) {
                 measured.bytes += more.bytes;
@@ -264,9 +281,8 @@ impl Isolator for Disk {
         }
     }
 
-    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+    fn release(&self, container_id: &str) {
         self.containers().remove(container_id);
-        Ok(())
     }
 }
 

@@ -16,7 +16,7 @@ use protocol::v1::linux_info::IpcMode;
 
 use super::inside::{check_writable, open_below};
 use super::share::Share;
-use super::specify::arguments;
+use super::specify::command_line;
 use super::user::SwitchUser;
 use super::{IsolateError, container_id, environment, sandbox};
 use crate::remove::remove;
@@ -83,8 +83,10 @@ pub(super) fn specify(
         (inside, start) = (inside.join(name), None);
         environment::set_sandbox(&mut environment, &inside);
     }
+    let (program, arguments) = command_line(&guest.command, None)?;
     let spec = Spec {
-        arguments: arguments(&guest.command, None)?,
+        program: Some(program),
+        arguments,
         environment: environment::merge(environment, &guest.command)?,
         directory: name.iter().fold(host_sandbox.clone(), |above, name| above.join(name)),
         sandbox_inside: Some(inside),

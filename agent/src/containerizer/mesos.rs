@@ -26,7 +26,7 @@ use super::unheld::Unheld;
 use super::user::SwitchUser;
 use super::{
     Container, Containerizer, Counts, IsolateError, Isolator, LaunchError, Launcher, VolumeOutcome,
-    container_id, in_words, sandbox,
+    container_id, in_words, sandbox, secrets,
 };
 use crate::checks::Context;
 use crate::fetcher::Fetcher;
@@ -51,7 +51,7 @@ struct Parts {
     launcher: Arc<dyn Launcher>,
     isolation: Isolation,
     users: SwitchUser,
-    secrets: Box<dyn SecretResolver>,
+    secrets: Arc<dyn SecretResolver>,
     fetcher: Fetcher,
     images: Images,
     preparations: Semaphore,
@@ -88,7 +88,7 @@ impl MesosContainerizer {
                 launcher,
                 isolation,
                 users,
-                secrets,
+                secrets: secrets.into(),
                 fetcher,
                 images,
                 preparations,
@@ -156,6 +156,7 @@ impl Containerizer for MesosContainerizer {
                 return Err(LaunchError::Cancelled);
             }
             fetched?;
+            parts.fetched(&container, &spec)?;
             let process = parts.launcher.launch(&container.id, spec, None).await?;
             parts.isolate(&container.id, process)?;
             Ok(process)
@@ -163,12 +164,17 @@ impl Containerizer for MesosContainerizer {
         .boxed()
     }
 
-    fn launch_guest(&self, guest: GuestLaunch) -> BoxFuture<'static, Result<Process, LaunchError>> {
+    fn launch_guest(
+        &self,
+        mut guest: GuestLaunch,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>> {
         let this = self.clone();
         let cancelled =
             self.parts.containers().entry(guest.id.clone()).or_default().cancelled.clone();
         async move {
             let parts = Arc::clone(&this.parts);
+            let resolved = secrets::resolve_variables(&mut guest.command, parts.secrets.as_ref());
+            cancelled.run_until_cancelled(resolved).await.ok_or(LaunchError::Cancelled)??;
             let described = tokio::task::spawn_blocking(move || parts.describe(guest)).await;
             let described =
                 described.map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))?;
@@ -224,7 +230,8 @@ impl Containerizer for MesosContainerizer {
         // What its program has, with its secrets and what its image says.
         let spec = self.parts.launcher.directory(&container.id).read_spec().ok()?;
         let beside = self.parts.launcher.beside(&container.id);
-        Some(Context::new(spec.environment, beside, spec.network))
+        let (environment, network) = (spec.environment, spec.network);
+        Some(Context { environment, beside, network, secrets: Arc::clone(&self.parts.secrets) })
     }
 
     fn share(&self, container_id: &str, share: &Share) {

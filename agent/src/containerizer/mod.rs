@@ -48,7 +48,7 @@ pub(crate) mod sandbox_paths;
 pub(crate) mod seccomp;
 pub(crate) mod secrets;
 pub(crate) mod share;
-mod specify;
+pub(crate) mod specify;
 mod tree;
 mod unheld;
 pub(crate) mod usage;
@@ -279,7 +279,8 @@ pub(crate) trait Containerizer: fmt::Debug + Send + Sync {
     fn update(&self, container_id: &str, share: &Share);
     /// An earlier agent process has launched this one, which has persistent volumes. It does not block.
     fn adopt(&self, container: &Container);
-    /// Has a container that runs lose all persistent volumes but those `staying`, and get `new` ones; what has come of each of these.
+    /// Has a container that runs lose all persistent volumes but those `staying`, and get `new` ones; what has come of each of
+    /// these, unless it is not among the container's resources any more.
     fn change_volumes(
         &self,
         container_id: &str,
@@ -365,6 +366,11 @@ pub(crate) trait Isolator: fmt::Debug + Send + Sync {
 
     /// Before anything runs: makes what the container needs, and changes what will be run.
     fn prepare(&self, _container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
+        Ok(())
+    }
+
+    /// Its URIs have been fetched, and nothing runs yet.
+    fn fetched(&self, _container: &Container, _spec: &Spec) -> Result<(), IsolateError> {
         Ok(())
     }
 

@@ -66,7 +66,7 @@ pub(super) fn refuse_unsupported(
 }
 
 /// What is asked for with an image, and not supported.
-fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 6] {
+fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
     let docker = info.docker.clone().unwrap_or_default();
     let has_network = info.network_infos.iter().any(|network| network.name.is_some());
     let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
@@ -83,6 +83,7 @@ fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 6] {
             !docker.port_mappings.is_empty() && !has_network,
             "port mappings in the machine's network",
         ),
+        (!docker.volume_driver().is_empty(), "volumes of Docker's drivers ('volume_driver')"),
         (docker.privileged(), "privileged containers: a task may ask for capabilities"),
         (
             !docker.parameters.is_empty() && info.r#type() != v1::container_info::Type::Docker,

@@ -2,9 +2,14 @@
 //! (PARENT), or which are directories of a sandbox under a second name (SELF).
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::os::fd::OwnedFd;
+use std::path::{Component, Path, PathBuf};
 
+use nix::fcntl::AtFlags;
+use nix::sys::stat::fstat;
+use nix::unistd::fchownat;
 use protocol::v1;
+use protocol::v1::volume::Mode;
 use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 
 use super::file_system::{Place, place};
@@ -12,7 +17,7 @@ use super::inside::open_below;
 use super::volumes::Volume;
 use super::{Container, IsolateError, Isolator};
 use crate::shim::file_system::open;
-use crate::shim::spec::Spec;
+use crate::shim::spec::{Credentials, Spec};
 
 /// Shows directories of sandboxes in sandboxes.
 #[derive(Debug)]
@@ -36,51 +41,101 @@ impl SandboxPaths {
         Self { work_dir: work_dir.to_owned() }
     }
 
-    fn show(
+    /// Where that lies which a volume is to show, if it is one of these.
+    fn source(
         &self,
         container: &Container,
         volume: &v1::Volume,
-        spec: &mut Spec,
-    ) -> Result<(), IsolateError> {
-        let Some(wanted) = named_by(volume) else { return Ok(()) };
-        let inside = &volume.container_path;
-        let refuse = |why| IsolateError::Refused(format!("the volume '{inside}' {why}"));
-        let (root, path) = match (wanted.r#type(), container.above()) {
-            (sandbox_path::Type::Self_, _) => (container.sandbox.clone(), wanted.path.clone()),
-            (sandbox_path::Type::Parent, Some((sandbox, resources))) => {
-                self.in_volume(resources, &wanted.path).unwrap_or((sandbox.to_owned(), wanted.path))
-            }
+    ) -> Result<Option<Source>, IsolateError> {
+        let Some(wanted) = named_by(volume) else { return Ok(None) };
+        let (sandbox, resources) = match (wanted.r#type(), container.above()) {
+            (sandbox_path::Type::Self_, _) => (&*container.sandbox, &container.share.resources[..]),
+            (sandbox_path::Type::Parent, Some(above)) => above,
             (sandbox_path::Type::Parent, None) => {
-                return Err(refuse("is of a parent that the container does not have"));
+                return Err(refuse(volume, "is of a parent that the container does not have"));
             }
-            (sandbox_path::Type::Unknown, _) => return Err(refuse("has no type")),
+            (sandbox_path::Type::Unknown, _) => return Err(refuse(volume, "has no type")),
         };
-        if !path.is_empty() {
-            place(&root, &path)?;
+        let parts = Path::new(&wanted.path).components();
+        let path: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
+        if !path.as_os_str().is_empty() {
+            place(sandbox, &path.to_string_lossy())?;
         }
-        let is_agents = container.parent.as_ref().is_some_and(|parent| parent.sandbox == root);
-        let (above, user) = (open(&root).map_err(io::Error::other), spec.user.as_ref());
-        let made = above.and_then(|above| open_below(above, Path::new(&path), user, is_agents));
-        if made.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotADirectory) {
-            return Err(refuse("has a file, a link or another volume in its path"));
-        }
-        made.map_err(|source| IsolateError::Io {
-            doing: format!("cannot make the volume '{inside}'"),
-            source,
-        })?;
-        let place = Place::new(&container.sandbox, inside, volume.mode());
-        Place { from: Some(&root), ..place }.link(&root.join(path), spec)
+        let own = || Source { root: sandbox.to_owned(), path: path.clone(), is_read_only: false };
+        Ok(Some(self.in_volume(resources, &path).unwrap_or_else(own)))
     }
 
-    /// The persistent volume of a container that a path in its sandbox leads into, and the path in there.
-    fn in_volume(&self, resources: &[v1::Resource], path: &str) -> Option<(PathBuf, String)> {
+    /// The same, if a path in a sandbox leads into a persistent volume among these resources.
+    fn in_volume(&self, resources: &[v1::Resource], path: &Path) -> Option<Source> {
         resources.iter().find_map(|resource| {
-            let inside = &resource.disk.as_ref()?.volume.as_ref()?.container_path;
-            let rest = Path::new(path).strip_prefix(inside).ok()?;
-            let directory = Volume::of(resource)?.directory(&self.work_dir);
-            Some((directory, rest.to_str()?.to_owned()))
+            let info = resource.disk.as_ref()?.volume.as_ref()?;
+            let path = path.strip_prefix(&info.container_path).ok()?.to_owned();
+            let root = Volume::of(resource)?.directory(&self.work_dir);
+            Some(Source { root, path, is_read_only: info.mode() == Mode::Ro })
         })
     }
+}
+
+/// A path below a sandbox or a persistent volume.
+#[derive(Debug, PartialEq)]
+struct Source {
+    root: PathBuf,
+    path: PathBuf,
+    is_read_only: bool,
+}
+
+impl Source {
+    /// Whether something that is fetched may be what it names: a file as well as a directory. A place in the sandbox has to be
+    /// made before that is known.
+    fn may_be_fetched(&self, container: &Container, volume: &v1::Volume) -> bool {
+        let is_mounted = Path::new(&volume.container_path).is_absolute();
+        is_mounted && self.root == container.sandbox && !container.command.uris.is_empty()
+    }
+
+    /// Makes it a directory, with the user's rights.
+    fn make(
+        &self,
+        container: &Container,
+        volume: &v1::Volume,
+        spec: &Spec,
+    ) -> Result<(), IsolateError> {
+        let is_agents = container.parent.as_ref().is_some_and(|parent| parent.sandbox == self.root);
+        let (user, mut way) = (spec.user.as_ref(), PathBuf::new());
+        let made = open(&self.root).map_err(io::Error::other).and_then(|root| {
+            self.path.components().try_for_each(|part| {
+                way.push(part);
+                let directory = open_below(&root, &way, user, is_agents)?;
+                match user.filter(|_| is_agents && volume.mode() == Mode::Rw) {
+                    Some(user) => take_from_root(&directory, user),
+                    None => Ok(()),
+                }
+            })
+        });
+        made.map_err(|source| match source.kind() {
+            io::ErrorKind::NotADirectory => {
+                refuse(volume, "has a file, a link or another volume in its path")
+            }
+            _ => IsolateError::Io {
+                doing: format!("cannot make the volume '{}'", volume.container_path),
+                source,
+            },
+        })
+    }
+}
+
+/// Gives a directory that was made for a task of root to another task that is to write there, too. Root can all the same, and
+/// which of them comes first is chance.
+fn take_from_root(directory: &OwnedFd, user: &Credentials) -> io::Result<()> {
+    let found = fstat(directory)?;
+    if found.st_uid == 0 && found.st_mode & 0o7777 == 0o755 {
+        let (owner, group) = (Some(user.user.into()), Some(user.group.into()));
+        fchownat(directory, "", owner, group, AtFlags::AT_EMPTY_PATH)?;
+    }
+    Ok(())
+}
+
+fn refuse(volume: &v1::Volume, why: &str) -> IsolateError {
+    IsolateError::Refused(format!("the volume '{}' {why}", volume.container_path))
 }
 
 impl Isolator for SandboxPaths {
@@ -89,8 +144,29 @@ impl Isolator for SandboxPaths {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let mut volumes = container.info.iter().flat_map(|info| &info.volumes);
-        volumes.try_for_each(|volume| self.show(container, volume, spec))
+        for volume in container.info.iter().flat_map(|info| &info.volumes) {
+            let Some(source) = self.source(container, volume)? else { continue };
+            if !source.may_be_fetched(container, volume) {
+                source.make(container, volume, spec)?;
+            }
+            let mode = if source.is_read_only { Mode::Ro } else { volume.mode() };
+            let place = Place::new(&container.sandbox, &volume.container_path, mode);
+            Place { from: Some(&source.root), ..place }
+                .link(&source.root.join(&source.path), spec)?;
+        }
+        Ok(())
+    }
+
+    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+        for volume in container.info.iter().flat_map(|info| &info.volumes) {
+            if let Some(source) = self.source(container, volume)?
+                && source.may_be_fetched(container, volume)
+                && open(&source.root.join(&source.path)).is_err()
+            {
+                source.make(container, volume, spec)?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -128,7 +204,8 @@ mod tests {
             source: Some(source),
             ..Default::default()
         };
-        SandboxPaths::new(work).show(&container, &volume, &mut Spec::default())
+        let info = Some(v1::ContainerInfo { volumes: vec![volume], ..Default::default() });
+        SandboxPaths::new(work).prepare(&Container { info, ..container }, &mut Spec::default())
     }
 
     const PARENT: sandbox_path::Type = sandbox_path::Type::Parent;
@@ -185,8 +262,8 @@ mod tests {
         let resources = [volume];
         let paths = SandboxPaths::new(Path::new("/w"));
         let check = |path: &str, expected: Option<(&str, &str)>| {
-            let expected = expected.map(|(root, rest)| (PathBuf::from(root), rest.to_owned()));
-            assert_eq!(paths.in_volume(&resources, path), expected);
+            let found = paths.in_volume(&resources, Path::new(path)).map(|it| (it.root, it.path));
+            assert_eq!(found, expected.map(|(root, rest)| (root.into(), rest.into())));
         };
         check("kept", Some(("/w/volumes/roles/r/v", "")));
         check("kept/a/b", Some(("/w/volumes/roles/r/v", "a/b")));

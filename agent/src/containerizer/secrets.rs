@@ -19,7 +19,22 @@ pub(super) async fn resolve(
     container: &mut Container,
     resolver: &dyn SecretResolver,
 ) -> Result<(), LaunchError> {
-    for secret in all_of(container) {
+    resolve_all(all_of(container).collect(), resolver).await
+}
+
+/// The same for the variables of a command that is to run in a container.
+pub(crate) async fn resolve_variables(
+    command: &mut v1::CommandInfo,
+    resolver: &dyn SecretResolver,
+) -> Result<(), LaunchError> {
+    resolve_all(variables(command).collect(), resolver).await
+}
+
+async fn resolve_all(
+    secrets: Vec<&mut v1::Secret>,
+    resolver: &dyn SecretResolver,
+) -> Result<(), LaunchError> {
+    for secret in secrets {
         let Some(reference) = secret.reference.take() else { continue };
         let name = reference.name.clone();
         let found = resolver.resolve(reference).await;
@@ -30,10 +45,13 @@ pub(super) async fn resolve(
     Ok(())
 }
 
+fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Secret> {
+    let variables = command.environment.iter_mut().flat_map(|it| &mut it.variables);
+    variables.filter_map(|variable| variable.secret.as_mut())
+}
+
 fn all_of(container: &mut Container) -> impl Iterator<Item = &mut v1::Secret> {
-    let environment = container.command.environment.iter_mut();
-    let variables = environment.flat_map(|environment| &mut environment.variables);
-    let variables = variables.filter_map(|variable| variable.secret.as_mut());
+    let variables = variables(&mut container.command);
     let (volumes, image) = match &mut container.info {
         Some(info) => (&mut info.volumes[..], info.mesos.as_mut()),
         None => (&mut [][..], None),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use protocol::v1;
+use protocol::v1::container_info::Type;
 
 use super::{Container, IsolateError, environment, guest};
 use crate::images::Runtime;
@@ -12,8 +13,16 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let runtime = container.image.as_ref().map(|image| &image.runtime);
     let directory = runtime.map(|runtime| &runtime.working_dir).filter(|it| !it.is_empty());
     let environment = environment::with_image(container.environment.clone(), runtime);
+    let is_docker = container.info.as_ref().is_some_and(|info| info.r#type() == Type::Docker);
+    let (program, arguments) = match runtime {
+        Some(runtime) if is_docker && !container.command.shell() => {
+            as_docker_runs(&container.command, runtime)?
+        }
+        _ => command_line(&container.command, runtime)?,
+    };
     let spec = Spec {
-        arguments: arguments(&container.command, runtime)?,
+        program: Some(program),
+        arguments,
         environment: environment::merge(environment, &container.command)?,
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),
@@ -31,48 +40,90 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     }
 }
 
+/// A program, and its whole argv.
+type CommandLine = (String, Vec<String>);
+
 /// With `shell`, `value` is a shell's script; without, it is the program and `arguments` is its
 /// whole argv, whose first element is its name for itself.
 ///
 /// An image has a program of its own for those who name none.
-pub(super) fn arguments(
+pub(crate) fn command_line(
     command: &v1::CommandInfo,
     image: Option<&Runtime>,
-) -> Result<Vec<String>, IsolateError> {
+) -> Result<CommandLine, IsolateError> {
     let Some(value) = command.value.clone().filter(|value| !value.is_empty()) else {
         let image = image.filter(|_| !command.shell());
-        let own = image.map(|image| image.arguments(&command.arguments));
-        let why = "the command has no value to run".to_owned();
-        return own.filter(|own| !own.is_empty()).ok_or(IsolateError::Refused(why));
+        return of_words(
+            image.map(|image| image.arguments(&command.arguments)).unwrap_or_default(),
+        );
     };
     if command.shell() {
-        return Ok(vec!["/bin/sh".to_owned(), "-c".to_owned(), value]);
+        of_words(vec!["/bin/sh".to_owned(), "-c".to_owned(), value])
+    } else if command.arguments.is_empty() {
+        of_words(vec![value])
+    } else {
+        Ok((value, command.arguments.clone()))
     }
-    let own = command.arguments.iter().skip(1).cloned();
-    Ok(std::iter::once(value).chain(own).collect())
+}
+
+/// To a container of type DOCKER `value` and `arguments` are the words after the image in `docker run`.
+fn as_docker_runs(command: &v1::CommandInfo, image: &Runtime) -> Result<CommandLine, IsolateError> {
+    let own = command.value.iter().filter(|value| !value.is_empty()).chain(&command.arguments);
+    let own: Vec<String> = own.cloned().collect();
+    let rest = if own.is_empty() { &image.cmd } else { &own };
+    of_words([&image.entrypoint[..], rest].concat())
+}
+
+fn of_words(words: Vec<String>) -> Result<CommandLine, IsolateError> {
+    let refused = || IsolateError::Refused("the command has no value to run".to_owned());
+    Ok((words.first().ok_or_else(refused)?.clone(), words))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn check(shell: bool, value: Option<&str>, own: &[&str], expected: Option<&[&str]>) {
-        let command = v1::CommandInfo {
-            shell: Some(shell),
-            value: value.map(str::to_owned),
-            arguments: own.iter().map(|argument| (*argument).to_owned()).collect(),
-            ..Default::default()
-        };
-        let expected = expected.map(|all| all.iter().map(|one| (*one).to_owned()).collect());
-        assert_eq!(arguments(&command, None).ok(), expected);
+    fn words(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    fn command(shell: bool, value: &str, arguments: &str) -> v1::CommandInfo {
+        let (shell, value) = (Some(shell), Some(value.to_owned()));
+        v1::CommandInfo { shell, value, arguments: words(arguments), ..Default::default() }
+    }
+
+    /// The program and its argv are expected as words; none if it is refused.
+    fn check(line: Result<CommandLine, IsolateError>, expected: &str) {
+        let line = line.map(|(program, arguments)| [vec![program], arguments].concat());
+        assert_eq!(line.unwrap_or_default(), words(expected));
     }
 
     #[test]
     fn commands_become_arguments() {
-        check(true, Some("echo $A"), &[], Some(&["/bin/sh", "-c", "echo $A"]));
-        check(false, Some("/bin/echo"), &["echo", "a", "b"], Some(&["/bin/echo", "a", "b"]));
-        check(false, Some("/bin/true"), &[], Some(&["/bin/true"]));
-        check(false, None, &["echo"], None);
-        check(true, Some(""), &[], None);
+        for (shell, value, arguments, expected) in [
+            (true, "$A", "", "/bin/sh /bin/sh -c $A"),
+            (false, "/bin/busybox", "echo a b", "/bin/busybox echo a b"),
+            (false, "/bin/true", "", "/bin/true /bin/true"),
+            (false, "", "echo", ""),
+            (true, "", "", ""),
+        ] {
+            check(command_line(&command(shell, value, arguments), None), expected);
+        }
+    }
+
+    #[test]
+    fn docker_has_all_words_follow_the_entrypoint() {
+        for (entrypoint, cmd, value, arguments, expected) in [
+            ("", "sh -c", "", "", "sh sh -c"),
+            ("", "sh -c", "", "ls a", "ls ls a"),
+            ("", "sh -c", "echo", "a b", "echo echo a b"),
+            ("run -q", "x", "", "", "run run -q x"),
+            ("run -q", "x", "echo", "a", "run run -q echo a"),
+            ("", "", "", "", ""),
+        ] {
+            let (entrypoint, cmd) = (words(entrypoint), words(cmd));
+            let image = Runtime { entrypoint, cmd, ..Runtime::default() };
+            check(as_docker_runs(&command(false, value, arguments), &image), expected);
+        }
     }
 }

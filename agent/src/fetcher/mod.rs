@@ -4,7 +4,7 @@ mod archive;
 mod cache;
 mod content;
 mod digest;
-mod download;
+pub(crate) mod download;
 mod draft;
 mod ftp;
 mod hadoop;

@@ -29,8 +29,10 @@ pub(crate) fn carried((name, value): (String, String)) -> (String, String) {
     (format!("{PREFIX}{name}"), value)
 }
 
-/// Runs a command with the variables that were [`carried`] here, and this process's files. Its exit status, as a shell would
-/// tell it. All that it has started ends with it, and with the standard input: the agent has given it up, or is dead.
+/// Runs a program, after which comes its whole argv, with the variables that were [`carried`] here, and this process's files. Its
+/// exit status, as a shell would tell it.
+///
+/// All that it has started ends with it, and with the standard input: the agent has given it up, or is dead.
 pub(super) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::Result<i32> {
     forget_keys();
     let mut spec = directory.read_spec()?;
@@ -39,12 +41,13 @@ pub(super) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     let first = directory.started()?.ok_or_else(missing)?;
     let container = first.open()?;
     let text = |text: &OsString| text.to_string_lossy().into_owned();
-    let arguments = arguments.iter().map(text).collect();
+    let mut arguments = arguments.iter().map(text);
+    let (program, arguments) = (arguments.next(), arguments.collect());
     let carried = std::env::vars_os().map(|(name, value)| (text(&name), text(&value)));
     let environment = carried
         .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)))
         .collect();
-    let spec = Spec { arguments, environment, ..spec };
+    let spec = Spec { program, arguments, environment, ..spec };
     let agent = io::stdin().as_fd().try_clone_to_owned()?;
     dup2_stdin(File::open("/dev/null")?)?;
     set_child_subreaper(true)?;

@@ -147,7 +147,12 @@ impl FileSystem {
     fn add(&mut self, source: Source, target: &Path, is_read_only: bool, from: Option<&Path>) {
         let (target, reached_from) = (target.to_owned(), from.map(Path::to_owned));
         let is_hidden = matches!(&source, Source::Path(path) if self.hides(path));
-        self.mounts.push(Mount { source, target, is_read_only, reached_from, is_hidden });
+        // It is not to cover a volume that was named before it.
+        let is_in_it = |it: &Mount| {
+            it.reached_from.is_some() && it.target != target && it.target.starts_with(&target)
+        };
+        let place = self.mounts.iter().position(is_in_it).unwrap_or(self.mounts.len());
+        self.mounts.insert(place, Mount { source, target, is_read_only, reached_from, is_hidden });
     }
 
     /// Has a directory of the machine be at `target`, read-only and without what is mounted in it.

@@ -227,7 +227,7 @@ pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
     for filter in &spec.seccomp {
         filter.apply().map_err(say("cannot filter system calls"))?;
     }
-    let name = spec.arguments.first().ok_or("no program to run")?;
+    let name = spec.program.as_ref().or(spec.arguments.first()).ok_or("no program to run")?;
     let text = |text: &str| {
         CString::new(text).map_err(|_| format!("'{}' holds a NUL byte", text.escape_default()))
     };

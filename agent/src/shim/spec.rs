@@ -32,14 +32,17 @@ use super::seccomp::Filter;
 use crate::cgroups::tree::Tree;
 use crate::containerizer::Limitation;
 
-/// What a shim is to run. Everything is resolved: the shim looks nothing up but `arguments[0]` in
+/// What a shim is to run. Everything is resolved: the shim looks nothing up but the program in
 /// the `PATH` of `environment`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub(crate) struct Spec {
     /// Where the agent is reached that launched it.
     #[serde(default)]
     pub(crate) agent: String,
-    /// Program and arguments; never empty.
+    /// What is run; the first of the arguments when unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) program: Option<String>,
+    /// The name by which the program calls itself, and its arguments; never empty.
     pub(crate) arguments: Vec<String>,
     /// The whole environment, nothing is inherited.
     pub(crate) environment: Vec<(String, String)>,

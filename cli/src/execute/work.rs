@@ -2,6 +2,7 @@
 
 use clap::Args;
 use protocol::json;
+use protocol::v1::container_info::Type;
 use protocol::v1::environment::Variable;
 use protocol::v1::{CommandInfo, ContainerInfo, Environment, command_info::Uri};
 
@@ -68,10 +69,14 @@ impl Work {
     }
 
     pub(super) fn command_info(&self, command: &[String]) -> CommandInfo {
-        CommandInfo {
-            uris: self.uri.iter().map(|uri| Uri { value: uri.clone(), ..Uri::default() }).collect(),
-            ..command_info(command, &self.env, self.user.as_ref())
+        let mut info = command_info(command, &self.env, self.user.as_ref());
+        info.uris =
+            self.uri.iter().map(|uri| Uri { value: uri.clone(), ..Uri::default() }).collect();
+        if !info.shell() && self.container.as_ref().is_some_and(|it| it.r#type() == Type::Docker) {
+            // Docker would have it before the arguments, among which it is already.
+            info.value = None;
         }
+        info
     }
 }
 
@@ -124,6 +129,14 @@ fn name(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn docker_is_told_each_word_once() {
+        let container = ContainerInfo { r#type: Type::Docker.into(), ..ContainerInfo::default() };
+        let work = Work { container: Some(container.into()), ..Work::default() };
+        let info = work.command_info(&["ls".into(), "/".into()]);
+        assert_eq!((info.value, info.arguments), (None, vec!["ls".into(), "/".into()]));
+    }
 
     #[test]
     fn one_word_is_for_the_shell_and_several_are_not() {

@@ -78,6 +78,16 @@ impl Parts {
         })
     }
 
+    pub(super) fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), LaunchError> {
+        if container.command.uris.is_empty() {
+            return Ok(());
+        }
+        self.isolation.isolators.iter().try_for_each(|isolator| {
+            block_in_place(|| isolator.fetched(container, spec))
+                .map_err(|source| LaunchError::Isolate { isolator: isolator.name(), source })
+        })
+    }
+
     /// Fetches what the command names, as long as there is room for it in what the container asked for.
     pub(super) async fn fetch(
         &self,
