@@ -67,6 +67,7 @@ async fn start(work: &Path) -> (FakeMaster, AgentProcess, TempDir) {
         format!("--http_credentials={}", path("credentials")),
         format!("--acls=file://{}", path("acls")),
         format!("--jwt_secret_key={}", path("key")),
+        format!("--secret_resolver={}", files.path().display()),
         "--authenticate_http_readonly".to_owned(),
         "--authenticate_http_readwrite".to_owned(),
         "--resources=cpus:4;mem:4096;disk:8192;cpus(eng):1".to_owned(),
@@ -147,7 +148,16 @@ async fn an_executor_has_the_containers_in_its_own() {
     let tell = "printf %s \"$MESOS_EXECUTOR_AUTHENTICATION_TOKEN\"";
     let path = told.join("token").display().to_string();
     let script = format!("{tell} > {path}.draft; mv {path}.draft {path}; exec sleep 1000");
-    master.launch(custom_as("nobody", &script)).await;
+    let with_secret = |name: &str| {
+        let secret = json!({"type": "REFERENCE", "reference": {"name": name}});
+        let variables = json!([{"name": "S", "type": "SECRET", "secret": secret}]);
+        json!({"value": "true", "environment": {"variables": variables}})
+    };
+    let command = protocol::json::from_slice(with_secret("acls").to_string().as_bytes()).ok();
+    let given = v1::TaskInfo { command, ..task("t", "") };
+    let mut executor = custom_as("nobody", &script).executor.expect("an executor");
+    executor.r#type = Some(v1::executor_info::Type::Custom.into());
+    master.launch_group_on(executor, vec![given]).await;
     let token = poll("the executor's token", || fs::read_to_string(&path).ok());
     master.launch(task("other", "exec sleep 1000")).await;
     let status = master.wait_state("other", TaskRunning).await;
@@ -171,6 +181,11 @@ async fn an_executor_has_the_containers_in_its_own() {
     for (user, status) in [("nobody", 200), ("root", 403), ("daemon", 403)] {
         let answer = call(&bearer, &launch(user));
         assert_eq!(answer.status, status, "as its own user: {}", answer.text());
+    }
+    for (name, status) in [("acls", 200), ("key", 403)] {
+        let mut launch = launch(name);
+        launch["launch_nested_container"]["command"] = with_secret(name);
+        assert_eq!(call(&bearer, &launch).status, status, "only the secrets of its tasks");
     }
     let output = format!("/framework/{}/executor/e/latest/containers/nobody", support::FRAMEWORK);
     let read = format!("GET /files/read?path={output}/stdout&offset=0 HTTP/1.1");

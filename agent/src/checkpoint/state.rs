@@ -276,7 +276,7 @@ impl State {
     }
 
     /// What is known of an executor's tasks that have not ended.
-    fn unfinished_of<'a>(
+    pub(crate) fn unfinished_of<'a>(
         &'a self,
         key: &'a ExecutorKey,
     ) -> impl Iterator<Item = &'a Wire<v1::TaskInfo>> {

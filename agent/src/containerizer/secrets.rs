@@ -45,6 +45,16 @@ async fn resolve_all(
     Ok(())
 }
 
+/// The secrets that a command and its container name and do not hold.
+pub(crate) fn references(
+    command: Option<&v1::CommandInfo>,
+    info: Option<&v1::ContainerInfo>,
+) -> Vec<v1::secret::Reference> {
+    let (command, info) = (command.cloned().unwrap_or_default(), info.cloned());
+    let mut container = Container { command, info, ..Container::default() };
+    all_of(&mut container).filter_map(|secret| secret.reference.take()).collect()
+}
+
 fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Secret> {
     let variables = command.environment.iter_mut().flat_map(|it| &mut it.variables);
     variables.filter_map(|variable| variable.secret.as_mut())

@@ -7,6 +7,7 @@ use protocol::access::{
     Acls, Action, Credentials, CredentialsError, Rights, authorization, runs_as, user_of,
 };
 use protocol::files::FileError;
+use protocol::v1::agent::call::LaunchContainer;
 use protocol::v1::{CommandInfo, FrameworkInfo};
 
 use super::Api;
@@ -14,6 +15,7 @@ use super::reply::{self, Reply};
 use crate::checkpoint::state::{ExecutorKey, Task, TaskKey};
 use crate::config::Config;
 use crate::containerizer::container_id;
+use crate::containerizer::secrets::references;
 use crate::tokens::{Claims, Tokens};
 use crate::turns::Known;
 
@@ -144,6 +146,40 @@ impl Asker {
             None => rights.check_all(action),
         };
         checked.map_err(FileError::Forbidden)
+    }
+
+    /// Refuses an executor the secrets that its framework has named neither for it nor for one of its tasks.
+    pub(super) fn check_secrets(
+        &self,
+        api: &Api,
+        launch: &LaunchContainer,
+    ) -> Result<(), Box<Reply>> {
+        let Self::Executor(claims) = self else { return Ok(()) };
+        let mut wanted = references(launch.command.as_ref(), launch.container.as_ref());
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let (framework_id, executor_id) = (claims.framework.clone(), claims.executor.clone());
+        let (known, key) = (api.known.read(), ExecutorKey { framework_id, executor_id });
+        let own = known
+            .state
+            .executors
+            .get(&key)
+            .map(|it| (it.info.command.as_ref(), it.info.container.as_ref()));
+        let of_tasks = known.state.unfinished_of(&key).flat_map(|task| {
+            let health = task.health_check.as_ref().and_then(|check| check.command.as_ref());
+            let general =
+                task.check.as_ref().and_then(|check| Some(&check.command.as_ref()?.command));
+            [(task.command.as_ref(), task.container.as_ref()), (health, None), (general, None)]
+        });
+        for given in
+            own.into_iter().chain(of_tasks).flat_map(|(command, info)| references(command, info))
+        {
+            wanted.retain(|reference| *reference != given);
+        }
+        let why =
+            |name| format!("Neither the executor nor one of its tasks has the secret '{name}'");
+        wanted.first().map_or(Ok(()), |foreign| Err(Box::new(forbidden(why(&foreign.name)))))
     }
 
     /// Refuses him what he may not do with a container, by who runs it; with a new one, also by who runs what it is to

@@ -70,6 +70,11 @@ pub(super) async fn handle(
     if let Err(refusal) = asker.check_use(api, &id, wanted.as_use()) {
         return Some(*refusal);
     }
+    if let Wanted::Launch(launch) | Wanted::Session(launch) = &wanted
+        && let Err(refusal) = asker.check_secrets(api, launch)
+    {
+        return Some(*refusal);
+    }
     let call = match wanted {
         Wanted::Session(launch) => return Some(session(api, id, launch, posted).await),
         Wanted::Watch => return Some(attach::output(api, &id, posted).await),
