@@ -250,6 +250,15 @@ async fn what_root_and_another_user_share_both_can_write_to() {
     other.command.as_mut().expect("a command").user = Some("nobody".to_owned());
     master.launch_group("pod", vec![other]).await;
     assert_eq!(end(&master, "other").await.state(), TaskFinished);
+    // What root has made by itself stays its own.
+    let own = sandbox(work.path(), "pod").join("shared/by/all/own");
+    std::fs::create_dir(&own).expect("made");
+    let mut thief = with_volume(task("thief", "! touch common/word"));
+    thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    let source = thief.container.as_mut().and_then(|it| it.volumes[0].source.as_mut());
+    source.and_then(|it| it.sandbox_path.as_mut()).expect("a path").path.push_str("/own");
+    master.launch_group("pod", vec![thief]).await;
+    assert_eq!(end(&master, "thief").await.state(), TaskFinished);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -275,7 +284,9 @@ async fn what_a_task_has_left_in_its_sandbox_does_not_count_against_the_others()
         let used = || statistics(&agent, "pod")["disk_used_bytes"].as_u64();
         poll("a look", || used().filter(|used| *used >> 20 == megabytes as u64));
     }
-    std::fs::write(sandbox(work.path(), "pod").join("shared"), vec![1; 4 << 20]).expect("written");
+    // What comes there now is written by who is left.
+    let later = sandbox(work.path(), "pod").join("tasks/job/later");
+    std::fs::write(later, vec![1; 4 << 20]).expect("written");
     let status = master.wait_state("stays", TaskFailed).await;
     assert!(status.message().ends_with("exceeds quota (5MB)"), "{}", status.message());
 }

@@ -14,6 +14,7 @@ use protocol::v1::resource::disk_info::source::Type;
 
 use super::du::{self, Measured};
 use super::share::Share;
+use super::usage::scalar;
 use super::volumes::Volume;
 use super::{
     Container, IsolateError, Isolator, Limitation, Limited, container_id, image_changes, sandbox,
@@ -45,6 +46,9 @@ struct Known {
     /// Bytes by the places of [`quotas`], when they were looked at last. What was changed of the image counts with
     /// the sandbox.
     used: BTreeMap<PathBuf, u64>,
+    /// Of a default executor: bytes that tasks have left which have ended, by their containers' own names. It never grows: what
+    /// is written there later is written by the others.
+    left: BTreeMap<String, u64>,
 }
 
 /// What was asked for of the disk in one place.
@@ -115,12 +119,24 @@ impl Disk {
     fn ended(&self, container_id: &str, sandbox: &Path) -> u64 {
         let executor = container_id::parent(container_id).unwrap_or_default();
         let all = sandbox.parent().map(fs::read_dir).into_iter().flatten().flatten().flatten();
-        let ended = all.filter(|entry| {
+        let mut found = BTreeMap::<String, u64>::new();
+        for entry in all {
             let name = entry.file_name();
             let own = container_id::outermost(name.to_str().unwrap_or_default());
-            !self.containers().contains_key(&format!("{executor}{}{own}", container_id::SEPARATOR))
-        });
-        ended.filter_map(|entry| du::measure(&entry.path()).ok()).map(|it| it.bytes).sum()
+            if !self
+                .containers()
+                .contains_key(&format!("{executor}{}{own}", container_id::SEPARATOR))
+            {
+                let bytes = du::measure(&entry.path()).map_or(0, |it| it.bytes);
+                *found.entry(own.to_owned()).or_default() += bytes;
+            }
+        }
+        let mut containers = self.containers();
+        let Some(Known { left, .. }) = containers.get_mut(executor) else { return 0 };
+        let least = |(own, bytes): (_, u64)| {
+            *left.entry(own).and_modify(|it| *it = bytes.min(*it)).or_insert(bytes)
+        };
+        found.into_iter().map(least).sum()
     }
 
     /// What a container may have, and where. A default executor has no process by which it would be watched: the
@@ -282,7 +298,14 @@ impl Isolator for Disk {
     }
 
     fn release(&self, container_id: &str) {
-        self.containers().remove(container_id);
+        let mut containers = self.containers();
+        let Some(known) = containers.remove(container_id) else { return };
+        let most = (scalar(&known.share.resources, "disk") * MEBIBYTE as f64) as u64;
+        // One that has asked for none had no limit.
+        let executor = container_id::parent(container_id).filter(|_| most > 0);
+        if let Some(executor) = executor.and_then(|id| containers.get_mut(id)) {
+            executor.left.insert(container_id::own(container_id).to_owned(), most);
+        }
     }
 }
 

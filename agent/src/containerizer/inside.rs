@@ -106,8 +106,7 @@ pub(crate) fn open_below(
             Ok((made.is_ok(), openat(&directory, name, flags, Mode::empty())?))
         };
         let (is_new, next) = with_rights_of(user.filter(|_| !is_agents), step)?;
-        // It is root's already, or has been given to another task meanwhile.
-        if let Some(user) = user.filter(|user| is_new && is_agents && user.user != 0) {
+        if let (true, Some(user)) = (is_new && is_agents, user) {
             let (owner, group) = (Uid::from_raw(user.user), Gid::from_raw(user.group));
             let flags = nix::fcntl::AtFlags::AT_SYMLINK_NOFOLLOW;
             fchownat(&directory, name, Some(owner), Some(group), flags)?;

@@ -3,21 +3,28 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::chown;
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use nix::fcntl::AtFlags;
-use nix::sys::stat::fstat;
-use nix::unistd::fchownat;
+use nix::sys::stat::fstatat;
 use protocol::v1;
 use protocol::v1::volume::Mode;
 use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
+use rustix::fs::{XattrFlags, removexattr, setxattr};
 
 use super::file_system::{Place, place};
 use super::inside::open_below;
 use super::volumes::Volume;
 use super::{Container, IsolateError, Isolator};
-use crate::shim::file_system::open;
+use crate::shim::file_system::{by_number, open};
 use crate::shim::spec::{Credentials, Spec};
+
+/// An extended attribute of directories, which only root can change (xattr(7)). See [`make_shared`].
+const MADE_FOR_ROOT: &str = "trusted.mesolith.made_for_root";
+/// Directories in the path of one volume. Others wait while they are made.
+const DEPTH_MAX: usize = 64;
 
 /// Shows directories of sandboxes in sandboxes.
 #[derive(Debug)]
@@ -58,6 +65,12 @@ impl SandboxPaths {
         };
         let parts = Path::new(&wanted.path).components();
         let path: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
+        if path.iter().count() > DEPTH_MAX {
+            return Err(refuse(
+                volume,
+                &format!("has more than {DEPTH_MAX} directories in its path"),
+            ));
+        }
         if !path.as_os_str().is_empty() {
             place(sandbox, &path.to_string_lossy())?;
         }
@@ -100,16 +113,13 @@ impl Source {
         spec: &Spec,
     ) -> Result<(), IsolateError> {
         let is_agents = container.parent.as_ref().is_some_and(|parent| parent.sandbox == self.root);
-        let (user, mut way) = (spec.user.as_ref(), PathBuf::new());
+        let (user, is_written) = (spec.user.as_ref(), volume.mode() == Mode::Rw);
         let made = open(&self.root).map_err(io::Error::other).and_then(|root| {
-            self.path.components().try_for_each(|part| {
-                way.push(part);
-                let directory = open_below(&root, &way, user, is_agents)?;
-                match user.filter(|_| is_agents && volume.mode() == Mode::Rw) {
-                    Some(user) => take_from_root(&directory, user),
-                    None => Ok(()),
-                }
-            })
+            if is_agents {
+                make_shared(root, &self.path, user, is_written)
+            } else {
+                open_below(root, &self.path, user, false).map(drop)
+            }
         });
         made.map_err(|source| match source.kind() {
             io::ErrorKind::NotADirectory => {
@@ -123,13 +133,28 @@ impl Source {
     }
 }
 
-/// Gives a directory that was made for a task of root to another task that is to write there, too. Root can all the same, and
-/// which of them comes first is chance.
-fn take_from_root(directory: &OwnedFd, user: &Credentials) -> io::Result<()> {
-    let found = fstat(directory)?;
-    if found.st_uid == 0 && found.st_mode & 0o7777 == 0o755 {
-        let (owner, group) = (Some(user.user.into()), Some(user.group.into()));
-        fchownat(directory, "", owner, group, AtFlags::AT_EMPTY_PATH)?;
+/// Makes a directory in the sandbox of a default executor. What was made so for a task of root is given to the next task that
+/// is to write there: root can all the same, and which of them comes first is chance.
+fn make_shared(
+    mut directory: OwnedFd,
+    path: &Path,
+    user: Option<&Credentials>,
+    is_written: bool,
+) -> io::Result<()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    let _alone = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    for (depth, name) in path.iter().enumerate() {
+        let is_new = fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW).is_err();
+        directory = open_below(directory, Path::new(name), user, depth == 0)?;
+        let itself = by_number(&directory);
+        match user.filter(|user| user.user != 0) {
+            // Not every file system takes it.
+            None if is_new => _ = setxattr(&itself, MADE_FOR_ROOT, &[], XattrFlags::empty()),
+            Some(user) if is_written && removexattr(&itself, MADE_FOR_ROOT).is_ok() => {
+                chown(&itself, Some(user.user), Some(user.group))?;
+            }
+            _ => {}
+        }
     }
     Ok(())
 }
@@ -228,6 +253,7 @@ mod tests {
     #[test]
     fn what_cannot_be_held_to_is_refused() {
         let work = tempfile::tempdir().expect("a temporary directory");
+        let deep = "a/".repeat(DEPTH_MAX + 1);
         let refused = |wanted, how| {
             let error = link(work.path(), wanted, how).expect_err("refused");
             assert!(matches!(error, IsolateError::Refused(_)), "{error}");
@@ -236,6 +262,7 @@ mod tests {
         refused((PARENT, "shared"), (v1::volume::Mode::Ro, true));
         refused((PARENT, "../shared"), (RW, true));
         refused((PARENT, "/etc"), (RW, true));
+        refused((PARENT, &deep), (RW, true));
         refused((sandbox_path::Type::Unknown, "shared"), (RW, true));
     }
 
