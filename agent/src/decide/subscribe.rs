@@ -61,6 +61,7 @@ impl Turn<'_> {
             }
         }
         self.deliver_all(key);
+        self.change_volumes(key);
         if self.state.executors.get(key).is_some_and(|executor| executor.is_shut_down) {
             self.end(key);
         } else {
