@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use protocol::agents::{ShutdownExecutor, to_agent};
 use protocol::v1;
 use protocol::v1::TaskState::{
     TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskRunning, TaskStarting,
@@ -9,6 +10,8 @@ use protocol::v1::TaskState::{
 use protocol::v1::task_status::Reason;
 
 use crate::support;
+use crate::support::containers::sandbox;
+use crate::support::outcome::{end, said};
 use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, task};
 
 /// A script, the states it goes through, and the last update's message and reason.
@@ -28,6 +31,10 @@ async fn check(
     assert_eq!(told, [TaskStarting, TaskRunning, last]);
 }
 
+fn long_grace() -> v1::KillPolicy {
+    v1::KillPolicy { grace_period: Some(v1::DurationInfo { nanoseconds: 1_000_000_000_000 }) }
+}
+
 /// semantics 261
 #[tokio::test(flavor = "multi_thread")]
 async fn ends_are_told_as_they_were() {
@@ -41,7 +48,8 @@ async fn ends_are_told_as_they_were() {
     check(&master, "nine", "kill -9 $$", TaskFailed, killed, None).await;
     let missing = "Command exited with status 127";
     check(&master, "none", "/no/such/binary", TaskFailed, missing, None).await;
-    let mut limited = task("limit", "sleep 1000");
+    let mut limited = task("limit", "trap '' TERM; sleep 1000");
+    limited.kill_policy = Some(long_grace());
     limited.max_completion_time = Some(v1::DurationInfo { nanoseconds: 200_000_000 });
     master.launch(limited).await;
     let status = master.wait_state("limit", TaskFailed).await;
@@ -307,4 +315,38 @@ async fn who_writes_without_end_fills_no_disk() {
         assert!((1..=64 << 10).contains(&read(name).len()), "{name}");
     }
     assert!(!sandbox.join("stdout.3").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_has_its_own_grace_when_its_executor_is_shut_down() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let flags = ["--executor_shutdown_grace_period=0secs"];
+    let (master, _agent) = support::connected(work.path(), &flags).await;
+    let script = "trap 'sleep 0.2; exit 7' TERM; touch ready; while :; do sleep 0.05; done";
+    master.launch(v1::TaskInfo { kill_policy: Some(long_grace()), ..task("t", script) }).await;
+    support::poll("trap", || sandbox(work.path(), "t").join("ready").exists().then_some(()));
+    let (framework_id, executor_id) = (FRAMEWORK.to_owned(), "t".to_owned());
+    let shutdown = ShutdownExecutor { framework_id, executor_id, index: master.next_index() };
+    master.say(to_agent::Message::ShutdownExecutor(shutdown)).await;
+    assert_eq!(end(&master, "t").await.message(), "Command exited with status 7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_are_found_and_run_as_by_execvp() {
+    let [work, closed, open] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
+    let (master, _agent) = support::connected(work.path(), &[]).await;
+    for place in [&closed, &open] {
+        std::fs::write(place.path().join("script"), "echo $1 all the same").expect("written");
+    }
+    std::fs::set_permissions(open.path().join("script"), open_to_all()).expect("changed");
+    let path = format!("{}:{}", closed.path().display(), open.path().display());
+    let command = serde_json::json!({
+        "shell": false,
+        "value": "script",
+        "arguments": ["script", "runs"],
+        "environment": { "variables": [{ "name": "PATH", "value": path }] },
+    });
+    let command = protocol::json::from_slice(command.to_string().as_bytes()).ok();
+    let said = said(&master, work.path(), v1::TaskInfo { command, ..task("t", "") }).await;
+    assert_eq!(said, "runs all the same\n");
 }

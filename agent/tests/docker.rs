@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use protocol::v1;
-use protocol::v1::TaskState::{TaskFailed, TaskFinished};
+use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::{Value, json};
 
 use crate::executor_volumes::volume;
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::busybox::{BUSYBOX, can_be_had, image, save_with};
 use crate::support::containers::{in_container, output};
 use crate::support::outcome::{refusal, said, with_uri};
 use crate::support::{AgentProcess, FakeMaster, connected, task};
@@ -20,7 +21,7 @@ fn docker(parameters: &[(&str, &str)]) -> Value {
 }
 
 async fn with_image(work: &Path, images: &Path) -> (FakeMaster, AgentProcess) {
-    save(&images.join("tiny:1.tar"), |_| ());
+    save_with(&json!({ "StopSignal": "SIGUSR1" }), &images.join("tiny:1.tar"));
     let registry = format!("--docker_registry={}", images.display());
     connected(work, &["--isolation=filesystem/linux", &registry]).await
 }
@@ -95,4 +96,18 @@ async fn what_is_in_the_sandbox_may_be_anywhere_in_an_image() {
     container["docker"]["volume_driver"] = json!("rexray");
     let why = refusal(&master, in_container(task("driver", "true"), &container)).await;
     assert!(why.contains("volume_driver"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_is_stopped_by_the_signal_that_its_image_names() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (master, _agent) = with_image(work.path(), images.path()).await;
+    master.launch(in_container(task("t", "exec busybox sleep 1000"), &docker(&[]))).await;
+    master.wait_state("t", TaskRunning).await;
+    master.kill("t", Some(Duration::from_secs(1000))).await;
+    let status = master.wait_state("t", TaskKilled).await;
+    assert_eq!(status.message(), "Command terminated with signal User defined signal 1");
 }

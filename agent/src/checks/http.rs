@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Uri;
-use http::header::LOCATION;
+use http::header::{ACCEPT, LOCATION, USER_AGENT};
+use http::{Request, Uri};
 use http_body_util::Empty;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, Signature
 
 use super::Found;
 use super::connect::connect;
-use crate::fetcher::download::follow;
+use crate::fetcher::download::{escape, follow};
 
 /// Redirects that one try follows.
 const REDIRECTS_MAX: usize = 10;
@@ -33,7 +33,7 @@ pub(super) async fn get(
     address: SocketAddr,
     path: &str,
 ) -> Found {
-    let Ok(mut uri) = format!("{scheme}://{address}{path}").parse::<Uri>() else {
+    let Ok(mut uri) = format!("{scheme}://{address}{}", escape(path)).parse::<Uri>() else {
         return Found::Nothing;
     };
     let provider = Arc::new(ring::default_provider());
@@ -41,26 +41,37 @@ pub(super) async fn get(
     let Ok(builder) = builder.with_safe_default_protocol_versions() else { return Found::Nothing };
     let anybody = Arc::new(Anybody(provider));
     let tls = builder.dangerous().with_custom_certificate_verifier(anybody).with_no_client_auth();
+    // In the machine's network other ports are its neighbours'.
+    let has_all_ports = network.is_some();
+    let is_own = |uri: &Uri| {
+        let is_here = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        is_here && (has_all_ports || port(uri) == address.port())
+    };
     let plain = tower::service_fn(move |uri: Uri| {
-        let port =
-            uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-        let connected = connect(network.clone(), (address.ip(), port).into());
+        let connected = connect(network.clone(), (address.ip(), port(&uri)).into());
         async move { connected.await.map(TokioIo::new) }
     });
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
     let connector = connector.enable_http1().wrap_connector(plain);
     let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
     for _ in 0..=REDIRECTS_MAX {
-        let Ok(response) = client.get(uri.clone()).await else { break };
+        // Some servers turn away who does not say these, as curl does for Mesos.
+        let request = Request::get(&uri).header(USER_AGENT, "mesolith").header(ACCEPT, "*/*");
+        let Ok(request) = request.body(Empty::new()) else { break };
+        let Ok(response) = client.request(request).await else { break };
         let location =
             response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
         let next = location.and_then(|location| follow(&uri, location.to_str().ok()?).ok());
-        match next.filter(|next| matches!(next.host(), Some("localhost" | "127.0.0.1" | "[::1]"))) {
+        match next.filter(is_own) {
             Some(next) => uri = next,
             None => return Found::Status(response.status().as_u16()),
         }
     }
     Found::Nothing
+}
+
+fn port(uri: &Uri) -> u16 {
+    uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 })
 }
 
 /// Believes every certificate, as Mesos's checks do: a task is asked by its address, which no certificate names, and

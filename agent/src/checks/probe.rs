@@ -198,6 +198,7 @@ mod tests {
                 let status = match asked.split(' ').nth(1).and_then(|path| path.split_once('?')) {
                     Some((_, "circle")) => "302 Found\r\nLocation: /?circle".to_owned(),
                     Some((_, next)) => format!("302 Found\r\nLocation: {next}"),
+                    None if !asked.contains("user-agent: ") => "403 Who".to_owned(),
                     None => "503 Ill".to_owned(),
                 };
                 let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
@@ -205,9 +206,10 @@ mod tests {
             }
         });
         for (next, expected) in [
-            ("/?/ill", Found::Status(503)),
+            ("/?/\"very\" ill", Found::Status(503)),
             (&format!("http://localhost:{}/", address.port()), Found::Status(503)),
             ("https://login.example/", Found::Status(302)),
+            ("http://localhost:1/", Found::Status(302)),
             ("circle", Found::Nothing),
         ] {
             let probe = Probe::http("http", address, &format!("/?{next}"));

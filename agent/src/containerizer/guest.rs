@@ -95,6 +95,7 @@ pub(super) fn specify(
         ends_with: None,
         streams: (!has_no_input || spec.rotations.are_any()).then_some(streams),
         max_completion_ms: None,
+        stop_signal: None,
         grace_ms: GRACE.as_millis() as u64,
         ..spec
     };

@@ -16,7 +16,8 @@ impl Isolator for Hostname {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let name = container.infos().find_map(|info| info.hostname.clone());
+        let name =
+            container.infos().find_map(|info| info.hostname.clone().filter(|it| !it.is_empty()));
         let Some(name) = name else { return Ok(()) };
         if !is_one(&name) {
             return Err(IsolateError::Refused(format!("'{name}' is no host name")));
@@ -31,9 +32,11 @@ impl Isolator for Hostname {
 fn is_one(name: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty()
-            && label.chars().all(|character| character.is_ascii_alphanumeric() || character == '-')
+            && label
+                .chars()
+                .all(|character| character.is_ascii_alphanumeric() || "-_".contains(character))
     };
-    name.len() <= LENGTH_LIMIT && name.split('.').all(is_label)
+    name.len() <= LENGTH_LIMIT && name.strip_suffix('.').unwrap_or(name).split('.').all(is_label)
 }
 
 #[cfg(test)]
@@ -42,7 +45,7 @@ mod tests {
 
     #[test]
     fn host_names_are_labels_between_dots() {
-        for name in ["a", "web-1.example", "1"] {
+        for name in ["a", "web-1.example", "1", "my_app.example."] {
             assert!(is_one(name), "{name}");
         }
         for name in ["", "a b", "a..b", "a/b", "a\n", &"a".repeat(65)] {

@@ -104,7 +104,7 @@ pub(crate) struct Container {
     /// What the agent tells the container; the command's own environment comes on top.
     pub(crate) environment: Vec<(String, String)>,
     pub(crate) max_completion: Option<Duration>,
-    /// Grace of a kill that nobody ordered (`max_completion` is over).
+    /// Grace of a kill that nobody ordered (the machine goes down).
     pub(crate) grace: Duration,
 }
 

@@ -12,8 +12,11 @@ use crate::shim::spec::{Spec, Streams};
 pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let runtime = container.image.as_ref().map(|image| &image.runtime);
     let directory = runtime.map(|runtime| &runtime.working_dir).filter(|it| !it.is_empty());
-    let environment = environment::with_image(container.environment.clone(), runtime);
+    let mut environment = environment::with_image(container.environment.clone(), runtime);
     let is_docker = container.info.as_ref().is_some_and(|info| info.r#type() == Type::Docker);
+    if is_docker {
+        environment.push(("MESOS_CONTAINER_NAME".to_owned(), format!("mesos-{}", container.id)));
+    }
     let (program, arguments) = match runtime {
         Some(runtime) if is_docker && !container.command.shell() => {
             as_docker_runs(&container.command, runtime)?
@@ -23,6 +26,7 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let spec = Spec {
         program: Some(program),
         arguments,
+        stop_signal: runtime.filter(|_| is_docker).and_then(Runtime::stop_signal),
         environment: environment::merge(environment, &container.command)?,
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),

@@ -324,6 +324,7 @@ fn command_executor(framework: &v1::FrameworkInfo, task: &v1::TaskInfo) -> v1::E
         container: task.container.clone(),
         discovery: task.discovery.clone(),
         labels: task.labels.clone(),
+        shutdown_grace_period: task.kill_policy.as_ref().and_then(|policy| policy.grace_period),
         ..Default::default()
     };
     #[expect(deprecated, reason = "clients still read it")]

@@ -70,6 +70,8 @@ impl Turn<'_> {
                 // It has ended while no agent ran.
                 (status.healthy, status.check_status) = (last.healthy, last.check_status);
             }
+            // What has ended is not to be sent any traffic.
+            status.healthy.take_if(|is_healthy| *is_healthy && news.state.is_terminal());
         }
         self.store(&task.framework_id, status);
     }

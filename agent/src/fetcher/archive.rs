@@ -7,10 +7,11 @@ mod zipped;
 
 use std::borrow::Cow;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
@@ -58,14 +59,6 @@ enum Kind {
     File,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Packing {
-    None,
-    Gzip,
-    Bzip2,
-    Xz,
-}
-
 /// Where entries go, and what may still come.
 struct Target<'a> {
     sandbox: PathBuf,
@@ -102,55 +95,51 @@ pub(super) fn unpack(
 }
 
 fn unpack_into(target: &mut Target<'_>, name: &Path, file: File) -> Result<(), ArchiveError> {
-    let Some((kind, packing)) = format(name) else { return Ok(()) };
-    let file = BufReader::new(file);
+    let Some(kind) = format(name) else { return Ok(()) };
+    let mut file = BufReader::new(file);
     if kind == Kind::Zip {
         return unpack_zip(file, target);
     }
-    let content: Box<dyn Read> = match packing {
-        Packing::None => Box::new(file),
-        Packing::Gzip => Box::new(MultiGzDecoder::new(file)),
-        Packing::Bzip2 => Box::new(MultiBzDecoder::new(file)),
-        Packing::Xz => {
+    // Names lie about this, and some servers unpack what they send.
+    let content: Box<dyn Read> = match file.fill_buf()? {
+        start if kind == Kind::File || start.starts_with(b"\x1f\x8b") => {
+            Box::new(MultiGzDecoder::new(file))
+        }
+        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => Box::new(MultiBzDecoder::new(file)),
+        [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => {
             let stream = Stream::new_stream_decoder(XZ_MEMORY_BYTES, CONCATENATED);
             Box::new(XzDecoder::new_stream(file, stream.map_err(io::Error::from)?))
         }
+        _ => Box::new(file),
     };
     if kind == Kind::Tar {
         return unpack_tar(Awaited { content, cancelled: target.cancelled }, target);
     }
     let inner = Path::new(name.file_name().unwrap_or_default()).with_extension("");
-    target.write_file(&inner, content, 0o644)
+    target.write_file(&inner, content, 0o644, None)
 }
 
-fn format(name: &Path) -> Option<(Kind, Packing)> {
-    let endings = [
-        (".tar", Kind::Tar, Packing::None),
-        (".tar.gz", Kind::Tar, Packing::Gzip),
-        (".tgz", Kind::Tar, Packing::Gzip),
-        (".tar.bz2", Kind::Tar, Packing::Bzip2),
-        (".tbz2", Kind::Tar, Packing::Bzip2),
-        (".tar.xz", Kind::Tar, Packing::Xz),
-        (".txz", Kind::Tar, Packing::Xz),
-        (".zip", Kind::Zip, Packing::None),
-        (".gz", Kind::File, Packing::Gzip),
-    ];
+fn format(name: &Path) -> Option<Kind> {
+    let tars = [".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz"]
+        .map(|it| (it, Kind::Tar));
+    let mut endings = tars.into_iter().chain([(".zip", Kind::Zip), (".gz", Kind::File)]);
     let name = name.to_str()?;
-    let found = endings.into_iter().find(|(ending, ..)| name.ends_with(ending));
-    found.map(|(_, kind, packing)| (kind, packing))
+    endings.find_map(|(ending, kind)| name.ends_with(ending).then_some(kind))
 }
 
 fn unpack_tar(content: impl Read, target: &mut Target<'_>) -> Result<(), ArchiveError> {
     entries::each(content, |entry| {
         let path = entry.path()?.into_owned();
         let mode = entry.header().mode().unwrap_or(0o644);
+        let seconds = entry.header().mtime().ok().map(Duration::from_secs);
+        let changed = seconds.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(seconds));
         let link = || entry.link_name().map(|to| to.map(Cow::into_owned).unwrap_or_default());
         match entry.header().entry_type() {
             tar::EntryType::Directory => target.make_directory(&path, mode),
             tar::EntryType::Symlink => target.link(&path, &link()?),
-            tar::EntryType::Link => target.copy_entry(&path, &link()?, mode),
+            tar::EntryType::Link => target.copy_entry(&path, &link()?, mode, changed),
             tar::EntryType::Regular | tar::EntryType::Continuous | tar::EntryType::GNUSparse => {
-                target.write_file(&path, entry, mode)
+                target.write_file(&path, entry, mode, changed)
             }
             // Devices and fifos have no place in a sandbox; headers describe other entries.
             _ => Ok(()),
@@ -222,7 +211,13 @@ impl Target<'_> {
     }
 
     /// A hard link becomes a copy: a link could make the container's user own somebody else's file.
-    fn copy_entry(&mut self, entry: &Path, to: &Path, mode: u32) -> Result<(), ArchiveError> {
+    fn copy_entry(
+        &mut self,
+        entry: &Path,
+        to: &Path,
+        mode: u32,
+        changed: Option<SystemTime>,
+    ) -> Result<(), ArchiveError> {
         let original = self.place(to)?;
         let source = OpenOptions::new()
             .read(true)
@@ -230,7 +225,7 @@ impl Target<'_> {
             .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
             .open(original)
             .map_err(|error| failed(entry, error))?;
-        self.write_file(entry, source, mode)
+        self.write_file(entry, source, mode, changed)
     }
 
     fn write_file(
@@ -238,6 +233,7 @@ impl Target<'_> {
         entry: &Path,
         content: impl Read,
         mode: u32,
+        changed: Option<SystemTime>,
     ) -> Result<(), ArchiveError> {
         let place = self.vacant(entry)?;
         let file = OpenOptions::new()
@@ -251,6 +247,8 @@ impl Target<'_> {
             io::copy(&mut content, &mut Careful(&file)).map_err(|error| failed(entry, error))?;
         self.bytes_left =
             self.bytes_left.checked_sub(written).ok_or(ArchiveError::TooLarge(self.bytes_max))?;
+        // `make` and its like go by this. Not every disk takes every time.
+        let _ = changed.map(|changed| file.set_modified(changed));
         // No bit that lends the owner's rights to others.
         file.set_permissions(fs::Permissions::from_mode(mode & 0o777))
             .map_err(|error| failed(entry, error))
@@ -415,12 +413,14 @@ mod tests {
     }
 
     #[test]
-    fn every_packing_is_undone() {
+    fn every_packing_is_undone_whatever_it_is_called() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::write(directory.path().join("inside"), "content").expect("written");
-        for (flag, name) in [("", "a.tar"), ("z", "a.tgz"), ("j", "a.tar.bz2"), ("J", "a.tar.xz")] {
+        for (flag, name) in [("", "a.tgz"), ("z", "a.tar"), ("j", "a.tar.bz2"), ("J", "a.tar.xz")] {
             let mut tar = std::process::Command::new("tar");
-            tar.arg(format!("-c{flag}f")).args([name, "inside"]).current_dir(&directory);
+            tar.arg(format!("-c{flag}f"))
+                .args([name, "--mtime=@86400", "inside"])
+                .current_dir(&directory);
             if !tar.status().expect("tar").success() {
                 crate::skip::skip("tar cannot make it");
                 continue;
@@ -429,6 +429,24 @@ mod tests {
             unpack_file(&directory.path().join(name)).expect(name);
             let content = fs::read_to_string(directory.path().join("inside"));
             assert_eq!(content.expect("unpacked"), "content", "{name}");
+            check_age(&directory.path().join("inside"), 86_400);
         }
+    }
+
+    fn check_age(file: &Path, seconds: u64) {
+        let changed = fs::metadata(file).and_then(|it| it.modified()).expect("a file");
+        assert_eq!(changed, SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+    }
+
+    #[test]
+    fn files_of_a_zip_are_as_old_as_it_says() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("a.zip");
+        let mut zip = zip::ZipWriter::new(File::create(&file).expect("made"));
+        let time = zip::DateTime::from_date_and_time(2001, 9, 9, 1, 46, 40).expect("a time");
+        let options = zip::write::SimpleFileOptions::default().last_modified_time(time);
+        zip.start_file("inside", options).and_then(|()| zip.finish()).expect("written");
+        unpack_file(&file).expect("unpacked");
+        check_age(&directory.path().join("inside"), 1_000_000_000);
     }
 }

@@ -13,7 +13,7 @@ use http::header::HeaderValue;
 use http::{Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Body, Incoming};
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use suppaftp::FtpError;
 use tokio::time::timeout;
 
@@ -160,8 +160,15 @@ fn login(uri: &Uri) -> Option<HeaderValue> {
     HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login))).ok()
 }
 
+/// Has what people write in addresses and must not be in one look as it must.
+pub(crate) fn escape(address: &str) -> String {
+    const FORBIDDEN: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+    utf8_percent_encode(address, FORBIDDEN).to_string()
+}
+
 /// Where a redirect leads; it may leave out scheme and host.
 pub(crate) fn follow(from: &Uri, location: &str) -> Result<Uri, DownloadError> {
+    let location = &escape(location);
     let scheme = from.scheme_str().unwrap_or("http");
     let host = from.authority().map_or("", |authority| authority.as_str());
     if location.starts_with("http://") || location.starts_with("https://") {
@@ -204,6 +211,7 @@ mod tests {
             ("http://x/y", "http://x/y"),
             ("//x/y", "https://x/y"),
             ("/y", "https://h:1/y"),
+            ("/a b%20", "https://h:1/a%20b%20"),
             ("y", "https://h:1/a/y"),
         ] {
             let uri = follow(&from, location).expect("valid");

@@ -102,7 +102,9 @@ impl Fetcher {
         if uris.is_empty() {
             return Ok(());
         }
-        let result = self.fetch_each(uris, sandbox, owner, cancelled).await;
+        let trim = |uri: &Uri| Uri { value: uri.value.trim_start().to_owned(), ..uri.clone() };
+        let uris: Vec<_> = uris.iter().map(trim).collect();
+        let result = self.fetch_each(&uris, sandbox, owner, cancelled).await;
         let count = if result.is_ok() { &self.counts.succeeded } else { &self.counts.failed };
         count.fetch_add(1, Ordering::Relaxed);
         if result.is_err() {
@@ -239,11 +241,13 @@ fn place(uri: &Uri, sandbox: &Path) -> Result<Inside, FetchError> {
 /// What a URI's file is called in the sandbox: its `output_file`, or its last segment.
 fn output_name(uri: &Uri) -> Result<PathBuf, FetchError> {
     if let Some(output) = &uri.output_file {
-        let path = Path::new(output);
-        let is_inside = !output.is_empty()
+        let path: PathBuf =
+            Path::new(output).components().filter(|it| *it != Component::CurDir).collect();
+        let is_inside = path.file_name().is_some()
             && path.components().all(|part| matches!(part, Component::Normal(_)));
-        let refused = || FetchError::Output { output: output.clone() };
-        return is_inside.then(|| path.to_owned()).ok_or_else(refused);
+        return is_inside
+            .then_some(path)
+            .ok_or_else(|| FetchError::Output { output: output.clone() });
     }
     let path = uri.value.split(['?', '#']).next().unwrap_or_default();
     let path = path.split_once("://").map_or(path, |(_, rest)| rest);
@@ -277,6 +281,7 @@ mod tests {
         assert_eq!(name("/a/b.txt", None), Some("b.txt".into()));
         assert_eq!(name("http://h/a/b.tar.gz?x=/y#z", None), Some("b.tar.gz".into()));
         assert_eq!(name("http://h/a", Some("d/e")), Some("d/e".into()));
+        assert_eq!(name("http://h/a", Some("./d")), Some("d".into()));
     }
 
     #[test]

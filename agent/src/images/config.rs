@@ -1,5 +1,6 @@
 //! What an image says of itself: its layers, and how it wants to be run.
 
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 /// How an image wants to be run, where a task says nothing else.
@@ -18,6 +19,9 @@ pub(crate) struct Runtime {
     /// `<user>[:<group>]`, each a name or a number.
     #[serde(deserialize_with = "or_nothing")]
     pub(crate) user: String,
+    /// A number, or a name with or without `SIG`.
+    #[serde(deserialize_with = "or_nothing")]
+    pub(crate) stop_signal: String,
 }
 
 /// What matters of an image's configuration.
@@ -61,6 +65,13 @@ impl Runtime {
         if first.is_empty() { Vec::new() } else { [first, rest].concat() }
     }
 
+    /// The signal by which it wants to be ended, if it names one of the standard ones.
+    pub(crate) fn stop_signal(&self) -> Option<i32> {
+        let name = format!("SIG{}", self.stop_signal.to_uppercase().trim_start_matches("SIG"));
+        let by_number = || Signal::try_from(self.stop_signal.parse::<i32>().ok()?).ok();
+        name.parse().ok().or_else(by_number).map(|signal| signal as i32)
+    }
+
     pub(crate) fn environment(&self) -> impl Iterator<Item = (String, String)> {
         let pairs = self.env.iter().filter_map(|variable| variable.split_once('='));
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -88,6 +99,14 @@ mod tests {
         check("", "sh -c", "a", "sh a");
         check("run", "x y", "", "run x y");
         check("run -q", "x y", "a b", "run -q a b");
+    }
+
+    #[test]
+    fn signals_have_names_and_numbers() {
+        let texts = ["SIGQUIT", "quit", "3", "", "SIGRTMIN+3"].map(str::to_owned);
+        let found =
+            texts.map(|stop_signal| Runtime { stop_signal, ..Runtime::default() }.stop_signal());
+        assert_eq!(found, [Some(3), Some(3), Some(3), None, None]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! From a fork to the container's own program: session, files, limits, user, exec.
 
 use std::convert::Infallible;
-use std::ffi::CString;
+use std::ffi::{CStr, CString};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -221,6 +221,9 @@ fn switch_to(user: &Credentials) -> nix::Result<()> {
     setuid(Uid::from_raw(user.user))
 }
 
+/// What runs a script that does not say what is to run it.
+const SHELL: &CStr = c"/bin/sh";
+
 /// Runs the program, which can make no other system calls than it may from here on.
 pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
     let home = home(spec);
@@ -239,17 +242,32 @@ pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
         .chain(&home)
         .map(|(name, value)| text(&format!("{name}={value}")))
         .collect::<Result<_, _>>()?;
-    let mut last = format!("cannot run '{name}': no such program in PATH");
+    let (mut last, mut closed) = (format!("cannot run '{name}': no such program in PATH"), None);
+    // as execvp(3), which Mesos calls
     for candidate in candidates(name, &spec.environment) {
         let path = text(&candidate.to_string_lossy())?;
         let Err(error) = execve(&path, &arguments, &environment);
-        let skipped = matches!(error, nix::Error::ENOENT | nix::Error::ENOTDIR);
         last = format!("cannot run '{}': {}", candidate.display(), error.desc());
-        if !skipped {
-            break;
+        match error {
+            nix::Error::EACCES if candidate.exists() => closed = Some(last.clone()),
+            nix::Error::ENOENT | nix::Error::ENOTDIR | nix::Error::EACCES => {}
+            nix::Error::ENOEXEC if is_text(&candidate) => {
+                let own = arguments.iter().skip(1).map(CString::as_c_str);
+                let words: Vec<_> = [SHELL, &path].into_iter().chain(own).collect();
+                let _ = execve(SHELL, &words, &environment);
+                return Err(last);
+            }
+            _ => return Err(last),
         }
     }
-    Err(last)
+    Err(closed.unwrap_or(last))
+}
+
+/// Whether a shell could make sense of a file. Of a program for another processor it would only say something confusing.
+fn is_text(file: &Path) -> bool {
+    let mut start = Vec::new();
+    File::open(file).and_then(|file| file.take(64).read_to_end(&mut start)).is_ok()
+        && !start.contains(&0)
 }
 
 /// The variable that programs in images count on, unless somebody has set it. This process has the image's files by now, and

@@ -119,6 +119,9 @@ pub(crate) struct Spec {
     pub(crate) limits: Vec<Limit>,
     /// The container is killed, and its exit marked so, when it runs for longer.
     pub(crate) max_completion_ms: Option<u64>,
+    /// The signal by which its program is asked to end; all of its processes get SIGTERM when unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stop_signal: Option<i32>,
     /// Grace of a kill that the shim decides on by itself.
     pub(crate) grace_ms: u64,
 }

@@ -190,10 +190,7 @@ impl Running {
                 tree::kill_all(self.supervisor.spec.tree.as_ref().filter(|_| is_again));
             }
         } else {
-            self.kill(
-                Killed::MaxCompletionTime,
-                Duration::from_millis(self.supervisor.spec.grace_ms),
-            );
+            self.kill(Killed::MaxCompletionTime, Duration::ZERO);
         }
     }
 
@@ -206,7 +203,10 @@ impl Running {
         self.killing = Some(Killing { reason, first: Instant::now(), grace, was_killed: false });
         // Without grace there is nothing to ask for: SIGKILL follows at once.
         if !grace.is_zero() {
-            tree::signal_all(Signal::SIGTERM);
+            match self.supervisor.spec.stop_signal {
+                Some(number) => self.signal_program(number),
+                None => tree::signal_all(Signal::SIGTERM),
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use tokio_util::sync::CancellationToken;
 
@@ -95,8 +96,16 @@ pub(super) fn unpack_zip(
             entry.by_ref().take(libc::PATH_MAX as u64).read_to_string(&mut to)?;
             target.link(&path, Path::new(&to))?;
         } else {
-            target.write_file(&path, entry, mode)?;
+            let changed = entry.last_modified().and_then(moment);
+            target.write_file(&path, entry, mode, changed)?;
         }
     }
     Ok(())
+}
+
+/// A zip does not say in which time zone it was made: UTC is taken.
+fn moment(time: zip::DateTime) -> Option<SystemTime> {
+    let day = format!("{}-{:02}-{:02}", time.year(), time.month(), time.day());
+    let text = format!("{day}T{:02}:{:02}:{:02}Z", time.hour(), time.minute(), time.second());
+    humantime::parse_rfc3339(&text).ok()
 }
