@@ -121,7 +121,7 @@ impl Pace {
 }
 
 async fn open(address: &str, web: &Web) -> Result<Opened, DownloadError> {
-    let uri: Uri = address.parse()?;
+    let uri: Uri = escape(address).parse()?;
     if uri.scheme_str() == Some("ftp") {
         return ftp::open(&uri).await;
     }
@@ -180,8 +180,16 @@ pub(crate) fn follow(from: &Uri, location: &str) -> Result<Uri, DownloadError> {
     if location.starts_with('/') {
         return Ok(format!("{scheme}://{host}{location}").parse()?);
     }
-    let directory = from.path().rsplit_once('/').map_or("", |(directory, _)| directory);
-    Ok(format!("{scheme}://{host}{directory}/{location}").parse()?)
+    // RFC 3986, 5.2: servers need not know what `..` means.
+    let mut directory = from.path().rsplit_once('/').map_or("", |(directory, _)| directory);
+    let mut rest = location.as_str();
+    while let Some((step @ ("." | ".."), below)) = rest.split_once('/') {
+        if step == ".." {
+            directory = directory.rsplit_once('/').map_or("", |(above, _)| above);
+        }
+        rest = below;
+    }
+    Ok(format!("{scheme}://{host}{directory}/{rest}").parse()?)
 }
 
 #[cfg(test)]
@@ -212,6 +220,7 @@ mod tests {
             ("//x/y", "https://x/y"),
             ("/y", "https://h:1/y"),
             ("/a b%20", "https://h:1/a%20b%20"),
+            ("./../../y/z", "https://h:1/y/z"),
             ("y", "https://h:1/a/y"),
         ] {
             let uri = follow(&from, location).expect("valid");
