@@ -250,15 +250,21 @@ async fn what_root_and_another_user_share_both_can_write_to() {
     other.command.as_mut().expect("a command").user = Some("nobody".to_owned());
     master.launch_group("pod", vec![other]).await;
     assert_eq!(end(&master, "other").await.state(), TaskFinished);
-    // What root has made by itself stays its own.
-    let own = sandbox(work.path(), "pod").join("shared/by/all/own");
-    std::fs::create_dir(&own).expect("made");
-    let mut thief = with_volume(task("thief", "! touch common/word"));
-    thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
-    let source = thief.container.as_mut().and_then(|it| it.volumes[0].source.as_mut());
-    source.and_then(|it| it.sandbox_path.as_mut()).expect("a path").path.push_str("/own");
-    master.launch_group("pod", vec![thief]).await;
-    assert_eq!(end(&master, "thief").await.state(), TaskFinished);
+    // What root has made by itself stays its own, and so does what it has closed.
+    let below = |mut task: v1::TaskInfo, name: &str| {
+        let source = task.container.as_mut().and_then(|it| it.volumes[0].source.as_mut());
+        source.and_then(|it| it.sandbox_path.as_mut()).expect("a path").path += name;
+        vec![task]
+    };
+    let closes = with_volume(task("closes", "chmod 711 common/; mkdir common/own"));
+    master.launch_group("pod", below(closes, "/closed")).await;
+    master.wait_state("closes", TaskFinished).await;
+    for (id, name) in [("closed", "/closed"), ("own", "/closed/own")] {
+        let mut thief = with_volume(task(id, "! touch common/word"));
+        thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+        master.launch_group("pod", below(thief, name)).await;
+        assert_eq!(end(&master, id).await.state(), TaskFinished, "{id}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,6 @@ use protocol::v1::resource::disk_info::source::Type;
 
 use super::du::{self, Measured};
 use super::share::Share;
-use super::usage::scalar;
 use super::volumes::Volume;
 use super::{
     Container, IsolateError, Isolator, Limitation, Limited, container_id, image_changes, sandbox,
@@ -123,20 +122,23 @@ impl Disk {
         for entry in all {
             let name = entry.file_name();
             let own = container_id::outermost(name.to_str().unwrap_or_default());
-            if !self
-                .containers()
-                .contains_key(&format!("{executor}{}{own}", container_id::SEPARATOR))
-            {
-                let bytes = du::measure(&entry.path()).map_or(0, |it| it.bytes);
-                *found.entry(own.to_owned()).or_default() += bytes;
+            let id = format!("{executor}{}{own}", container_id::SEPARATOR);
+            if !self.containers().contains_key(&id) {
+                // What cannot be measured now is taken off as it was before, or else not at all.
+                let bytes = du::measure(&entry.path()).map_or(u64::MAX, |it| it.bytes);
+                let sum = found.entry(own.to_owned()).or_default();
+                *sum = sum.saturating_add(bytes);
             }
         }
         let mut containers = self.containers();
         let Some(Known { left, .. }) = containers.get_mut(executor) else { return 0 };
-        let least = |(own, bytes): (_, u64)| {
-            *left.entry(own).and_modify(|it| *it = bytes.min(*it)).or_insert(bytes)
-        };
-        found.into_iter().map(least).sum()
+        // Those whose sandboxes have been removed are forgotten.
+        for (own, bytes) in &mut found {
+            *bytes = left.get(own).map_or(*bytes, |before| *before.min(bytes));
+        }
+        found.retain(|_, bytes| *bytes < u64::MAX);
+        *left = found;
+        left.values().sum()
     }
 
     /// What a container may have, and where. A default executor has no process by which it would be watched: the
@@ -298,14 +300,7 @@ impl Isolator for Disk {
     }
 
     fn release(&self, container_id: &str) {
-        let mut containers = self.containers();
-        let Some(known) = containers.remove(container_id) else { return };
-        let most = (scalar(&known.share.resources, "disk") * MEBIBYTE as f64) as u64;
-        // One that has asked for none had no limit.
-        let executor = container_id::parent(container_id).filter(|_| most > 0);
-        if let Some(executor) = executor.and_then(|id| containers.get_mut(id)) {
-            executor.left.insert(container_id::own(container_id).to_owned(), most);
-        }
+        self.containers().remove(container_id);
     }
 }
 

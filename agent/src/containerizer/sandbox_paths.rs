@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use nix::fcntl::AtFlags;
-use nix::sys::stat::fstatat;
+use nix::sys::stat::{fstat, fstatat};
 use protocol::v1;
 use protocol::v1::volume::Mode;
 use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
@@ -143,14 +143,20 @@ fn make_shared(
 ) -> io::Result<()> {
     static TURN: Mutex<()> = Mutex::new(());
     let _alone = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    // Root has to get past what was given away.
+    let user = user.filter(|user| user.user != 0);
     for (depth, name) in path.iter().enumerate() {
         let is_new = fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW).is_err();
         directory = open_below(directory, Path::new(name), user, depth == 0)?;
-        let itself = by_number(&directory);
-        match user.filter(|user| user.user != 0) {
+        let (itself, found) = (by_number(&directory), fstat(&directory)?);
+        // Root may have closed it, or given it to somebody.
+        let is_as_made = found.st_uid == 0 && found.st_mode & 0o7777 == 0o755;
+        match user {
             // Not every file system takes it.
             None if is_new => _ = setxattr(&itself, MADE_FOR_ROOT, &[], XattrFlags::empty()),
-            Some(user) if is_written && removexattr(&itself, MADE_FOR_ROOT).is_ok() => {
+            Some(user)
+                if is_written && is_as_made && removexattr(&itself, MADE_FOR_ROOT).is_ok() =>
+            {
                 chown(&itself, Some(user.user), Some(user.group))?;
             }
             _ => {}

@@ -102,6 +102,7 @@ fn unpack_into(target: &mut Target<'_>, name: &Path, file: File) -> Result<(), A
     }
     // Names lie about this, and some servers unpack what they send.
     let content: Box<dyn Read> = match file.fill_buf()? {
+        [] => return Err(io::Error::other("it is empty").into()),
         start if kind == Kind::File || start.starts_with(b"\x1f\x8b") => {
             Box::new(MultiGzDecoder::new(file))
         }
@@ -376,6 +377,8 @@ mod tests {
             let file = directory.path().join(name);
             fs::write(&file, b"no archive at all").expect("written");
             assert!(unpack_file(&file).is_err(), "{name}");
+            fs::write(&file, b"").expect("written");
+            assert!(unpack_file(&file).is_err(), "{name} is empty");
         }
         let plain = directory.path().join("a.txt");
         fs::write(&plain, b"text").expect("written");

@@ -1,5 +1,6 @@
 //! Who asks this agent for what, and what he may have (surface 30).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
@@ -8,6 +9,7 @@ use protocol::access::{
 };
 use protocol::files::FileError;
 use protocol::v1::agent::call::LaunchContainer;
+use protocol::v1::secret::Reference;
 use protocol::v1::{CommandInfo, FrameworkInfo};
 
 use super::Api;
@@ -155,31 +157,16 @@ impl Asker {
         launch: &LaunchContainer,
     ) -> Result<(), Box<Reply>> {
         let Self::Executor(claims) = self else { return Ok(()) };
-        let mut wanted = references(launch.command.as_ref(), launch.container.as_ref());
+        let wanted = references(launch.command.as_ref(), launch.container.as_ref());
         if wanted.is_empty() {
             return Ok(());
         }
         let (framework_id, executor_id) = (claims.framework.clone(), claims.executor.clone());
-        let (known, key) = (api.known.read(), ExecutorKey { framework_id, executor_id });
-        let own = known
-            .state
-            .executors
-            .get(&key)
-            .map(|it| (it.info.command.as_ref(), it.info.container.as_ref()));
-        let of_tasks = known.state.unfinished_of(&key).flat_map(|task| {
-            let health = task.health_check.as_ref().and_then(|check| check.command.as_ref());
-            let general =
-                task.check.as_ref().and_then(|check| Some(&check.command.as_ref()?.command));
-            [(task.command.as_ref(), task.container.as_ref()), (health, None), (general, None)]
-        });
-        for given in
-            own.into_iter().chain(of_tasks).flat_map(|(command, info)| references(command, info))
-        {
-            wanted.retain(|reference| *reference != given);
-        }
+        let given = secrets_of(&api.known.read(), &ExecutorKey { framework_id, executor_id });
         let why =
             |name| format!("Neither the executor nor one of its tasks has the secret '{name}'");
-        wanted.first().map_or(Ok(()), |foreign| Err(Box::new(forbidden(why(&foreign.name)))))
+        let foreign = wanted.iter().find(|reference| !given.contains(reference));
+        foreign.map_or(Ok(()), |foreign| Err(Box::new(forbidden(why(&foreign.name)))))
     }
 
     /// Refuses him what he may not do with a container, by who runs it; with a new one, also by who runs what it is to
@@ -232,6 +219,18 @@ impl Asker {
             Use::Output => check(Action::AttachContainersOutput),
         }
     }
+}
+
+/// The secrets that a framework has named for an executor and its tasks.
+fn secrets_of(known: &Known, key: &ExecutorKey) -> HashSet<Reference> {
+    let executor = known.state.executors.get(key);
+    let own = executor.map(|it| (it.info.command.as_ref(), it.info.container.as_ref()));
+    let of_tasks = known.state.unfinished_of(key).flat_map(|task| {
+        let health = task.health_check.as_ref().and_then(|check| check.command.as_ref());
+        let general = task.check.as_ref().and_then(|check| Some(&check.command.as_ref()?.command));
+        [(task.command.as_ref(), task.container.as_ref()), (health, None), (general, None)]
+    });
+    own.into_iter().chain(of_tasks).flat_map(|(command, info)| references(command, info)).collect()
 }
 
 /// As whom a container runs; one that is not known would run as its host does, and outside of any as root.

@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::{OwnedFd, RawFd};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -265,9 +266,11 @@ pub(super) fn execute(spec: &Spec) -> Result<Infallible, String> {
 
 /// Whether a shell could make sense of a file. Of a program for another processor it would only say something confusing.
 fn is_text(file: &Path) -> bool {
+    // By now something may be in its place that would be waited for.
+    let file =
+        File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(file);
     let mut start = Vec::new();
-    File::open(file).and_then(|file| file.take(64).read_to_end(&mut start)).is_ok()
-        && !start.contains(&0)
+    file.and_then(|file| file.take(64).read_to_end(&mut start)).is_ok() && !start.contains(&0)
 }
 
 /// The variable that programs in images count on, unless somebody has set it. This process has the image's files by now, and
