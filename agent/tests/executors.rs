@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::support::cgroups::{can_be_had, holding, read};
 use crate::support::executor::{call, connect, custom, say, subscribe, update};
-use crate::support::http::{post, send};
+use crate::support::http::{get, post, send};
 use crate::support::session::{self, with_limits};
 use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, connected, poll, task};
 
@@ -496,4 +496,32 @@ async fn an_executor_speaks_for_its_own_tasks_alone() {
     assert_eq!(say(update("neighbour", "TASK_FINISHED"), 0), 403);
     assert_eq!(say(update("own", "TASK_RUNNING"), 4 << 20), 400);
     assert_eq!(master.heard.lock().expect("heard").states("neighbour").last(), Some(&TaskRunning));
+}
+
+/// semantics 253, 257
+#[tokio::test(flavor = "multi_thread")]
+async fn an_executor_that_has_left_its_stream_has_last_words_and_its_grace() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), &["--executor_shutdown_grace_period=1hrs"]).await;
+    master.launch(custom("t", "exec sleep 1000")).await;
+    connect(&agent, &json!({})).expect("LAUNCH");
+    // Messages that find no stream are counted.
+    let (framework_id, executor_id) = (FRAMEWORK.to_owned(), "e".to_owned());
+    while get(agent.port, "/metrics/snapshot").json()["slave/invalid_framework_messages"] == 0.0 {
+        let (framework_id, executor_id) = (framework_id.clone(), executor_id.clone());
+        let message = FrameworkMessage { framework_id, executor_id, ..Default::default() };
+        master.say(to_agent::Message::FrameworkMessage(message)).await;
+    }
+    let index = master.next_index();
+    master
+        .say(to_agent::Message::ShutdownExecutor(ShutdownExecutor {
+            framework_id,
+            executor_id,
+            index,
+        }))
+        .await;
+    master.wait_for("a confirmation", |heard| (heard.confirmed >= index).then_some(())).await;
+    let last = call("UPDATE", &json!({ "update": { "status": update("t", "TASK_FINISHED").0 } }));
+    assert_eq!(post(agent.port, "/api/v1/executor", &last).status, 202);
+    master.wait_state("t", TaskFinished).await;
 }

@@ -67,10 +67,11 @@ impl Turn<'_> {
         if known.is_none_or(|executor| executor.has_ended || !executor.is_custom()) {
             return Answer::Invalid("Executor cannot be found");
         }
-        let has_stream = self.live.executors.get(key).is_some_and(|live| live.stream.is_some());
+        // One that has left its stream may still have last words.
+        let has_subscribed = self.live.executors.get(key).is_some_and(|live| live.has_subscribed);
         match ask {
             Ask::Subscribe(subscribe) => self.subscribe(key, subscribe),
-            _ if !has_stream => Answer::Forbidden("Executor is not subscribed"),
+            _ if !has_subscribed => Answer::Forbidden("Executor is not subscribed"),
             Ask::Update(status) => {
                 let refused = self.refuse_update(key, &status);
                 refused.unwrap_or_else(|| {

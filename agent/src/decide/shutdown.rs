@@ -96,17 +96,16 @@ impl Turn<'_> {
             return;
         }
         let live = self.live.executors.entry(key.clone()).or_default();
-        match live.stream.clone() {
-            Some(stream) => {
-                let event =
-                    ExecutorEvent { r#type: Some(Type::Shutdown.into()), ..Default::default() };
-                self.tell(key, &stream, event);
-                let timer = Timer::Shutdown { executor: key.clone(), container_id };
-                self.live.timers.set(self.now + grace, timer);
-            }
+        if !live.has_subscribed {
             // It would not hear of it; one that is being launched is not started.
-            None => self.effect(Effect::Kill { container_id, grace: Duration::ZERO }),
+            return self.effect(Effect::Kill { container_id, grace: Duration::ZERO });
         }
+        if let Some(stream) = live.stream.clone() {
+            let event = ExecutorEvent { r#type: Some(Type::Shutdown.into()), ..Default::default() };
+            self.tell(key, &stream, event);
+        }
+        let timer = Timer::Shutdown { executor: key.clone(), container_id };
+        self.live.timers.set(self.now + grace, timer);
     }
 
     /// An executor whose tasks were all killed before it got any is not needed (semantics 256).
