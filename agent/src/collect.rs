@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use nix::sys::statvfs::statvfs;
 use tokio::time::sleep;
 
+use crate::checkpoint::state::Executor;
 use crate::config::Config;
 use crate::containerizer::guest::remove_sandbox;
 use crate::containerizer::sandbox::{self, LATEST, STANDALONE};
@@ -44,7 +45,10 @@ pub(crate) async fn run(config: &Config, known: Shared, counts: Arc<Counts>) {
         let (counts, known) = (Arc::clone(&counts), known.clone());
         let look = move || {
             let nested = if with_clients { nested(&known) } else { Vec::new() };
-            let count = collect_nested(&runtime_dir, nested, age, &counts);
+            let mut count = collect_nested(&runtime_dir, nested, age, &counts);
+            if with_clients {
+                count += collect_of_groups(&work_dir, &known, age, &counts);
+            }
             Ok(count + collect(&work_dir, || used(&known, with_clients), age, &counts)?)
         };
         match tokio::task::spawn_blocking(look).await {
@@ -125,20 +129,56 @@ fn collect_nested(
         let Some(sandbox) = own.or(inside) else { continue };
         let Ok(opened) = file_system::open(&sandbox) else { continue };
         let place = file_system::by_number(&opened).join(".");
-        if !has_ended {
+        if has_ended {
+            count += u64::from(remove_if_old(&sandbox, &place, age, counts));
+        } else {
             touch(&place);
-        } else if age_of(&place).is_some_and(|old| old >= age) {
-            match remove_sandbox(&sandbox) {
-                Ok(()) => count += 1,
-                Err(error) => {
-                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
-                    counts.failed.fetch_add(1, Ordering::Relaxed);
-                }
-            }
         }
     }
     counts.succeeded.fetch_add(count, Ordering::Relaxed);
     count
+}
+
+/// The same for those of tasks that have ended while their default executor goes on, with the links to them.
+fn collect_of_groups(work_dir: &Path, known: &Shared, age: Duration, counts: &Counts) -> u64 {
+    let executors: Vec<_> = {
+        let state = &known.read().state;
+        let running = state.executors.iter().filter(|(_, it)| it.is_default() && !it.has_ended);
+        let place = |key, id| sandbox::path(work_dir, state.agent_id(), key, id);
+        running.map(|(key, it)| (key.clone(), place(key, &it.container_id))).collect()
+    };
+    let mut count = 0;
+    for (key, whole) in executors {
+        let sandboxes = entries(&whole.join("containers")).unwrap_or_default();
+        // Asked last: a container is known before it has a sandbox.
+        let running = known.read().state.executors.get(&key).map(Executor::running_containers);
+        let running: BTreeSet<_> =
+            running.iter().flatten().map(|id| container_id::own(id)).collect();
+        for sandbox in sandboxes {
+            let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
+            if running.contains(container_id::outermost(&name)) {
+                touch(&sandbox);
+            } else {
+                count += u64::from(remove_if_old(&sandbox, &sandbox, age, counts));
+            }
+        }
+        let links = entries(&whole.join("tasks")).unwrap_or_default();
+        for link in links.iter().filter(|link| !link.exists()) {
+            let _ = fs::remove_file(link);
+        }
+    }
+    counts.succeeded.fetch_add(count, Ordering::Relaxed);
+    count
+}
+
+/// Whether a sandbox, whose age is that of `place`, is removed.
+fn remove_if_old(sandbox: &Path, place: &Path, age: Duration, counts: &Counts) -> bool {
+    let failed = |error: &io::Error| {
+        tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
+        counts.failed.fetch_add(1, Ordering::Relaxed);
+    };
+    age_of(place).is_some_and(|old| old >= age)
+        && remove_sandbox(sandbox).inspect_err(failed).is_ok()
 }
 
 /// Removes sandboxes older than `age` that are not `used`; how many. One that cannot be removed is tried again at the

@@ -279,6 +279,7 @@ fn settings(config: &Config, address: SocketAddr, limited: Vec<&'static str>) ->
         reregistration_timeout: config.executors.executor_reregistration_timeout,
         shutdown_grace: config.executors.executor_shutdown_grace_period,
         recovery_timeout: config.executors.recovery_timeout,
+        environment: config.executors.environment(),
         session_id: Uuid::new_v4().to_string(),
         tokens: None,
         acls: config.access.operators.acls.clone().map(Arc::new),

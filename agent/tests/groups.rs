@@ -14,7 +14,7 @@ use crate::support;
 use crate::support::containers::{can_make_namespaces, in_container, statistics};
 use crate::support::http::{get, post};
 use crate::support::outcome::end;
-use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, poll, task};
+use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, poll, session, task};
 
 /// A master and an agent that has registered with it.
 async fn connected(work: &Path) -> (FakeMaster, AgentProcess) {
@@ -380,4 +380,36 @@ async fn a_group_that_cannot_run_here_is_refused_whole() {
     master.launch(alone).await;
     assert_eq!(master.wait_state("c", TaskDropped).await.reason(), Reason::TaskInvalid);
     assert_eq!(states(&master, "plain"), [TaskStarting, TaskRunning]);
+}
+
+/// semantics 281, 282
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_signal_the_container_of_a_task_and_hear_its_end() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let collects =
+        ["--gc_non_executor_container_sandboxes", "--gc_delay=0secs", "--disk_watch_interval=20ms"];
+    let variables = r#"--executor_environment_variables={"CODE":"7"}"#;
+    let (master, agent) =
+        support::connected(work.path(), &[&collects[..], &[variables]].concat()).await;
+    master.launch_group("pod", vec![task("stays", "exec sleep 1000")]).await;
+    let script = "trap 'exit $CODE' HUP; touch ready; while :; do sleep 0.05; done";
+    master.launch_group("pod", vec![task("t", script)]).await;
+    let status = master.wait_state("t", TaskRunning).await.container_status;
+    let id = status.and_then(|status| status.container_id).expect("a container");
+    let path = [&*id.parent.as_ref().expect("an executor").value, &id.value];
+    let whole = sandbox(work.path(), "pod");
+    poll("trap", || whole.join("tasks/t/ready").exists().then_some(()));
+    assert_eq!(session::call(agent.port, "REMOVE_CONTAINER", &path, json!({})).status, 500);
+    assert_eq!(
+        session::call(agent.port, "KILL_CONTAINER", &path, json!({ "signal": 1 })).status,
+        200
+    );
+    for _ in 0..2 {
+        assert_eq!(session::wait(agent.port, &path), Some(7 << 8));
+    }
+    poll("the end of its sandbox", || (!whole.join("tasks/t").is_symlink()).then_some(()));
+    assert!(
+        whole.join("tasks/stays/stdout").exists()
+            && !whole.join("containers").join(&id.value).exists()
+    );
 }

@@ -15,7 +15,7 @@ use crate::support::busybox::{BUSYBOX, image, save};
 use crate::support::containers::{can_make_namespaces, in_container, sandbox};
 use crate::support::networks::{Bridge, can_be_had, network};
 use crate::support::session::{Output, call, wait, with_limits};
-use crate::support::{AgentProcess, FakeMaster, poll, task};
+use crate::support::{AgentProcess, FakeMaster, executor, poll, task};
 
 /// A master, an agent with one task, and that one's container.
 async fn with_host(
@@ -404,5 +404,43 @@ async fn clients_have_no_volumes_made_of_what_they_name() {
         let launch = json!({ "command": { "value": "true" }, "resources": [disk] });
         let answer = call(agent.port, "LAUNCH_CONTAINER", path, launch);
         assert!(answer.text().contains("no persistent volumes"), "{}", answer.text());
+    }
+}
+
+/// semantics 199
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_in_a_container_of_its_executors_is_told_to_be_where_that_is() {
+    if !can_be_had() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let bridge = Bridge::new();
+    let (master, agent) = bridge.connected(work.path()).await;
+    master.launch(executor::custom("t", "exec sleep 1000")).await;
+    let _stream = executor::connect(&agent, &json!({}));
+    let host = poll("its sandbox", || fs::read_link(sandbox(work.path(), "e")).ok());
+    let path = [host.to_str().expect("text"), "own"];
+    let launched = || launch(agent.port, &path, "exec sleep 1000", &network(&json!({}))).status;
+    poll("an executor that runs", || (launched() == 200).then_some(()));
+    let (mut status, _) = executor::update("t", "TASK_RUNNING");
+    status["container_status"] = json!({ "container_id": support::session::container(&path) });
+    let update = executor::call("UPDATE", &json!({ "update": { "status": status } }));
+    support::http::post(agent.port, "/api/v1/executor", &update);
+    let told = master.wait_state("t", TaskRunning).await.container_status.expect("a container");
+    assert!(
+        told.network_infos[0].ip_addresses[0].ip_address().starts_with(&bridge.subnet),
+        "{told:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_container_that_has_ended_is_launched_again() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (_master, agent) = support::connected(work.path(), &[]).await;
+    for code in [1, 2] {
+        let mut launch = with_limits(&format!("exit {code}"));
+        launch["container"].take();
+        assert_eq!(call(agent.port, "LAUNCH_CONTAINER", &["daemon"], launch).status, 200);
+        assert_eq!(wait(agent.port, &["daemon"]), Some(code << 8));
     }
 }

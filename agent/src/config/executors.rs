@@ -1,5 +1,6 @@
 //! Flags about executors.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -48,6 +49,10 @@ pub struct ExecutorFlags {
     )]
     pub recovery_timeout: Duration,
 
+    /// Variables for all executors and tasks, as an object of JSON: {"TZ":"UTC"}. Their own and their images' count more
+    #[arg(long, env = "MESOLITH_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON", value_parser = parse_variables)]
+    pub executor_environment_variables: Option<BTreeMap<String, String>>,
+
     /// Whether executors can reach the agent by a Unix socket, too
     #[arg(long, env = "MESOLITH_HTTP_EXECUTOR_DOMAIN_SOCKETS",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
@@ -67,7 +72,17 @@ fn parse_reregistration(text: &str) -> Result<Duration, String> {
     Ok(duration)
 }
 
+fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let read = text.strip_prefix("file://").map(std::fs::read_to_string).transpose();
+    let read = read.map_err(|error| format!("cannot read it: {error}"))?;
+    serde_json::from_str(read.as_deref().unwrap_or(text)).map_err(|error| error.to_string())
+}
+
 impl ExecutorFlags {
+    pub(crate) fn environment(&self) -> Vec<(String, String)> {
+        self.executor_environment_variables.clone().into_iter().flatten().collect()
+    }
+
     /// The socket for executors, if there is to be one.
     pub(crate) fn socket(&self, work_dir: &Path) -> Option<PathBuf> {
         let location = self.domain_socket_location.clone();
@@ -88,6 +103,10 @@ impl ExecutorFlags {
         let durations = durations.map(|(name, value)| (name, duration_text::format(value)));
         let is_on = self.http_executor_domain_sockets.to_string();
         let sockets = [("http_executor_domain_sockets", is_on)];
-        durations.into_iter().chain(sockets).chain(location).collect()
+        // Their values may be passwords, such as that of a proxy.
+        let variables = self.executor_environment_variables.as_ref();
+        let names = variables.map(|it| it.keys().cloned().collect::<Vec<_>>().join(","));
+        let names = names.map(|names| ("executor_environment_variables", names));
+        durations.into_iter().chain(sockets).chain(location).chain(names).collect()
     }
 }

@@ -35,7 +35,7 @@ pub struct GcFlags {
     )]
     pub disk_watch_interval: Duration,
 
-    /// Whether the sandboxes of ended containers go, too, that clients launched and have not removed
+    /// Whether the sandboxes of ended containers go, too, that clients launched and have not removed, or whose default executor goes on
     #[arg(long, env = "MESOLITH_GC_NON_EXECUTOR_CONTAINER_SANDBOXES")]
     pub gc_non_executor_container_sandboxes: bool,
 }

@@ -297,7 +297,7 @@ pub(crate) mod tests {
              --load_threshold_15min 1 --ssl_cert_file /c --ssl_key_file /k --ssl_ca_file /a \
              --ssl_enabled true --ssl_support_downgrade --ssl_require_client_cert --isolation cgroups/cpu --launcher posix \
              --default_container_shm_size 64MB --fetcher_cache_dir /f --domain_socket_location /x/y \
-             --recover reconnect --hadoop_home /h --docker_config {} --image_gc_config {} \
+             --recover reconnect --executor_environment_variables {} --hadoop_home /h --docker_config {} --image_gc_config {} \
              --image_provisioner_backend bind \
              --max_stdout_size 1MB --max_stderr_size 1MB --secret_resolver /r --jwt_secret_key /j \
              --credential /i --http_credentials /h --acls {} \

@@ -8,6 +8,7 @@ use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;
 
 use super::ended::{command_ended, executor_ended, not_launched, overstepped};
+use super::guest::end_of;
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Timer, Verdict};
 use super::status::News;
@@ -73,6 +74,7 @@ impl Turn<'_> {
             shutdown_grace: self.shutdown_grace(executor),
             recovery_timeout: self.settings.recovery_timeout,
         });
+        environment.extend(self.settings.environment.iter().cloned());
         if task_key.is_none() {
             environment.extend(self.token(key, container_id));
             let socket = self.settings.socket.as_ref();
@@ -239,7 +241,11 @@ impl Turn<'_> {
             Some(task) => self.end_task(key, &task, &verdict),
             None => self.end_tasks(key, &verdict),
         }
-        self.container_ended(key, container_id, UNKNOWN_STATUS);
+        self.container_ended(
+            key,
+            container_id,
+            &Exit { failure: Some(verdict.message), ..given_up },
+        );
     }
 
     pub(super) fn container_exited(&mut self, key: &ExecutorKey, container_id: &str, exit: &Exit) {
@@ -262,18 +268,19 @@ impl Turn<'_> {
             let verdict = given.unwrap_or_else(|| executor_ended(exit));
             self.end_tasks(key, &verdict);
         }
-        self.container_ended(key, container_id, exit.status.unwrap_or(UNKNOWN_STATUS));
+        self.container_ended(key, container_id, exit);
     }
 
     /// A container is gone, and with it its executor, unless that has others.
-    fn container_ended(&mut self, key: &ExecutorKey, container_id: &str, status: i32) {
+    fn container_ended(&mut self, key: &ExecutorKey, container_id: &str, exit: &Exit) {
+        self.tell_end(key, container_id, end_of(exit));
         self.live.containers.remove(container_id);
         self.end_guests_in(container_id);
         self.clean_up(container_id.to_owned());
         if self.state.executors.get(key).is_some_and(Executor::is_default) {
             self.task_container_ended(key, container_id);
         } else {
-            self.end_executor(key, status);
+            self.end_executor(key, exit.status.unwrap_or(UNKNOWN_STATUS));
         }
     }
 

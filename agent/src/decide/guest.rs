@@ -64,8 +64,13 @@ impl Turn<'_> {
         let has_ended = guest.is_some_and(|guest| guest.end.is_some());
         let answer = match (call, guest) {
             (GuestCall::Launch { launch, owner }, _) => {
+                // Who keeps a daemon running launches and waits in turn, and removes nothing.
+                if has_ended && container_id::parent(&id).is_none() && !self.is_going(&id) {
+                    self.discard(id.clone(), true, None);
+                }
                 return self.launch_guest(&id, *launch, owner, reply);
             }
+            (call, None) if self.is_of_group(&id) => return self.group_call(id, &call, reply),
             // Who did not hear that it was removed says so again.
             (GuestCall::Remove, None) if self.has_host(&id) => GuestAnswer::Done,
             (_, None) => GuestAnswer::IsUnknown,
@@ -73,11 +78,7 @@ impl Turn<'_> {
                 GuestAnswer::Ended(Box::new(end.0.clone()))
             }
             (GuestCall::Wait, Some(_)) => {
-                let waiting = &mut self.live.guests.entry(id).or_default().waiting;
-                if waiting.len().is_power_of_two() {
-                    waiting.retain(|client| !client.is_closed());
-                }
-                return waiting.push(reply);
+                return add_waiting(&mut self.live.guests.entry(id).or_default().waiting, reply);
             }
             (GuestCall::Kill { .. }, _) if has_ended => GuestAnswer::IsUnknown,
             (GuestCall::Kill { signal }, _) => {
@@ -362,6 +363,14 @@ impl Turn<'_> {
     }
 }
 
+/// Adds a client to those who wait for an end, and now and then forgets those who have left.
+pub(super) fn add_waiting(waiting: &mut Vec<Reply>, reply: Reply) {
+    if waiting.len().is_power_of_two() {
+        waiting.retain(|client| !client.is_closed());
+    }
+    waiting.push(reply);
+}
+
 /// Whether a container is held to what it asked for, and not only to what that has in which it lives.
 fn has_limits(id: &str, launch: &LaunchContainer) -> bool {
     let linux = launch.container.as_ref().and_then(|info| info.linux_info.as_ref());
@@ -375,7 +384,7 @@ fn share(launch: &LaunchContainer) -> Share {
 }
 
 /// How a container ended, as clients see it: what is not its program's doing has words.
-fn end_of(exit: &Exit) -> WaitContainer {
+pub(super) fn end_of(exit: &Exit) -> WaitContainer {
     let is_lost = exit.status.is_none();
     let verdict =
         overstepped(exit, TaskState::TaskFailed).or_else(|| is_lost.then(|| executor_ended(exit)));

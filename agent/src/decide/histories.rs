@@ -182,6 +182,7 @@ impl World {
 pub(super) fn settings() -> Settings {
     let second = Duration::from_secs(1);
     Settings {
+        environment: Vec::new(),
         limited: vec!["mem"],
         work_dir: PathBuf::from("/w"),
         ip: "127.0.0.1".to_owned(),

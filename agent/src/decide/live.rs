@@ -1,11 +1,12 @@
 //! What the agent knows only while it runs: streams, timers, updates on their way.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::agents::{Draining, Resources};
 use protocol::v1;
+use protocol::v1::agent::response::WaitContainer;
 use protocol::v1::executor;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -91,6 +92,8 @@ pub(crate) struct LiveContainer {
     pub(crate) kill_at_start: Option<Duration>,
     /// What the checks of its task found.
     pub(crate) checked: Checked,
+    /// Clients who wait for its end.
+    pub(super) waiting: Vec<Reply>,
 }
 
 /// One container of a client while it runs or is being made.
@@ -121,6 +124,8 @@ pub(crate) struct LiveExecutor {
     /// Why its tasks failed, when the agent ended it.
     pub(crate) verdict: Option<Verdict>,
     pub(super) volumes: LiveVolumes,
+    /// How the last containers of its tasks have ended, the newest first.
+    pub(super) ends: VecDeque<(String, WaitContainer)>,
 }
 
 impl LiveExecutor {

@@ -10,6 +10,7 @@ mod container;
 mod discard;
 mod ended;
 mod group;
+mod group_call;
 pub(crate) mod guest;
 #[cfg(test)]
 mod histories;
@@ -76,6 +77,8 @@ pub(crate) struct Settings {
     pub(crate) reregistration_timeout: Duration,
     pub(crate) shutdown_grace: Duration,
     pub(crate) recovery_timeout: Duration,
+    /// Variables that all executors and tasks have.
+    pub(crate) environment: Vec<(String, String)>,
     pub(crate) session_id: String,
     /// Resources of which containers get no more than they are to: tasks may have limits for these.
     pub(crate) limited: Vec<&'static str>,

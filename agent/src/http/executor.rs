@@ -25,8 +25,9 @@ use super::Api;
 use super::access::Asker;
 use super::reply::{self, Reply};
 use super::request::{self, Streams};
+use super::views::{self, RunningContainer};
 use crate::checkpoint::state::ExecutorKey;
-use crate::containerizer::sandbox;
+use crate::containerizer::{container_id, sandbox};
 use crate::decide::{Answer, Ask, ExecutorCall, Input};
 use crate::tokens::Claims;
 
@@ -59,7 +60,7 @@ pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>)
     if posted.call.r#type == Some(call::Type::Heartbeat.into()) {
         return reply::accepted();
     }
-    let call = match validate(posted.call) {
+    let mut call = match validate(posted.call) {
         Ok(Some(call)) => call,
         Ok(None) => return reply::not_implemented(),
         Err(problem) => {
@@ -70,6 +71,11 @@ pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>)
     if matches!(asker, Asker::Executor(claims) if !is_its_own(api, &executor, claims)) {
         return reply::text(StatusCode::FORBIDDEN, "The token is another executor's");
     }
+    if let Ask::Update(status) = &mut call.ask
+        && let Some(said) = &mut status.container_status
+    {
+        locate(api, &executor, said).await;
+    }
     let subscribes = matches!(&call.ask, Ask::Subscribe(_));
     let _turn = OptionFuture::from(subscribes.then(|| SUBSCRIPTIONS.acquire())).await;
     let (reply, answer) = oneshot::channel();
@@ -77,6 +83,25 @@ pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>)
     match (sent, answer.await) {
         (Ok(()), Ok(answer)) => respond(api, executor, answer, posted.answer_as, leave),
         _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is ending"),
+    }
+}
+
+/// Adds where a container is that an executor has launched in its own and says that a task runs in (semantics 199).
+async fn locate(api: &Api, key: &ExecutorKey, said: &mut v1::ContainerStatus) {
+    let Some(Ok(id)) = said.container_id.as_ref().map(container_id::from_wire) else { return };
+    let pid = {
+        let known = api.known.read();
+        let own = known.state.executors.get(key).map(|executor| &executor.container_id);
+        own.filter(|own| **own != id && container_id::belongs(&id, own))
+            .and_then(|_| views::pid(&known, &id))
+    };
+    if pid.is_some() {
+        let container = RunningContainer { container_id: id, pid, ..RunningContainer::default() };
+        let found = views::status(api, &container).await;
+        said.executor_pid = said.executor_pid.or(pid);
+        if said.network_infos.is_empty() {
+            said.network_infos = found.network_infos;
+        }
     }
 }
 

@@ -84,7 +84,7 @@ fn all_running(known: &Known, asker: &Asker, shown: Shown) -> Vec<RunningContain
     running(known, asker).into_iter().chain(alone).flat_map(with_nested).collect()
 }
 
-fn pid(known: &Known, container_id: &str) -> Option<u32> {
+pub(super) fn pid(known: &Known, container_id: &str) -> Option<u32> {
     let of_task = known.live.containers.get(container_id).map(|live| live.process);
     let of_client = || known.live.guests.get(container_id).map(|live| live.process);
     Some(of_task.or_else(of_client)??.pid as u32)
