@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -129,10 +130,16 @@ fn collect_nested(
         let Some(sandbox) = own.or(inside) else { continue };
         let Ok(opened) = file_system::open(&sandbox) else { continue };
         let place = file_system::by_number(&opened).join(".");
-        if has_ended {
-            count += u64::from(remove_if_old(&sandbox, &place, age, counts));
-        } else {
+        if !has_ended {
             touch(&place);
+        } else if is_old(&place, age) {
+            match remove_sandbox(&sandbox) {
+                Ok(()) => count += 1,
+                Err(error) => {
+                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
+                    counts.failed.fetch_add(1, Ordering::Relaxed);
+                }
+            }
         }
     }
     counts.succeeded.fetch_add(count, Ordering::Relaxed);
@@ -149,20 +156,23 @@ fn collect_of_groups(work_dir: &Path, known: &Shared, age: Duration, counts: &Co
     };
     let mut count = 0;
     for (key, whole) in executors {
-        let sandboxes = entries(&whole.join("containers")).unwrap_or_default();
+        let open = |name| file_system::open(&whole.join(name));
+        let (Ok(containers), Ok(tasks)) = (open("containers"), open("tasks")) else { continue };
+        let sandboxes = entries(&file_system::by_number(&containers)).unwrap_or_default();
         // Asked last: a container is known before it has a sandbox.
         let running = known.read().state.executors.get(&key).map(Executor::running_containers);
         let running: BTreeSet<_> =
             running.iter().flatten().map(|id| container_id::own(id)).collect();
         for sandbox in sandboxes {
             let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
-            if running.contains(container_id::outermost(&name)) {
+            // The guests of a task that runs have ages of their own.
+            if running.contains(&*name) {
                 touch(&sandbox);
-            } else {
-                count += u64::from(remove_if_old(&sandbox, &sandbox, age, counts));
+            } else if !running.contains(container_id::outermost(&name)) && is_old(&sandbox, age) {
+                count += u64::from(remove_old(&sandbox, counts));
             }
         }
-        let links = entries(&whole.join("tasks")).unwrap_or_default();
+        let links = entries(&file_system::by_number(&tasks)).unwrap_or_default();
         for link in links.iter().filter(|link| !link.exists()) {
             let _ = fs::remove_file(link);
         }
@@ -171,21 +181,29 @@ fn collect_of_groups(work_dir: &Path, known: &Shared, age: Duration, counts: &Co
     count
 }
 
-/// Whether a sandbox, whose age is that of `place`, is removed.
-fn remove_if_old(sandbox: &Path, place: &Path, age: Duration, counts: &Counts) -> bool {
-    let failed = |error: &io::Error| {
-        tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
-        counts.failed.fetch_add(1, Ordering::Relaxed);
-    };
-    age_of(place).is_some_and(|old| old >= age)
-        && remove_sandbox(sandbox).inspect_err(failed).is_ok()
+/// The age of one that has none begins now.
+fn is_old(sandbox: &Path, age: Duration) -> bool {
+    let old = age_of(sandbox);
+    if old.is_none() {
+        touch(sandbox);
+    }
+    old.is_some_and(|old| old >= age)
+}
+
+/// Whether all of it is gone. What is left is as old as before.
+fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
+    let Err(error) = remove_within(sandbox, REMOVAL_LIMIT) else { return true };
+    set_modified(sandbox, UNIX_EPOCH);
+    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
+    counts.failed.fetch_add(1, Ordering::Relaxed);
+    false
 }
 
 /// Removes sandboxes older than `age` that are not `used`; how many. One that cannot be removed is tried again at the
 /// next look.
 fn collect(
     work_dir: &Path,
-    used: impl FnOnce() -> BTreeSet<String>,
+    used: impl Fn() -> BTreeSet<String>,
     age: Duration,
     counts: &Counts,
 ) -> io::Result<u64> {
@@ -197,30 +215,21 @@ fn collect(
     let found = found.into_iter().map(|runs| Ok((entries(&runs)?, runs)));
     let found = found.collect::<io::Result<Vec<_>>>()?;
     // Asked last: a container is known before it has a sandbox.
-    let used = used();
+    let at_first = used();
     for (sandboxes, runs) in found {
+        // Only clients use an id twice.
+        let is_back = |id: &str| runs.ends_with(STANDALONE) && used().contains(id);
         for sandbox in sandboxes {
-            let name = sandbox.file_name().unwrap_or_default();
+            let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
             if name == LATEST {
                 continue;
             }
-            if used.contains(&*name.to_string_lossy()) {
+            if at_first.contains(&*name) {
                 touch(&sandbox);
-                continue;
-            }
-            let old = age_of(&sandbox);
-            if old.is_none() {
-                touch(&sandbox);
-            }
-            if old.is_none_or(|old| old < age) {
+            } else if !is_old(&sandbox, age) {
                 pending += 1;
-            } else if let Err(error) = remove_within(&sandbox, REMOVAL_LIMIT) {
-                // what is left is as old as before
-                let _ = File::open(&sandbox).and_then(|it| it.set_modified(UNIX_EPOCH));
-                tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
-                counts.failed.fetch_add(1, Ordering::Relaxed);
-            } else {
-                count += 1;
+            } else if !is_back(&name) {
+                count += u64::from(remove_old(&sandbox, counts));
             }
         }
         remove_if_empty(&runs);
@@ -258,7 +267,14 @@ fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
 /// The age of a sandbox begins when its container ends, however long that has been silent. What cannot be touched only goes
 /// sooner.
 fn touch(sandbox: &Path) {
-    let _ = File::open(sandbox).and_then(|it| it.set_modified(SystemTime::now()));
+    set_modified(sandbox, SystemTime::now());
+}
+
+/// Nothing is opened but a directory: a pipe would be waited for.
+fn set_modified(sandbox: &Path, time: SystemTime) {
+    let opened =
+        File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(sandbox);
+    let _ = opened.and_then(|it| it.set_modified(time));
 }
 
 /// Age of the last change in a sandbox's own directory or of its output. What a task has dated later than today does not
@@ -292,6 +308,18 @@ mod tests {
         assert_eq!(allowed_age(week, 0.1, 0.0), week.mul_f64(0.9));
         assert_eq!(allowed_age(week, 0.1, 0.9), Duration::ZERO);
         assert_eq!(allowed_age(week, 0.1, 1.0), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_standalone_container_that_is_launched_again_meanwhile_keeps_its_sandbox() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let own = sandbox::standalone(work.path(), "again");
+        fs::create_dir_all(&own).expect("made");
+        set_modified(&own, UNIX_EPOCH);
+        let is_back = std::cell::Cell::new(false);
+        let used = || is_back.replace(true).then(|| "again".to_owned()).into_iter().collect();
+        collect(work.path(), used, Duration::ZERO, &Counts::default()).expect("collected");
+        assert!(own.exists());
     }
 
     /// gaps 73

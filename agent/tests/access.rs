@@ -14,6 +14,7 @@ use crate::support;
 use crate::support::containers::sandbox;
 use crate::support::executor::custom;
 use crate::support::http::{Answer, send};
+use crate::support::session::with_limits;
 use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 /// `ops:s` and `web:s`, as HTTP has them.
@@ -58,6 +59,8 @@ async fn start(work: &Path) -> (FakeMaster, AgentProcess, TempDir) {
         "view_frameworks": all, "view_tasks": all, "view_executors": all, "view_containers": all,
         "access_sandboxes":
             [to("ops", "users", "root")[0], to("web", "users", "nobody")[0]],
+        "launch_standalone_containers": [{"principals": {"type": "ANY"}, "users": {"type": "ANY"}}],
+        "wait_standalone_containers": all, "remove_standalone_containers": all,
         "kill_nested_containers": to("ops", "users", "root"),
     });
     fs::write(path("credentials"), known.to_string()).expect("written");
@@ -204,4 +207,20 @@ async fn an_executor_has_the_containers_in_its_own() {
         let answer = call(who, &kill);
         assert_eq!(answer.status, status, "{who} {host}: {}", answer.text());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_who_may_remove_a_standalone_container_launches_another_in_its_place() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (_master, agent, _files) = start(work.path()).await;
+    let call = |who, kind: &str, mut more: Value| {
+        more["container_id"] = json!({"value": "c"});
+        let call = json!({"type": kind, kind.to_lowercase(): more});
+        ask(agent.port, Some(who), "POST /api/v1 HTTP/1.1", &call).status
+    };
+    let mut launch = with_limits("true");
+    launch["container"].take();
+    assert_eq!(call(WEB, "LAUNCH_CONTAINER", launch.clone()), 200);
+    assert_eq!(call(OPS, "WAIT_CONTAINER", json!({})), 200);
+    assert_eq!([WEB, OPS].map(|who| call(who, "LAUNCH_CONTAINER", launch.clone())), [403, 200]);
 }

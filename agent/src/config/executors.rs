@@ -75,7 +75,14 @@ fn parse_reregistration(text: &str) -> Result<Duration, String> {
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
     let read = text.strip_prefix("file://").map(std::fs::read_to_string).transpose();
     let read = read.map_err(|error| format!("cannot read it: {error}"))?;
-    serde_json::from_str(read.as_deref().unwrap_or(text)).map_err(|error| error.to_string())
+    let variables: BTreeMap<String, String> =
+        serde_json::from_str(read.as_deref().unwrap_or(text)).map_err(|error| error.to_string())?;
+    for (name, value) in &variables {
+        if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+            return Err(format!("'{}' cannot be a variable", name.escape_default()));
+        }
+    }
+    Ok(variables)
 }
 
 impl ExecutorFlags {

@@ -73,6 +73,12 @@ impl SandboxPaths {
         }
         if !path.as_os_str().is_empty() {
             place(sandbox, &path.to_string_lossy())?;
+        } else if container.parent.is_some()
+            && sandbox != container.sandbox
+            && volume.mode() == Mode::Rw
+        {
+            // A task of root could put links where the agent has its own.
+            return Err(refuse(volume, "is its executor's whole sandbox, which can only be read"));
         }
         let own = || Source { root: sandbox.to_owned(), path: path.clone(), is_read_only: false };
         Ok(Some(self.in_volume(resources, &path).unwrap_or_else(own)))
@@ -269,6 +275,7 @@ mod tests {
         refused((PARENT, "../shared"), (RW, true));
         refused((PARENT, "/etc"), (RW, true));
         refused((PARENT, &deep), (RW, true));
+        refused((PARENT, "."), (RW, true));
         refused((sandbox_path::Type::Unknown, "shared"), (RW, true));
     }
 

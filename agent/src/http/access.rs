@@ -200,7 +200,13 @@ impl Asker {
         let check = |action| self.check(action, Some(&user));
         let check_host = |action| self.check(action, host_user.as_deref());
         match wanted {
-            Use::Launch(_) if host.is_none() => check(Action::LaunchStandaloneContainers),
+            Use::Launch(_) if host.is_none() => {
+                check(Action::LaunchStandaloneContainers)?;
+                // It would take the place of one that has ended.
+                let before = known.state.guests.get(id).filter(|guest| guest.end.is_some());
+                let user = before.map(|_| user_of_container(&known, id));
+                user.map_or(Ok(()), |it| self.check(Action::RemoveStandaloneContainers, Some(&it)))
+            }
             Use::Wait if host.is_none() => check(Action::WaitStandaloneContainers),
             Use::Kill if host.is_none() => check(Action::KillStandaloneContainers),
             Use::Remove if host.is_none() => check(Action::RemoveStandaloneContainers),
