@@ -126,6 +126,7 @@ async fn check(flags: &[&str], container: &Value) {
     assert_eq!(said(&executor.master, executor.work.path(), next).await, "mine\n");
 }
 
+/// semantics 255
 #[tokio::test(flavor = "multi_thread")]
 async fn volumes_come_and_go_as_links() {
     if can_make_namespaces() {
