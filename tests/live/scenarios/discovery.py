@@ -17,12 +17,13 @@ GUIDE = Path(__file__).parents[3] / "docs" / "OPERATORS.md"
 
 def run(mesolith, dice):
     with Cluster(mesolith, masters=3, agents=1) as cluster:
+        # Now, while all masters listen: that of one which is being started again would seem free.
+        port = free_ports(1)
         leader = cluster.masters[cluster.leader()]["address"]
         survive(cluster, leader, lambda client: follow(client, cluster))
         if not shutil.which("haproxy"):
             raise SkipTest("haproxy is not there; the thread that follows the leader works")
         with tempfile.NamedTemporaryFile("w", suffix=".cfg") as file:
-            port = free_ports(1)
             file.write(configuration(port, cluster.addresses()))
             file.flush()
             proxy = subprocess.Popen(["haproxy", "-q", "-f", file.name], stderr=subprocess.DEVNULL)

@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+import time
 
 from client import Client
 from cluster import Cluster
@@ -12,6 +13,11 @@ def run(mesolith, dice):
         # A child of ours, so that we see how it ends.
         cluster.kill("agent-1")
         agent = cluster.start("agent-1")
+        # Until then what is offered may be the dead one's.
+        deadline = time.monotonic() + 30
+        while not any(it["event"] == "AgentReregistered" for it in cluster.journal("master-1")):
+            assert time.monotonic() < deadline, "the agent does not come back"
+            time.sleep(0.05)
         with Client(cluster.addresses()) as client:
             client.wait("a registration", lambda: client.registrations)
             client.run("lost", "exec sleep 654321")
