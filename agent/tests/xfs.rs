@@ -125,7 +125,8 @@ async fn the_kernel_refuses_more_than_was_asked_for() {
     // A file that a task has taken out of its project is no reason to keep its sandbox.
     fs::remove_file(sandbox(&agent.work_dir, "small").join("file")).expect("removed");
     let moved = sandbox(&agent.work_dir, "small").join("a/b");
-    fs::create_dir_all(moved.join("c/d")).expect("made");
+    // XFS frees what was removed in the background.
+    poll("room for directories", || fs::create_dir_all(moved.join("c/d")).ok());
     run(Command::new("xfs_io").args(["-r", "-c", "chproj 77"]).arg(&moved)).expect("taken out");
     for id in ["small", "large"] {
         master.kill(id, None).await;
