@@ -505,6 +505,8 @@ async fn an_executor_that_has_left_its_stream_has_last_words_and_its_grace() {
     let (master, agent) = connected(work.path(), &["--executor_shutdown_grace_period=1hrs"]).await;
     master.launch(custom("t", "exec sleep 1000")).await;
     connect(&agent, &json!({})).expect("LAUNCH");
+    // The test may have subscribed before the container runs: one that is shut down by then is killed at once.
+    poll("its container", || get(agent.port, "/containers").text().find("executor_pid"));
     // Messages that find no stream are counted.
     let (framework_id, executor_id) = (FRAMEWORK.to_owned(), "e".to_owned());
     while get(agent.port, "/metrics/snapshot").json()["slave/invalid_framework_messages"] == 0.0 {
