@@ -335,6 +335,17 @@ impl Parts {
         join_all(isolators.filter_map(|isolator| isolator.reach(container))).await;
     }
 
+    /// Has the isolators do something one after the other, until one cannot.
+    fn each(
+        &self,
+        mut work: impl FnMut(&dyn Isolator) -> Result<(), IsolateError>,
+    ) -> Result<(), LaunchError> {
+        self.isolation.isolators.iter().try_for_each(|isolator| {
+            work(isolator.as_ref())
+                .map_err(|source| LaunchError::Isolate { isolator: isolator.name(), source })
+        })
+    }
+
     /// Waits until a container may be prepared.
     async fn turn(&self, container: &Container) -> impl Sized + use<'_> {
         let Some((id, _)) = container.networks() else {
@@ -414,11 +425,7 @@ impl Parts {
         let user = self.users.of(&container).map_err(refuse_user)?;
         self.make_sandbox(&container, user.as_ref())?;
         let mut spec = Spec { user, ..specify(&container).map_err(refuse)? };
-        for isolator in &self.isolation.isolators {
-            isolator
-                .prepare(&container, &mut spec)
-                .map_err(|source| LaunchError::Isolate { isolator: isolator.name(), source })?;
-        }
+        self.each(|isolator| isolator.prepare(&container, &mut spec))?;
         self.catch_up(&container);
         Ok((container, spec))
     }
@@ -447,13 +454,8 @@ impl Parts {
 
     /// A container that cannot be held to its promises must not run on.
     fn isolate(&self, container_id: &str, process: Process) -> Result<(), LaunchError> {
-        for isolator in &self.isolation.isolators {
-            if let Err(source) = isolator.isolate(container_id, process) {
-                self.kill(container_id, Duration::ZERO);
-                return Err(LaunchError::Isolate { isolator: isolator.name(), source });
-            }
-        }
-        Ok(())
+        self.each(|isolator| isolator.isolate(container_id, process))
+            .inspect_err(|_| self.kill(container_id, Duration::ZERO))
     }
 
     async fn wait(&self, container_id: &str) -> Exit {

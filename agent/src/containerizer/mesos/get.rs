@@ -82,10 +82,7 @@ impl Parts {
         if container.command.uris.is_empty() {
             return Ok(());
         }
-        self.isolation.isolators.iter().try_for_each(|isolator| {
-            block_in_place(|| isolator.fetched(container, spec))
-                .map_err(|source| LaunchError::Isolate { isolator: isolator.name(), source })
-        })
+        block_in_place(|| self.each(|isolator| isolator.fetched(container, spec)))
     }
 
     /// Fetches what the command names, as long as there is room for it in what the container asked for.

@@ -50,18 +50,12 @@ impl Parts {
         let (parts, id) = (Arc::clone(self), id.to_owned());
         let done = tokio::task::spawn_blocking(move || {
             let directory = parts.launcher.directory(&id);
-            let mut isolators = parts.isolation.isolators.iter();
             let Some(first) = directory.started().map_err(LaunchError::Sandbox)? else {
                 return Ok(());
             };
             let done = directory.read_spec().map_err(LaunchError::Sandbox).and_then(|spec| {
                 let host = Host { first, spec, resources };
-                isolators.try_for_each(|isolator| {
-                    work(isolator.as_ref(), &id, &host).map_err(|source| LaunchError::Isolate {
-                        isolator: isolator.name(),
-                        source,
-                    })
-                })
+                parts.each(|isolator| work(isolator, &id, &host))
             });
             if first.is_gone() { Ok(()) } else { done }
         });
