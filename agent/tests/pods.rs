@@ -218,6 +218,50 @@ async fn containers_in_others_have_images() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own() {
+    if !can_make_namespaces() || !Path::new(BUSYBOX).exists() {
+        return support::skip(format!("it needs namespaces and {BUSYBOX}"));
+    }
+    let images = tempfile::tempdir().expect("a temporary directory");
+    save(&images.path().join("tiny:1.tar"), |_| ());
+    let registry = format!("--docker_registry={}", images.path().display());
+    let flags = ["--isolation=filesystem/linux,namespaces/pid,namespaces/ipc", &registry];
+    let with = |container: &Value, linux: Value| {
+        let mut container = container.clone();
+        container["linux_info"] = linux;
+        container
+    };
+    let (parents, tiny) = (json!({ "ipc_mode": "SHARE_PARENT" }), image("tiny:1"));
+    let ours = fs::read_link("/proc/self/ns/ipc").expect("a namespace").display().to_string();
+    let word = tempfile::NamedTempFile::new_in("/dev/shm").expect("a temporary file");
+    let word = word.path().display();
+    let look = format!("busybox readlink /proc/self/ns/ipc; busybox cat {word}; exit 0");
+    let hosts = [(json!({}), true), (tiny.clone(), true), (with(&tiny, parents.clone()), false)];
+    for (container, has_own) in hosts {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let (_master, agent, host) = with_host(work.path(), &flags, &container).await;
+        let joined = said(&agent, &[&host, "a"], &format!("echo hi > {word}; {look}"), &json!({}));
+        let on_machine = fs::read_to_string(word.to_string()).expect("read") + &ours;
+        assert_eq!(on_machine == format!("hi\n{ours}"), !has_own);
+        assert_eq!(joined.starts_with(&ours), !has_own);
+        let guests = [
+            tiny.clone(),
+            with(&shared("data", "data"), parents.clone()),
+            with(&tiny, json!({ "ipc_mode": "SHARE_PARENT", "share_pid_namespace": true })),
+        ];
+        for (number, guest) in guests.iter().enumerate() {
+            assert_eq!(said(&agent, &[&host, &number.to_string()], &look, guest), joined);
+        }
+        assert_eq!(launch(agent.port, &[&host, "b"], "exec busybox sleep 1000", &tiny).status, 200);
+        assert_eq!(said(&agent, &[&host, "b", "further"], &look, &tiny), joined);
+        assert_eq!(said(&agent, &[&host, "b", "joined"], &look, &json!({})), joined);
+        let own =
+            said(&agent, &[&host, "c"], &look, &with(&tiny, json!({ "ipc_mode": "PRIVATE" })));
+        assert!(!own.contains("hi") && !joined.starts_with(&own), "{own}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn containers_in_others_keep_to_the_limits_of_those() {
     if !support::cgroups::can_be_had() {
         return;

@@ -63,7 +63,7 @@ impl Host {
         let host = self.spec.clone();
         let has_own_network = container.networks().is_some();
         let spec = Spec {
-            ends_with: Some(Above { first: self.first, shares_pids: false }),
+            ends_with: Some(Above { first: self.first, shares_pids: false, shares_ipc: false }),
             cgroups: host.cgroups,
             tree: host.tree,
             oom_score: host.oom_score,

@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::images;
 use crate::kernel;
 use crate::rights::with_rights_of;
-use crate::shim::file_system::{FileSystem, Memory};
+use crate::shim::file_system::{FileSystem, Memory, SHARED_MEMORY};
 use crate::shim::image_root::{self, Backend, ImageRoot, SANDBOX};
 use crate::shim::spec::{Credentials, Spec};
 
@@ -110,7 +110,7 @@ impl Isolator for OwnFileSystem {
         if file_system.is_image() {
             let asked = Parameters::of(container.info.as_ref()).map_err(IsolateError::Refused)?;
             file_system.has_read_only_image = asked.is_read_only;
-            file_system.show_memory(Path::new("/dev/shm"), Memory::default());
+            file_system.show_memory(Path::new(SHARED_MEMORY), Memory::default());
             for (target, memory) in asked.memories {
                 file_system.show_memory(&target, memory);
             }

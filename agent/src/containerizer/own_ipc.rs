@@ -1,7 +1,8 @@
 //! Isolator `namespaces/ipc`: queues, semaphores and shared memory that no other container reaches, with a
-//! `/dev/shm` of the container's own. The tasks of a default executor share theirs, unless they ask for their own.
+//! `/dev/shm` of the container's own. The tasks of a default executor share theirs, and a guest those of its host, unless
+//! they ask for their own.
 //!
-//! What they share is in `<work_dir>/ipc/<executor's container>`, since the executor has no process that could hold it:
+//! What tasks share is in `<work_dir>/ipc/<executor's container>`, since the executor has no process that could hold it:
 //! `ns` stands for the namespace, and `shm` is the `/dev/shm`.
 
 use std::collections::BTreeSet;
@@ -18,13 +19,11 @@ use protocol::v1::linux_info::IpcMode;
 
 use super::{Container, IsolateError, Isolator, container_id, namespaces};
 use crate::config::linux::LinuxFlags;
-use crate::shim::file_system::Memory;
+use crate::shim::file_system::{Memory, SHARED_MEMORY};
 use crate::shim::spec::Spec;
 
 /// Directory of what tasks share, in the agent's.
 pub(crate) const DIRECTORY: &str = "ipc";
-/// Where containers find their shared memory.
-const MEMORY: &str = "/dev/shm";
 
 /// See the module.
 #[derive(Debug)]
@@ -96,12 +95,23 @@ impl Isolator for OwnIpc {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let whose = whose(container).map_err(|why| IsolateError::Refused(why.to_owned()))?;
-        spec.has_own_ipc = whose != Whose::Machine;
-        let memory = Path::new(MEMORY);
+        spec.has_own_ipc = match whose {
+            Whose::Machine => false,
+            Whose::Host { has_own } => has_own,
+            Whose::Own | Whose::Executor(..) => true,
+        };
+        let memory = Path::new(SHARED_MEMORY);
         match (whose, &mut spec.file_system) {
             (Whose::Machine, _) if !self.may_share => {
                 let why = "this agent does not share its IPC namespace".to_owned();
                 return Err(IsolateError::Refused(why));
+            }
+            (Whose::Machine, Some(file_system)) if file_system.is_image() => {
+                file_system.show_covered(memory, memory, false);
+            }
+            (Whose::Host { .. }, Some(file_system)) => {
+                file_system.show_host_memory();
+                spec.ends_with.iter_mut().for_each(|above| above.shares_ipc = true);
             }
             (Whose::Own, Some(file_system)) => {
                 let size_bytes = self.size_bytes(container.linux());
@@ -134,6 +144,10 @@ impl Isolator for OwnIpc {
 enum Whose<'a> {
     Machine,
     Own,
+    /// Those of the container that it lives in, which are the machine's unless that has its own.
+    Host {
+        has_own: bool,
+    },
     /// Those of the executor with this container, which asks for this.
     Executor(&'a str, Option<&'a v1::LinuxInfo>),
 }
@@ -148,12 +162,14 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
     if shares(linux) && has_size {
         return Err("only a /dev/shm of the container's own can have a size");
     }
-    if shares(linux) && container.host.is_some() {
-        return Err("who has a file system to itself shares no IPC namespace");
-    }
     let is_private = linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::Private);
-    let executor = container.parent.as_ref().zip(container_id::parent(&container.id));
-    Ok(match executor.filter(|_| !is_private && !has_size) {
+    if is_private || has_size {
+        return Ok(Whose::Own);
+    }
+    if let Some(host) = &container.host {
+        return Ok(Whose::Host { has_own: host.spec.has_own_ipc });
+    }
+    Ok(match container.parent.as_ref().zip(container_id::parent(&container.id)) {
         Some((parent, id)) => {
             let linux = parent.info.as_ref().and_then(|info| info.linux_info.as_ref());
             if shares(linux) { Whose::Machine } else { Whose::Executor(id, linux) }
@@ -199,6 +215,7 @@ mod tests {
             let found = whose(&container).ok().map(|whose| match whose {
                 Whose::Machine => "machine",
                 Whose::Own => "own",
+                Whose::Host { .. } => "host",
                 Whose::Executor(id, _) => id,
             });
             assert_eq!(found, expected, "{executor:?} {task:?} {size:?}");

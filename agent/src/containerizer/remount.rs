@@ -1,9 +1,8 @@
 //! Mounts that come and go in a container that runs. It may have done to its files whatever its user can.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use nix::fcntl::OFlag;
@@ -17,6 +16,7 @@ use crate::kernel::{self, MountChange};
 use crate::root::{Root, mount_of};
 use crate::shim::file_system::FileSystem;
 use crate::shim::mounts;
+use crate::shim::namespaces::mounts_of;
 use crate::shim::process::Process;
 use crate::shim::spec::{Inode, inode};
 
@@ -84,14 +84,7 @@ fn make_place(root: &Root, file_system: &FileSystem, path: &Path) -> io::Result<
 
 /// Does something among the mounts of a container, on a thread that ends there.
 fn in_mounts(first: Process, work: impl FnOnce(&Root) -> io::Result<()> + Send) -> io::Result<()> {
-    let mounts = File::open(format!("/proc/{}/ns/mnt", first.pid))?;
-    if !first.is_alive() {
-        return Err(io::Error::other("the container has ended"));
-    }
-    let owner = File::from(kernel::owner_of_namespace(&mounts)?);
-    if owner.metadata()?.ino() != fs::metadata("/proc/self/ns/user")?.ino() {
-        return Err(io::Error::other("the container's first process has mounts of its own making"));
-    }
+    let mounts = mounts_of(first)?;
     let go = || {
         unshare(CloneFlags::CLONE_FS)?;
         setns(&mounts, CloneFlags::CLONE_NEWNS)?;

@@ -22,6 +22,9 @@ use crate::kernel::make_mount_read_only;
 use crate::rights::with_rights_here;
 use crate::root::{Root, is_directory, mount_of};
 
+/// Where containers find their shared memory.
+pub(crate) const SHARED_MEMORY: &str = "/dev/shm";
+
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct FileSystem {
@@ -75,6 +78,18 @@ enum Source {
     /// The files of an image, and what the container changes of them.
     Image(ImageRoot),
     Memory(Memory),
+    /// The shared memory of the container that it lives in.
+    HostMemory,
+}
+
+/// What has to be taken from elsewhere before a container's mounts are kept apart.
+pub(super) struct Taken<'a> {
+    /// What it shares with the machine.
+    pub(super) shared: &'a [OwnedFd],
+    /// The `/proc` of another container, which an image is to show.
+    pub(super) processes: Option<&'a OwnedFd>,
+    /// The `/dev/shm` of another container.
+    pub(super) memory: Option<OwnedFd>,
 }
 
 impl FileSystem {
@@ -187,6 +202,13 @@ impl FileSystem {
         self.add(Source::Memory(memory), target, false, None);
     }
 
+    /// Has the shared memory of the container that it lives in be in the place of its own.
+    pub(crate) fn show_host_memory(&mut self) {
+        let target = Path::new(SHARED_MEMORY);
+        self.mounts.retain(|mount| mount.target != target);
+        self.add(Source::HostMemory, target, false, None);
+    }
+
     /// Whether it has anything of the machine that the agent has not chosen.
     pub(super) fn takes_any(&self) -> bool {
         let is_covered = |mount: &Mount| matches!(mount.source, Source::Covered(_));
@@ -210,15 +232,13 @@ impl FileSystem {
         self.mounts.iter().filter_map(|mount| take(mount).transpose()).collect()
     }
 
-    /// Makes all the rest of it, in a mount namespace that is the container's own. An image has the terminal of `ends`, and
-    /// shows the `processes` of another container if there are any. In volumes nothing is made that the container's user
-    /// could not make. Gives back the places of what is `shared`.
+    /// Makes all the rest of it, in a mount namespace that is the container's own. An image has the terminal of `ends`. In
+    /// volumes nothing is made that the container's user could not make. Gives back the places of what is shared.
     pub(super) fn mount(
         &self,
-        shared: &[OwnedFd],
+        Taken { shared, processes, mut memory }: Taken<'_>,
         spec: &Spec,
         ends: &Ends,
-        processes: Option<&OwnedFd>,
     ) -> Result<Vec<OwnedFd>, String> {
         let is_shared = |mount: &&Mount| matches!(mount.source, Source::Shared(_));
         let (to_share, own): (Vec<&Mount>, Vec<&Mount>) = self.mounts.iter().partition(is_shared);
@@ -230,8 +250,8 @@ impl FileSystem {
             none.map_err(say("cannot hide the machine's terminals"))?;
         }
         // Opened before anything is hidden.
-        let sources: Vec<_> =
-            own.iter().map(|mount| mount.open(spec.user.as_ref())).collect::<Result<_, _>>()?;
+        let sources = own.iter().map(|mount| mount.open(spec.user.as_ref(), &mut memory));
+        let sources: Vec<_> = sources.collect::<Result<_, _>>()?;
         if let Some(image) = &self.image {
             let mut places = Vec::new();
             image.enter(ends, processes, |root| {
@@ -311,7 +331,11 @@ impl Mount {
             .map_err(say(&format!("cannot use {}", path.display())))
     }
 
-    fn open(&self, user: Option<&Credentials>) -> Result<Option<OwnedFd>, String> {
+    fn open(
+        &self,
+        user: Option<&Credentials>,
+        memory: &mut Option<OwnedFd>,
+    ) -> Result<Option<OwnedFd>, String> {
         match &self.source {
             Source::Path(path) if self.is_taken_early() => {
                 let taken = mounts::again(self.reach(path, user)?, true);
@@ -321,6 +345,7 @@ impl Mount {
                 self.reach(path, user).map(Some)
             }
             Source::Image(image) => image.mount_nowhere().map(Some),
+            Source::HostMemory => Ok(memory.take()),
             Source::Memory(_) | Source::Shared(_) => Ok(None),
         }
     }
@@ -368,6 +393,7 @@ impl Mount {
                 (path.display().to_string(), mounts::again(source, false))
             }
             (Source::Memory(memory), _) => ("memory".to_owned(), mounts::memory("1777", *memory)),
+            (Source::HostMemory, Some(source)) => ("shared memory".to_owned(), Ok(source)),
             (Source::Image(_), Some(source)) => ("an image's files".to_owned(), Ok(source)),
             (Source::Shared(_), _) | (_, None) => return Ok(()),
         };

@@ -16,7 +16,7 @@ mod init;
 mod join;
 pub(crate) mod log;
 pub(crate) mod mounts;
-mod namespaces;
+pub(crate) mod namespaces;
 pub(crate) mod nursery;
 mod paths;
 mod peer;

@@ -11,11 +11,11 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir, sethostname};
-use rustix::fs::{CWD, PROC_SUPER_MAGIC, fstatfs};
-use rustix::mount::{OpenTreeFlags, open_tree};
+use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
 
-use super::file_system::{FileSystem, open, share};
+use super::file_system::{FileSystem, SHARED_MEMORY, Taken, open, share};
 use super::mounts::{self, HARDENED, attach};
+use super::process::Process;
 use super::program::say;
 use super::spec::Spec;
 use super::streams::Ends;
@@ -29,7 +29,8 @@ pub(super) fn own(spec: &Spec) -> CloneFlags {
     // It cannot see what its cgroups are called, and those above them.
     let has_cgroups = spec.file_system.is_some() && !spec.cgroups.is_empty();
     own.set(CloneFlags::CLONE_NEWCGROUP, has_cgroups);
-    own.set(CloneFlags::CLONE_NEWIPC, spec.has_own_ipc && spec.ipc.is_none());
+    let shares_ipc = spec.ipc.is_some() || spec.ends_with.is_some_and(|above| above.shares_ipc);
+    own.set(CloneFlags::CLONE_NEWIPC, spec.has_own_ipc && !shares_ipc);
     own.set(CloneFlags::CLONE_NEWUTS, spec.hostname.is_some());
     own
 }
@@ -48,14 +49,31 @@ pub(super) fn join(spec: &Spec, container: impl AsFd) -> Result<(), String> {
     setns(container, all).map_err(say("cannot enter the container"))?;
     if all.contains(CloneFlags::CLONE_NEWNS) {
         let mounts = openat(&myself, "ns/mnt", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
-        let owner =
-            kernel::owner_of_namespace(&mounts.map_err(say(cannot))?).map_err(say(cannot))?;
-        if File::from(owner).metadata().map_err(say(cannot))?.ino()
-            != users.map_err(say(cannot))?.ino()
-        {
-            // who joins with more rights would run what that one has mounted in place of the machine's programs
-            return Err("the container's first process has mounts of its own making".to_owned());
-        }
+        let (mounts, users) = (mounts.map_err(say(cannot))?, users.map_err(say(cannot))?);
+        check_owner(&mounts, &users).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// The mount namespace of the container that has this first process.
+pub(crate) fn mounts_of(first: Process) -> io::Result<OwnedFd> {
+    let mounts = namespace_of(first, "mnt")?;
+    check_owner(&mounts, &fs::metadata("/proc/self/ns/user")?).map(|()| mounts)
+}
+
+fn namespace_of(first: Process, kind: &str) -> io::Result<OwnedFd> {
+    let namespace = File::open(format!("/proc/{}/ns/{kind}", first.pid));
+    // Only now is it sure whose it is.
+    if !first.is_alive() {
+        return Err(io::Error::other("the container has ended"));
+    }
+    Ok(namespace?.into())
+}
+
+/// Who goes there with more rights would take what a user has mounted for the machine's.
+fn check_owner(mounts: &OwnedFd, users: &fs::Metadata) -> io::Result<()> {
+    if File::from(kernel::owner_of_namespace(mounts)?).metadata()?.ino() != users.ino() {
+        return Err(io::Error::other("the container's first process has mounts of its own making"));
     }
     Ok(())
 }
@@ -72,6 +90,9 @@ pub(super) fn enter(spec: &Spec, ends: &Ends, processes: Option<&OwnedFd>) -> Re
         let namespace = File::open(ipc).map_err(say("cannot find its executor's queues"))?;
         setns(namespace, CloneFlags::CLONE_NEWIPC).map_err(say("cannot share queues"))?;
     }
+    let host = spec.ends_with.filter(|above| above.shares_ipc);
+    let memory = host.map(|host| share_ipc(host.first)).transpose();
+    let memory = memory.map_err(say("cannot share the other container's queues and memory"))?;
     let own = own(spec);
     if own.is_empty() {
         return Ok(());
@@ -96,7 +117,8 @@ pub(super) fn enter(spec: &Spec, ends: &Ends, processes: Option<&OwnedFd>) -> Re
         shown.iter().try_for_each(|(_, place)| mount_processes(place, None))?;
     }
     let shared = shared.unwrap_or_default();
-    let places = spec.file_system.as_ref().map(|it| it.mount(&shared, spec, ends, processes));
+    let taken = Taken { shared: &shared, processes, memory };
+    let places = spec.file_system.as_ref().map(|it| it.mount(taken, spec, ends));
     let places = places.transpose()?.unwrap_or_default();
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
     if spec.has_own_pids && !is_image {
@@ -143,19 +165,31 @@ pub(super) fn mount_processes(place: &OwnedFd, other: Option<&OwnedFd>) -> Resul
 /// The `/proc` of a container, mounted at no place: only who is in there could mount a new one.
 pub(super) fn processes_of(container: &OwnedFd) -> Result<OwnedFd, String> {
     let cannot = "cannot find the /proc of the other container";
-    let here = File::open("/proc/self/ns/mnt").map_err(say(cannot))?;
-    let root = File::open("/").map_err(say(cannot))?;
-    setns(container, CloneFlags::CLONE_NEWNS).map_err(say(cannot))?;
-    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    let found = open_tree(CWD, "/proc", flags).map_err(say(cannot));
-    setns(here, CloneFlags::CLONE_NEWNS).map_err(say("cannot come back"))?;
-    // this agent's, if it was given one
-    fchdir(root).and_then(|()| chroot(".")).map_err(say("cannot come back"))?;
-    let found = found?;
+    let found = take_from(container, "/proc", false).map_err(say(cannot))?;
     let kind = fstatfs(&found).map_err(say(cannot))?.f_type;
     if kind == PROC_SUPER_MAGIC {
         Ok(found)
     } else {
         Err(format!("{cannot}: it is another file system"))
     }
+}
+
+/// Puts this process into the IPC namespace of a container, and gives back that one's `/dev/shm`, mounted at no place.
+fn share_ipc(first: Process) -> io::Result<OwnedFd> {
+    let (mounts, queues) = (mounts_of(first)?, namespace_of(first, "ipc")?);
+    setns(queues, CloneFlags::CLONE_NEWIPC)?;
+    // With all below: if it is the machine's, some of it may be hidden.
+    take_from(&mounts, SHARED_MEMORY, true)
+}
+
+/// Mounts at no place what is at a path among the mounts of another container.
+fn take_from(container: &OwnedFd, path: &str, with_all_below: bool) -> io::Result<OwnedFd> {
+    let (here, root) = (File::open("/proc/self/ns/mnt")?, File::open("/")?);
+    setns(container, CloneFlags::CLONE_NEWNS)?;
+    let found = open(Path::new(path)).map_err(io::Error::other);
+    let found = found.and_then(|found| mounts::again(found, with_all_below));
+    setns(here, CloneFlags::CLONE_NEWNS)?;
+    // this agent's, if it was given one
+    fchdir(root).and_then(|()| chroot("."))?;
+    found
 }

@@ -177,6 +177,9 @@ pub(crate) struct Above {
     pub(crate) first: Process,
     /// Whether both have the same process ids.
     pub(crate) shares_pids: bool,
+    /// Whether both have the same queues, semaphores and shared memory.
+    #[serde(default)]
+    pub(crate) shares_ipc: bool,
 }
 
 /// Standard streams that others can take part in while the program runs.
