@@ -72,7 +72,7 @@ pub(crate) async fn prune_images(config: &Config, containerizer: Arc<dyn Contain
         if 1.0 - disk_usage(&config.work_dir) >= gc.headroom {
             continue;
         }
-        match containerizer.prune_images(gc.excluded.clone()).await {
+        match containerizer.prune_images(Vec::new()).await {
             Ok(()) => tracing::info!("removed the images that no container needs"),
             Err(error) => {
                 tracing::warn!(error = in_words(&error), "cannot remove images");

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use http::header::PROXY_AUTHORIZATION;
+use http::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{Request, Response, Uri};
 use http_body_util::Empty;
 use hyper::body::Incoming;
@@ -57,6 +57,9 @@ impl Web {
         &self,
         mut request: Request<Empty<Bytes>>,
     ) -> Result<Response<Incoming>, legacy::Error> {
+        // Firewalls before some servers let nobody through who has no name.
+        let name = HeaderValue::from_static(concat!("mesolith/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().insert(USER_AGENT, name);
         // In a tunnel, only who made it has to say who it is.
         if request.uri().scheme_str() == Some("http")
             && let Some(proxy) = self.proxies.intercept(request.uri())

@@ -1,6 +1,7 @@
 //! Images from a registry that behaves as Docker Hub does: tokens come from a second server, layers from a third, and a
 //! name means images for several kinds of machines. The tests need root, busybox-static and skopeo.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -9,6 +10,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
+use protocol::v1::command_info::Uri;
 use serde_json::{Value, json};
 
 use crate::support;
@@ -228,4 +230,88 @@ async fn only_the_registry_says_where_the_password_goes() {
     let stolen = thief.take_asked();
     assert!(stolen.is_empty(), "{stolen:?}");
     assert!(why.contains("401") && why.contains(&hub.store.address), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn layers_that_are_here_are_not_fetched_again() {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    // How it runs is always asked for. Of three layers one is covered wholly by the next, and overlays do not keep it.
+    for (backend, again) in [("overlay", 2), ("copy", 1)] {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let hub = Hub::start(Rules::default()).await;
+        let backend = format!("--image_provisioner_backend={backend}");
+        let (master, _agent) = hub.connected(work.path(), &[&backend]).await;
+        let mut fresh = image("a/tiny:1");
+        fresh["mesos"]["image"]["cached"] = json!(false);
+        for (id, parts) in [("first", 4), ("second", again)] {
+            assert_eq!(
+                said(&master, work.path(), of_image(id, &fresh)).await,
+                "for this machine\n"
+            );
+            assert_eq!(hub.store.take_asked().len(), parts, "{backend} {id}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_logins_of_a_task_go_before_those_of_the_agent() {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let hub = Hub::start(Rules { is_private: true, ..Rules::default() }).await;
+    let logins = format!("--docker_config={}", hub.logins(LOGIN));
+    let (master, _agent) = hub.connected(work.path(), &[&logins]).await;
+    let with = |id, logins: String| {
+        let (mut image, data) = (image("a/tiny:1"), BASE64_STANDARD.encode(logins));
+        image["mesos"]["image"]["docker"]["config"] =
+            json!({ "type": "VALUE", "value": { "data": data } });
+        of_image(id, &image)
+    };
+    assert!(refusal(&master, with("wrong", hub.logins("me:guess"))).await.contains("401"));
+    let elsewhere = hub.logins("me:guess").replace(&hub.registry.address, "r.example");
+    assert_eq!(said(&master, work.path(), with("other", elsewhere)).await, "for this machine\n");
+}
+
+/// As Marathon's users do.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_docker_container_brings_its_login_among_its_uris() {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let hub = Hub::start(Rules { is_private: true, ..Rules::default() }).await;
+    let (master, _agent) = hub.connected(work.path(), &[]).await;
+    let (files, logins) = (hub.files.path(), hub.logins(LOGIN));
+    std::fs::set_permissions(files, PermissionsExt::from_mode(0o755)).expect("for all");
+    std::fs::write(files.join("others"), &logins).expect("written");
+    let pack = |name: &str, kind, content: &str| {
+        let mut archive = tar::Builder::new(std::fs::File::create(files.join(name)).expect("made"));
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_mode(0o600);
+        header.set_size(content.len() as u64);
+        header.set_link_name(files.join("others")).expect("a short name");
+        archive
+            .append_data(&mut header, ".docker/config.json", content.as_bytes())
+            .expect("packed");
+    };
+    pack("link.tar", tar::EntryType::Symlink, "");
+    pack("docker.tar", tar::EntryType::Regular, &logins);
+    let with = |id, names: [&str; 2]| {
+        let mut task =
+            of_image(id, &json!({ "type": "DOCKER", "docker": { "image": "a/tiny:1" } }));
+        let command = task.command.as_mut().expect("a command");
+        let uri = |name| Uri { value: files.join(name).display().to_string(), ..Uri::default() };
+        (command.uris, command.user) = (names.map(uri).to_vec(), Some("nobody".to_owned()));
+        task
+    };
+    let why = refusal(&master, with("link", ["others", "link.tar"])).await;
+    assert!(why.contains("401"), "{why}");
+    let words = said(&master, work.path(), with("own", ["others", "docker.tar"])).await;
+    assert_eq!(words, "for this machine\n");
+    let left = std::fs::read_dir(work.path().join("images/partial")).expect("a directory");
+    assert_eq!(left.count(), 0);
 }

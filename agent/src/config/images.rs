@@ -9,14 +9,14 @@ use protocol::json::from_slice;
 use protocol::v1;
 use serde_json::Value;
 
-use crate::images::Logins;
+use crate::images::{Logins, Reference};
 use crate::shim::image_root::Backend;
 
 /// Where images come from, and how long they stay.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct ImageFlags {
     /// Where images come from: a registry's address, or a directory with archives (`<name>:<tag>.tar`) and OCI layouts
-    #[arg(long, env = "MESOLITH_DOCKER_REGISTRY", default_value = "https://registry-1.docker.io")]
+    #[arg(long, env = "MESOLITH_DOCKER_REGISTRY", default_value = "https://registry-1.docker.io", value_parser = parse_registry)]
     pub docker_registry: String,
 
     /// Who the agent is to registries: the path of a file as `docker login` writes it, or its text:
@@ -27,7 +27,7 @@ pub struct ImageFlags {
     /// When to remove images that no container needs, and which to keep: once less than this share of the disk is free,
     /// looked at this often.
     /// `{"image_disk_headroom":0.1,"image_disk_watch_interval":{"nanoseconds":3600000000000},"excluded_images":[]}`;
-    /// by default they stay
+    /// or the path of a file with that. By default they stay
     #[arg(
         long,
         env = "MESOLITH_IMAGE_GC_CONFIG",
@@ -92,6 +92,7 @@ impl ImageFlags {
 }
 
 fn parse_logins(text: &str) -> Result<DockerConfig, String> {
+    let text = text.strip_prefix("file://").unwrap_or(text);
     if text.starts_with('/') {
         let read = fs::read(text).map_err(|error| error.to_string())?;
         return Logins::parse(&read).map(|_| DockerConfig::File(text.into()));
@@ -106,7 +107,19 @@ fn parse_backend(text: &str) -> Result<Backend, String> {
     Backend::from_str(text, false)
 }
 
-fn parse_gc(text: &str) -> Result<ImageGc, String> {
+fn parse_registry(text: &str) -> Result<String, String> {
+    match text.split_once("://") {
+        None | Some(("http" | "https", _)) => Ok(text.to_owned()),
+        Some((scheme, _)) => {
+            Err(format!("images come by http, https or from a directory, not by {scheme}"))
+        }
+    }
+}
+
+pub(crate) fn parse_gc(text: &str) -> Result<ImageGc, String> {
+    let read = text.starts_with('/').then(|| fs::read_to_string(text)).transpose();
+    let read = read.map_err(|error| format!("cannot read it: {error}"))?;
+    let text = read.as_deref().unwrap_or(text);
     let whole: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let headroom = whole.get("image_disk_headroom").map_or(Some(0.1), Value::as_f64);
     let interval = &whole["image_disk_watch_interval"]["nanoseconds"];
@@ -115,7 +128,9 @@ fn parse_gc(text: &str) -> Result<ImageGc, String> {
     let name = |image: &Value| {
         let image: v1::Image = from_slice(image.to_string().as_bytes())
             .map_err(|error| format!("'excluded_images': {error}"))?;
-        image.docker.map(|docker| docker.name).ok_or("only images of type DOCKER are kept".into())
+        let name = image.docker.ok_or("only images of type DOCKER are kept")?.name;
+        Reference::parse(&name).ok_or_else(|| format!("'{name}' is not the name of an image"))?;
+        Ok(name)
     };
     Ok(ImageGc {
         text: text.to_owned(),
@@ -145,11 +160,15 @@ mod tests {
         let gc = gc.expect("valid");
         assert_eq!((gc.headroom, gc.watch_interval), (0.5, Duration::from_micros(1)));
         assert_eq!(gc.excluded, ["a:1"]);
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        fs::write(&file, &gc.text).expect("written");
+        assert_eq!(parse_gc(&file.path().to_string_lossy()), Ok(gc));
         for wrong in [
             "",
             r#"{"image_disk_headroom":2}"#,
             r#"{"image_disk_watch_interval":{"nanoseconds":0}}"#,
             r#"{"excluded_images":["a"]}"#,
+            r#"{"excluded_images":[{"type":"DOCKER","docker":{"name":"a b"}}]}"#,
             r#"{"excluded_images":[{"type":"APPC","appc":{"name":"a"}}]}"#,
         ] {
             parse_gc(wrong).expect_err(wrong);

@@ -1,6 +1,7 @@
 //! The containerizer: sandbox, isolators, fetcher and launcher in their order.
 
 mod get;
+mod logins;
 mod volumes;
 
 use std::collections::{BTreeSet, HashMap};

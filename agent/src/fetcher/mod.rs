@@ -102,9 +102,7 @@ impl Fetcher {
         if uris.is_empty() {
             return Ok(());
         }
-        let trim = |uri: &Uri| Uri { value: uri.value.trim_start().to_owned(), ..uri.clone() };
-        let uris: Vec<_> = uris.iter().map(trim).collect();
-        let result = self.fetch_each(&uris, sandbox, owner, cancelled).await;
+        let result = self.fetch_each(uris, sandbox, owner, cancelled).await;
         let count = if result.is_ok() { &self.counts.succeeded } else { &self.counts.failed };
         count.fetch_add(1, Ordering::Relaxed);
         if result.is_err() {
@@ -117,13 +115,16 @@ impl Fetcher {
         result
     }
 
-    async fn fetch_each(
+    /// The same for who only looks at what has come, and removes it.
+    pub(crate) async fn fetch_each(
         &self,
         uris: &[Uri],
         sandbox: &Path,
         owner: Option<&Credentials>,
         cancelled: &CancellationToken,
     ) -> Result<(), FetchError> {
+        let trim = |uri: &Uri| Uri { value: uri.value.trim_start().to_owned(), ..uri.clone() };
+        let uris: Vec<_> = uris.iter().map(trim).collect();
         let stopped = || FetchError::Stopped;
         let places = uris.iter().map(|uri| place(uri, sandbox)).collect::<Result<Vec<_>, _>>()?;
         for (uri, place) in uris.iter().zip(places) {

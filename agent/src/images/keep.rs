@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use nix::unistd::syncfs;
 use tokio_util::sync::CancellationToken;
 
-use super::config::{self, Runtime};
+use super::config::{self, Config, Runtime};
 use super::{Image, ImageError, Images, failed, flat, layer};
 use crate::remove::remove;
 
@@ -15,8 +15,8 @@ use crate::remove::remove;
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) runtime: Runtime,
-    /// The lowest first, each with what it must be.
-    pub(super) layers: Vec<(Digest, Blob)>,
+    /// The lowest first, each with what it must be. What is here already need not have come.
+    pub(super) layers: Vec<(Digest, Option<Blob>)>,
 }
 
 /// What tells a layer apart from others.
@@ -40,7 +40,7 @@ struct Layer<'a> {
     name: String,
     /// Of its content.
     digest: String,
-    blob: &'a Blob,
+    blob: Option<&'a Blob>,
 }
 
 impl Images {
@@ -53,16 +53,13 @@ impl Images {
         (known, partial): (&Path, &Path),
         cancelled: &CancellationToken,
     ) -> Result<Image, ImageError> {
-        let layers =
-            fetched.layers.iter().map(|(digest, blob)| Layer::new(digest, blob, cancelled));
+        let layers = fetched
+            .layers
+            .iter()
+            .map(|(digest, blob)| Layer::new(digest, blob.as_ref(), cancelled));
         let layers = layers.collect::<Result<Vec<_>, _>>()?;
-        let mut names: Vec<_> = layers.iter().map(|layer| layer.name.clone()).collect();
-        let is_flat = self.is_flat();
-        if is_flat {
-            names = vec![flat::name(&names)];
-        }
-        // Who removes images leaves these from here on.
-        self.use_by(container_id, &names);
+        let names = layers.iter().map(|layer| layer.name.clone()).collect();
+        let (mut names, is_flat) = (self.hold(container_id, names), self.is_flat());
         if names.iter().any(|name| !self.has(name)) {
             let whole = names.first().filter(|_| is_flat);
             self.unpack(&layers, whole.map(String::as_str), partial, cancelled)?;
@@ -87,6 +84,25 @@ impl Images {
             .map_err(failed("write", known))?;
         let _ = remove(partial);
         Ok(image)
+    }
+
+    /// Which of the layers that have these digests have to be fetched for a container. The others stay for it.
+    pub(super) fn missing(
+        &self,
+        digests: &[String],
+        container_id: &str,
+    ) -> Result<Vec<bool>, ImageError> {
+        let names = digests.iter().map(|digest| name(digest)).collect::<Result<_, _>>()?;
+        let held = self.hold(container_id, names);
+        // One that is flat stands for all.
+        Ok(held.iter().map(|name| !self.has(name)).cycle().take(digests.len()).collect())
+    }
+
+    /// The directories that an image with these layers is made of. Who removes images leaves them from here on.
+    fn hold(&self, container_id: &str, layers: Vec<String>) -> Vec<String> {
+        let names = if self.is_flat() { vec![flat::name(&layers)] } else { layers };
+        self.use_by(container_id, &names);
+        names
     }
 
     /// Makes a directory of each layer that is missing, or one of this name of the `whole` image.
@@ -118,19 +134,16 @@ impl Images {
 impl<'a> Layer<'a> {
     fn new(
         known: &Digest,
-        blob: &'a Blob,
+        blob: Option<&'a Blob>,
         cancelled: &CancellationToken,
     ) -> Result<Self, ImageError> {
         let digest = match known {
             Digest::Content(digest) => digest.clone(),
-            Digest::Archive(digest) => blob
-                .open()
+            Digest::Archive(digest) => open(blob)
                 .and_then(|archive| layer::digest_of(archive, digest, cancelled))
                 .map_err(|source| ImageError::Layer { digest: digest.clone(), source })?,
         };
-        let name = layer::name(&digest)
-            .ok_or_else(|| ImageError::Fetch(format!("'{digest}' is no digest of a layer")))?;
-        Ok(Self { name, digest, blob })
+        Ok(Self { name: name(&digest)?, digest, blob })
     }
 
     /// Unpacks it, unless it came before in the same image.
@@ -144,22 +157,34 @@ impl<'a> Layer<'a> {
         if place.exists() {
             return Ok(());
         }
-        self.blob
-            .open()
+        open(self.blob)
             .and_then(|archive| layer::unpack(archive, digest, &place, is_stacked, cancelled))
             .map_err(|source| ImageError::Layer { digest: digest.clone(), source })
     }
 }
 
+fn name(digest: &str) -> Result<String, ImageError> {
+    layer::name(digest)
+        .ok_or_else(|| ImageError::Fetch(format!("'{digest}' is no digest of a layer")))
+}
+
+fn open(blob: Option<&Blob>) -> io::Result<impl Read + use<>> {
+    blob.ok_or_else(|| io::Error::other("it was removed meanwhile"))?.open()
+}
+
 impl Fetched {
     /// An image that knows its layers by their content.
-    pub(super) fn new(config: &[u8], layers: Vec<Blob>) -> Result<Self, ImageError> {
-        let config = config::parse(config)?;
+    pub(super) fn new(config: Config, layers: Vec<Option<Blob>>) -> Result<Self, ImageError> {
         if config.layers.len() != layers.len() {
             return Err(ImageError::Fetch("the image has not the layers that it names".to_owned()));
         }
         let digests = config.layers.into_iter().map(Digest::Content);
         Ok(Self { runtime: config.runtime, layers: digests.zip(layers).collect() })
+    }
+
+    /// The same with all of its parts.
+    pub(super) fn whole(config: &[u8], layers: Vec<Blob>) -> Result<Self, ImageError> {
+        Self::new(config::parse(config)?, layers.into_iter().map(Some).collect())
     }
 }
 

@@ -13,8 +13,9 @@ use super::{Blob, Fetched, ImageError, failed};
 /// What is searched for a name.
 pub(super) fn find(directory: &Path, reference: &Reference) -> Result<Fetched, ImageError> {
     let Reference { repository, version, .. } = reference;
-    let archive = directory.join(format!("{repository}:{version}.tar"));
-    if archive.exists() {
+    let untagged = (version == "latest").then(|| format!("{repository}.tar"));
+    let names = [format!("{repository}:{version}.tar")].into_iter().chain(untagged);
+    if let Some(archive) = names.map(|name| directory.join(name)).find(|it| it.exists()) {
         return read_archive(&archive);
     }
     let layout = directory.join(repository);
@@ -45,7 +46,7 @@ fn read_archive(archive: &Path) -> Result<Fetched, ImageError> {
         return Err(ImageError::Fetch(format!("{archive} holds {count} images, and not one")));
     };
     let layers = manifest.layers.iter().map(|name| piece(name)).collect::<Result<_, _>>()?;
-    Fetched::new(&read(&manifest.config)?, layers)
+    Fetched::whole(&read(&manifest.config)?, layers)
 }
 
 /// Where each file is in an archive. Links, by which old archives name a layer twice, lead to the same place.
@@ -162,5 +163,5 @@ fn read_layout(layout: &Path, version: &str) -> Result<Fetched, ImageError> {
         let size = fs::metadata(&file).map_err(failed("read", &file))?.len();
         Ok(Blob { file, offset: 0, size })
     });
-    Fetched::new(&read(&blob(config)?)?, layers.collect::<Result<_, ImageError>>()?)
+    Fetched::whole(&read(&blob(config)?)?, layers.collect::<Result<_, ImageError>>()?)
 }

@@ -39,6 +39,12 @@ impl Logins {
         known.collect::<Result<_, _>>().map(Self)
     }
 
+    /// These, and others, which count where both have one.
+    pub(super) fn with(mut self, others: Self) -> Self {
+        self.0.extend(others.0);
+        self
+    }
+
     /// What a registry is to be told (`Authorization`), if it is known here.
     pub(super) fn authorization(&self, registry: &str) -> Option<String> {
         let login = self.0.get(host(registry))?;

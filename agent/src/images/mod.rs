@@ -45,7 +45,7 @@ pub(crate) use backend::choose as choose_backend;
 pub(crate) use config::Runtime;
 use keep::{Blob, Digest, Fetched};
 pub(crate) use login::Logins;
-use reference::Reference;
+pub(crate) use reference::Reference;
 
 /// Directory of all this in the agent's.
 pub(crate) const DIRECTORY: &str = "images";
@@ -63,6 +63,9 @@ pub(crate) enum ImageError {
     Name(String),
     #[error("{0}")]
     Fetch(String),
+    /// A login might help.
+    #[error("{0}")]
+    Closed(String),
     #[error("{doing}")]
     Io { doing: String, source: io::Error },
     #[error("the layer {digest} cannot be unpacked")]
@@ -95,7 +98,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) name: &'a str,
     /// Whether one that was fetched before will do.
     pub(crate) may_be_old: bool,
-    /// Logins for registries, in Docker's format, instead of the agent's own.
+    /// Logins for registries, in Docker's format, which go before the agent's own.
     pub(crate) logins: Option<&'a [u8]>,
 }
 
@@ -111,8 +114,8 @@ impl<'a> Wanted<'a> {
 
 /// What is being fetched or removed. Whatever comes of it, nothing stays there.
 #[derive(Debug)]
-struct Partial {
-    directory: PathBuf,
+pub(crate) struct Partial {
+    pub(crate) directory: PathBuf,
 }
 
 impl Drop for Partial {
@@ -172,7 +175,7 @@ impl Images {
     }
 
     /// A place of one's own for what is not whole.
-    fn partial(&self) -> Partial {
+    pub(crate) fn partial(&self) -> Partial {
         Partial { directory: self.directory.join(PARTIAL).join(container_id::new()) }
     }
 
@@ -205,7 +208,9 @@ impl Images {
             local::find(Path::new(registry), &reference)?
         } else {
             let logins = self.logins(logins)?;
-            registry::fetch(registry, &reference, &logins, &partial.directory, &self.web).await?
+            let missing = |digests: &[String]| self.missing(digests, container_id);
+            registry::fetch(registry, &reference, &logins, &partial.directory, &self.web, missing)
+                .await?
         };
         let unpacking = Arc::clone(&self.unpacking).acquire_owned().await;
         let (this, cancelled) = (self.clone(), CancellationToken::new());
@@ -218,17 +223,17 @@ impl Images {
         kept.await.map_err(|error| ImageError::Fetch(error.to_string()))?
     }
 
-    /// Those that came with the image's name, or else the agent's own.
+    /// Those that came with the image's name, and for other registries the agent's own.
     fn logins(&self, given: Option<&[u8]>) -> Result<Logins, ImageError> {
-        let text = match (given, &self.flags.docker_config) {
-            (Some(given), _) => given.to_owned(),
-            (None, Some(DockerConfig::File(file))) => {
-                fs::read(file).map_err(failed("read", file))?
+        let parse = |text: &[u8]| Logins::parse(text).map_err(ImageError::Logins);
+        let own = match &self.flags.docker_config {
+            Some(DockerConfig::File(file)) => {
+                parse(&fs::read(file).map_err(failed("read", file))?)?
             }
-            (None, Some(DockerConfig::Text(logins))) => return Ok(logins.clone()),
-            (None, None) => return Ok(Logins::default()),
+            Some(DockerConfig::Text(logins)) => logins.clone(),
+            None => Logins::default(),
         };
-        Logins::parse(&text).map_err(ImageError::Logins)
+        Ok(own.with(given.map(parse).transpose()?.unwrap_or_default()))
     }
 
     /// Who the image wants its programs to run as, if it says so.

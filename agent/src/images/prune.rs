@@ -30,10 +30,12 @@ impl Images {
         self.used.lock().unwrap_or_else(PoisonError::into_inner).remove(container_id);
     }
 
-    /// Removes all images but these and what containers are made of.
+    /// Removes all images but these, those that the flags exclude, and what containers are made of.
     pub(crate) async fn prune(&self, kept: &[String]) -> Result<(), ImageError> {
+        let excluded = self.flags.image_gc_config.iter().flat_map(|gc| &gc.excluded);
         let kept: BTreeSet<String> = kept
             .iter()
+            .chain(excluded)
             .map(|name| Reference::parse(name).ok_or_else(|| ImageError::Name(name.clone())))
             .map(|reference| reference.map(|it| it.file_name()))
             .collect::<Result<_, _>>()?;
@@ -46,7 +48,8 @@ impl Images {
     /// Moves what is to be removed to `trash`, while no container begins to need it.
     fn take_away(&self, kept: &BTreeSet<String>, trash: &Path) -> Result<(), ImageError> {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut needed: BTreeSet<String> = used.values().flatten().cloned().collect();
+        let in_use: BTreeSet<String> = used.values().flatten().cloned().collect();
+        let mut needed = in_use.clone();
         fs::create_dir_all(trash).map_err(failed("make", trash))?;
         let names = self.directory.join("names");
         for entry in fs::read_dir(&names).into_iter().flatten().flatten() {
@@ -56,6 +59,8 @@ impl Images {
                 Some(image) if kept.contains(&*entry.file_name().to_string_lossy()) => {
                     needed.extend(image.layers);
                 }
+                // It would be fetched again, though all of it stays.
+                Some(image) if image.layers.iter().all(|layer| in_use.contains(layer)) => {}
                 _ => fs::remove_file(entry.path()).map_err(failed("remove", &entry.path()))?,
             }
         }
@@ -72,12 +77,13 @@ impl Images {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::images::{Wanted, tests};
+    use crate::config::images::parse_gc;
+    use crate::images::{Wanted, layers, tests};
 
     #[tokio::test]
     async fn what_is_kept_or_used_stays() {
         let work = tempfile::tempdir().expect("a temporary directory");
-        let images = tests::images(work.path());
+        let mut images = tests::images(work.path());
         let wanted = |name| Wanted { name, may_be_old: true, logins: None };
         let names = images.directory.join("names");
         fs::create_dir_all(&names).expect("made");
@@ -91,14 +97,17 @@ mod tests {
         }
         images.get(wanted("c"), "container").await.expect("it is here");
         let left = || {
-            let entries = fs::read_dir(images.layers()).expect("layers").flatten();
+            let entries = fs::read_dir(layers(work.path())).expect("layers").flatten();
             let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
             names.collect::<BTreeSet<_>>()
         };
         images.prune(&["a".to_owned()]).await.expect("pruned");
         assert_eq!(left(), ["1", "2", "4"].map(str::to_owned).into());
+        images.get(wanted("c"), "container").await.expect("it is still known");
         images.release("container");
-        images.prune(&["a".to_owned()]).await.expect("pruned");
+        let excluded = r#"{"excluded_images":[{"type":"DOCKER","docker":{"name":"a"}}]}"#;
+        images.flags.image_gc_config = Some(parse_gc(excluded).expect("valid"));
+        images.prune(&[]).await.expect("pruned");
         assert_eq!(left(), ["1", "2"].map(str::to_owned).into());
         images.get(wanted("b"), "container").await.expect_err("it has gone");
         assert!(images.prune(&["a b".to_owned()]).await.is_err());

@@ -11,7 +11,7 @@ fn is_host(part: &str) -> bool {
 
 /// An image's name in its parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Reference {
+pub(crate) struct Reference {
     /// host:port, if the name says one.
     pub(super) registry: Option<String>,
     pub(super) repository: String,
@@ -20,7 +20,7 @@ pub(super) struct Reference {
 }
 
 impl Reference {
-    pub(super) fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         let (rest, digest) = match name.split_once('@') {
             Some((rest, digest)) => (rest, Some(digest)),
             None => (name, None),

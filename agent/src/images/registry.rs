@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::local::{Descriptor, Manifest};
 use super::login::Logins;
 use super::reference::Reference;
-use super::{Blob, Digest, Fetched, ImageError, digest_text, failed, schema1};
+use super::{Blob, Digest, Fetched, ImageError, config, digest_text, failed, schema1};
 use crate::containerizer::in_words;
 use crate::fetcher::follow;
 use crate::room;
@@ -37,13 +37,15 @@ const DESCRIPTION_LIMIT_BYTES: usize = 4 << 20;
 /// Largest layer, packed.
 const LAYER_LIMIT_BYTES: u64 = 64 << 30;
 
-/// Fetches an image into `partial`. `registry` is the address of the one that is asked if the name says none.
+/// Fetches an image into `partial`. `registry` is the address of the one that is asked if the name says none. `missing`
+/// says of the digests of its layers' content which are to be downloaded.
 pub(super) async fn fetch(
     registry: &str,
     reference: &Reference,
     logins: &Logins,
     partial: &Path,
     web: &Web,
+    missing: impl FnOnce(&[String]) -> Result<Vec<bool>, ImageError>,
 ) -> Result<Fetched, ImageError> {
     let mut session = Session::new(base(registry, reference), logins, web.clone());
     let mut text = session.manifest(&reference.version).await?;
@@ -55,17 +57,25 @@ pub(super) async fn fetch(
     let Some(Descriptor { digest, .. }) = manifest.config else {
         let old: schema1::Description = serde_json::from_slice(&text)?;
         let digests = old.layers();
-        let blobs = session.blobs(&digests, partial).await?;
+        let blobs = session.blobs(&digests, &[], partial).await?;
         let layers = digests.into_iter().map(Digest::Archive).zip(blobs).collect();
         return Ok(Fetched { runtime: old.runtime()?, layers });
     };
-    let config = session.description(&format!("blobs/{digest}"), &digest).await?;
+    let config = config::parse(&session.description(&format!("blobs/{digest}"), &digest).await?)?;
     let digests: Vec<_> = manifest.layers.into_iter().map(|layer| layer.digest).collect();
-    Fetched::new(&config, session.blobs(&digests, partial).await?)
+    let blobs = session.blobs(&digests, &missing(&config.layers)?, partial).await?;
+    Fetched::new(config, blobs)
 }
 
 fn fetch_error(text: &str) -> ImageError {
     ImageError::Fetch(text.to_owned())
+}
+
+/// Some registries deny to strangers that they have an image.
+fn refusal(status: StatusCode, asked: &str) -> ImageError {
+    let why = format!("the registry answers {status} to {asked}");
+    let closed = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::NOT_FOUND];
+    if closed.contains(&status) { ImageError::Closed(why) } else { ImageError::Fetch(why) }
 }
 
 /// Talks with one registry about one repository.
@@ -89,17 +99,22 @@ impl Session {
         self.description(&format!("manifests/{version}"), version).await
     }
 
-    /// Downloads the archives of layers, each once.
-    async fn blobs(&mut self, digests: &[String], partial: &Path) -> Result<Vec<Blob>, ImageError> {
+    /// Downloads the archives of layers, each once, but for those of which it is said that they are not `missing`.
+    async fn blobs(
+        &mut self,
+        digests: &[String],
+        missing: &[bool],
+        partial: &Path,
+    ) -> Result<Vec<Option<Blob>>, ImageError> {
         let mut blobs = BTreeMap::new();
-        for digest in digests {
-            if !blobs.contains_key(digest) {
+        for (number, digest) in digests.iter().enumerate() {
+            if missing.get(number) != Some(&false) && !blobs.contains_key(digest) {
                 let file = partial.join(format!("{}.blob", blobs.len()));
                 let size = self.download(&format!("blobs/{digest}"), &file).await?;
                 blobs.insert(digest, Blob { file, offset: 0, size });
             }
         }
-        Ok(digests.iter().filter_map(|digest| blobs.get(digest).cloned()).collect())
+        Ok(digests.iter().map(|digest| blobs.get(digest).cloned()).collect())
     }
 
     /// Something small. If it was asked for by its digest it must have that.
@@ -166,19 +181,20 @@ impl Session {
         }
         match response.status() {
             StatusCode::OK => Ok(response),
-            status => Err(fetch_error(&format!("the registry answers {status} to {address}"))),
+            status => Err(refusal(status, &address)),
         }
     }
 
     async fn log_in(&self, challenge: &str) -> Result<String, ImageError> {
         let Some(address) = token_address(challenge) else {
-            let stranger = || fetch_error("the registry lets nobody in whom it does not know");
+            let stranger = || {
+                ImageError::Closed("the registry lets nobody in whom it does not know".to_owned())
+            };
             return self.login.clone().ok_or_else(stranger);
         };
         let response = self.ask(&address, self.login.as_deref()).await?;
         if response.status() != StatusCode::OK {
-            let why = format!("the registry answers {} to the agent's login", response.status());
-            return Err(fetch_error(&why));
+            return Err(refusal(response.status(), "the agent's login"));
         }
         let mut body = response.into_body();
         let mut text = Vec::new();
@@ -244,6 +260,8 @@ fn base(registry: &str, reference: &Reference) -> String {
         Some(host) if host.starts_with("localhost") || host.starts_with("127.") => {
             format!("http://{host}")
         }
+        // as Mesos does
+        Some(host) if host.ends_with(":80") => format!("http://{host}"),
         Some(host) => format!("https://{host}"),
     };
     let repository = &reference.repository;
@@ -284,6 +302,7 @@ mod tests {
         check(docker, "docker.io/a/b", "https://registry-1.docker.io/v2/a/b");
         check("http://r.example:5000/", "busybox", "http://r.example:5000/v2/busybox");
         check(docker, "r.example/a", "https://r.example/v2/a");
+        check(docker, "r.example:80/a", "http://r.example:80/v2/a");
         check(docker, "localhost:5000/a", "http://localhost:5000/v2/a");
     }
 

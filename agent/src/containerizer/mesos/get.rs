@@ -12,7 +12,7 @@ use super::Parts;
 use crate::config::isolation::Optional;
 use crate::containerizer::image_volumes::{self, ImageVolume};
 use crate::containerizer::{Container, IsolateError, LaunchError, docker, secrets};
-use crate::images::{Image, Wanted};
+use crate::images::{Image, ImageError, Wanted};
 use crate::shim::file_system::FileSystem;
 use crate::shim::image_root::ImageRoot;
 use crate::shim::spec::{Credentials, Spec};
@@ -43,7 +43,13 @@ impl Parts {
     async fn with_image(&self, container: Container) -> Result<Container, LaunchError> {
         let Some(wanted) = container.wanted_image() else { return Ok(container) };
         let failed = |source| LaunchError::Image { name: wanted.name.to_owned(), source };
-        let image = self.get_image(wanted, &container.id).await?;
+        let mut image = self.get_image(wanted, &container.id).await;
+        if let Err(LaunchError::Image { source: ImageError::Closed(_), .. }) = image
+            && let Some(logins) = self.fetch_logins(&container).await?
+        {
+            image = self.get_image(Wanted { logins: Some(&logins), ..wanted }, &container.id).await;
+        }
+        let image = image?;
         let image_user = match &container.command.user {
             None => block_in_place(|| self.images.user(&image)).map_err(failed)?,
             Some(_) => None,

@@ -1,0 +1,54 @@
+//! A container of type DOCKER has no field for the password of its registry. It brings Docker's own file among its URIs, as
+//! Mesos's docs/docker-containerizer.md says ("Private Docker repository").
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::slice;
+
+use nix::fcntl::OFlag;
+use protocol::v1::container_info::Type;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use super::Parts;
+use crate::containerizer::{Container, LaunchError, sandbox};
+use crate::root::Root;
+
+/// Where `docker login` writes, and where it once did.
+const FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
+const LIMIT_BYTES: u64 = 1 << 20;
+
+impl Parts {
+    /// Fetches its URIs until one has logins. Not into its sandbox: whose that is only the image can say.
+    pub(super) async fn fetch_logins(
+        &self,
+        container: &Container,
+    ) -> Result<Option<Vec<u8>>, LaunchError> {
+        let is_docker = container.info.as_ref().is_some_and(|info| info.r#type() == Type::Docker);
+        for uri in container.command.uris.iter().filter(|_| is_docker) {
+            let user = block_in_place(|| self.users.of(container));
+            let user = user.map_err(|source| LaunchError::Isolate { isolator: "user", source })?;
+            let (place, user) = (self.images.partial(), user.as_ref());
+            sandbox::make_files(&place.directory, user, user).map_err(LaunchError::Sandbox)?;
+            let (uris, never) = (slice::from_ref(uri), CancellationToken::new());
+            let fetched = self.fetcher.fetch_each(uris, &place.directory, user, &never).await;
+            let found = block_in_place(|| {
+                let place = place;
+                FILES.iter().find_map(|file| read(&place.directory, file))
+            });
+            fetched?;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// No link leads out of the directory, and no pipe is waited for.
+fn read(directory: &Path, file: &str) -> Option<Vec<u8>> {
+    let found = Root::open(directory).ok()?.find(Path::new(file), OFlag::O_NONBLOCK).ok()?;
+    let mut text = Vec::new();
+    File::from(found).take(LIMIT_BYTES).read_to_end(&mut text).ok().map(|_| text)
+}
