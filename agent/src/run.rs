@@ -105,6 +105,9 @@ pub enum RunError {
     /// Nobody can prove who he is.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
+    /// No executor could prove who it is, and all are to.
+    #[error("--authenticate-http-executors needs --jwt-secret-key")]
+    NoKey,
     /// TLS cannot be spoken as the flags say.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -252,7 +255,13 @@ fn make_directory(path: &Path) -> Result<PathBuf, RunError> {
 
 /// What executors prove by who they are, if there is a key for it.
 fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
-    let Some(path) = &config.secrets.jwt_secret_key else { return Ok(None) };
+    let Some(path) = &config.secrets.jwt_secret_key else {
+        return if config.secrets.authenticate_http_executors {
+            Err(RunError::NoKey)
+        } else {
+            Ok(None)
+        };
+    };
     let failed = |source| RunError::File { path: path.clone(), source };
     Tokens::read(path).map(Some).map_err(failed)
 }
@@ -410,4 +419,16 @@ fn take_up(
             turn.take_up_guest(&id, found);
         }
     })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::tests::parse;
+
+    #[test]
+    fn executors_prove_nothing_without_a_key() {
+        let config = parse("--master a:1 --work_dir /w --authenticate_http_executors");
+        assert!(matches!(tokens(&config.expect("valid flags")), Err(RunError::NoKey)));
+    }
 }

@@ -23,7 +23,7 @@ pub struct SecretFlags {
     pub jwt_secret_key: Option<PathBuf>,
 
     /// Whether calls of executors without such a token are refused
-    #[arg(long, env = "MESOLITH_AUTHENTICATE_HTTP_EXECUTORS", requires = "jwt_secret_key")]
+    #[arg(long, env = "MESOLITH_AUTHENTICATE_HTTP_EXECUTORS")]
     pub authenticate_http_executors: bool,
 }
 

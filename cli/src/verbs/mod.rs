@@ -4,6 +4,7 @@ mod agent;
 mod agent_change;
 mod agent_held;
 mod agent_list;
+mod as_mesos;
 mod completions;
 mod events;
 mod execute;
@@ -28,13 +29,11 @@ mod task_log;
 mod volume;
 mod wanted;
 
-use std::any::TypeId;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::builder::BoolishValueParser;
-use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::client::{Address, Believed, Leader};
 use crate::logging::LoggingLevel;
@@ -125,45 +124,12 @@ impl Arguments {
     }
 }
 
-/// Daemons' flags may be written with underscores, as Mesos writes them; the words of commands that are to
-/// be run are nobody's flags and stay as they are.
-fn accept_underscores(words: Vec<OsString>) -> Vec<OsString> {
-    let command = Arguments::command();
-    let is_verb =
-        |word: &&OsString| command.get_subcommands().any(|verb| *verb.get_name() == ***word);
-    let verb = words.iter().skip(1).find(is_verb);
-    if verb.is_some_and(|verb| verb == "master" || verb == "agent") {
-        ::agent::accept_underscores(words)
-    } else {
-        words
-    }
-}
-
 /// Reads the command line. An error says all that people are told of it.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
-    let daemons = ["master", "agent"];
-    let command = Arguments::command();
-    let mut command = daemons
-        .iter()
-        .fold(command, |command, name| command.mut_subcommand(name, |it| it.mut_args(as_mesos)));
-    let mut matches = command.try_get_matches_from_mut(accept_underscores(words))?;
+    let mut command = as_mesos::accept(Arguments::command());
+    let words = as_mesos::rewrite(words, &command)?;
+    let mut matches = command.try_get_matches_from_mut(words)?;
     Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
-}
-
-/// Whatever is true or false can be said as in Mesos: `--flag`, `--flag=false`, `FLAG=1`.
-fn as_mesos(flag: Arg) -> Arg {
-    if flag.get_value_parser().type_id() != TypeId::of::<bool>() {
-        return flag;
-    }
-    let is_switch = !flag.get_action().takes_values();
-    let flag = if is_switch { flag.default_value("false").hide_default_value(true) } else { flag };
-    flag.action(ArgAction::Set)
-        .value_parser(BoolishValueParser::new())
-        .value_name("BOOL")
-        .hide_possible_values(true)
-        .num_args(0..=1)
-        .require_equals(is_switch)
-        .default_missing_value("true")
 }
 
 impl Verb {
@@ -318,8 +284,30 @@ mod tests {
         check("--join --root_submissions", Some((true, true)));
         check("--join=1 --root-submissions 0", Some((true, false)));
         check("--join=false --root-submissions=false", Some((false, false)));
+        check("--no-join --no-root_submissions", Some((false, false)));
+        check("--no-ip", None);
         check("--join=maybe", None);
         check("--root-submissions=2", None);
+    }
+
+    #[test]
+    fn values_may_be_in_files() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        std::fs::write(&file, "rack:r1\n").expect("written");
+        let path = file.path().display();
+        let check = |flags: &str, expected: Result<&str, &str>| {
+            let found = parse(&format!("mesolith agent --work_dir d --master m:1 {flags}"));
+            match (found, expected) {
+                (Ok(found), Ok(part)) => assert!(format!("{found:?}").contains(part), "{found:?}"),
+                (Err(found), Err(part)) => assert!(found.to_string().contains(part), "{found}"),
+                (found, _) => panic!("{flags}: {found:?}"),
+            }
+        };
+        check(&format!("--attributes=file://{path}"), Ok(r#"attributes: "rack:r1""#));
+        check(&format!("--attributes file://{path}"), Ok(r#"attributes: "rack:r1""#));
+        check("--executor_secret_key=file:///key", Ok(r#"jwt_secret_key: Some("/key")"#));
+        check("--resources=file:///no/such", Err("cannot read /no/such for --resources"));
+        check("--authenticate_http_executors=false", Ok("authenticate_http_executors: false"));
     }
 
     #[test]
