@@ -37,7 +37,9 @@ pub(crate) async fn socket(config: &Config) -> Result<Option<(UnixListener, Path
         let source = io::Error::new(io::ErrorKind::InvalidInput, why);
         return Err(RunError::File { path, source });
     }
-    let bound = take(async || make_socket(&path)).await;
+    let mut filled = vec![config.work_dir.clone(), config.runtime_dir()];
+    filled.extend(config.fetcher.fetcher_cache_dir.clone());
+    let bound = take(async || make_socket(&path, &filled)).await;
     bound.map(Some).map_err(|source| RunError::File { path, source })
 }
 
@@ -71,8 +73,9 @@ fn outgoing_ip(config: &Config) -> Option<IpAddr> {
 
 /// Makes the socket, for everybody on the machine. What an agent has left there that does not run any more gives way.
 ///
-/// Containers find the whole directory, and so the sockets of later agents, too: nothing else may be in it.
-fn make_socket(location: &Path) -> io::Result<(UnixListener, PathBuf)> {
+/// Containers find the whole directory, and so the sockets of later agents, too: nothing else may be in it, nor
+/// will be, as in those that are to be `filled`.
+fn make_socket(location: &Path, filled: &[PathBuf]) -> io::Result<(UnixListener, PathBuf)> {
     let refuse = |why: String| Err(io::Error::new(io::ErrorKind::InvalidInput, why));
     let (true, Some(directory), Some(name)) =
         (location.is_absolute(), location.parent(), location.file_name())
@@ -88,6 +91,10 @@ fn make_socket(location: &Path) -> io::Result<(UnixListener, PathBuf)> {
             "a socket's path has at most {PATH_BYTES_MAX} bytes, and this one {length}: name another with \
              --domain-socket-location"
         ));
+    }
+    if filled.contains(&directory) {
+        let why = "executors find all that is in its directory, which is one of the agent's: name one of its own";
+        return refuse(why.to_owned());
     }
     for entry in fs::read_dir(&directory)? {
         let other = entry?.file_name();
@@ -116,7 +123,7 @@ mod tests {
     use crate::containerizer::in_words;
 
     fn check(path: &Path, expected: Result<(), &str>) {
-        let found = make_socket(path).map(drop).map_err(|error| error.to_string());
+        let found = make_socket(path, &[]).map(drop).map_err(|error| error.to_string());
         match expected {
             Ok(()) => assert_eq!(found, Ok(()), "{}", path.display()),
             Err(why) => assert!(found.is_err_and(|it| it.contains(why)), "{}", path.display()),
@@ -131,11 +138,23 @@ mod tests {
         assert!(in_words(&error).contains("a certificate by a socket"), "{error}");
     }
 
+    /// Where Mesos has it. Executors would find what all containers were given.
+    #[tokio::test]
+    async fn the_runtime_directory_is_no_place_for_a_socket() {
+        let run = tempfile::tempdir().expect("a temporary directory");
+        let run = run.path().canonicalize().expect("a directory").display().to_string();
+        let flags = format!(
+            "--master a:1 --work_dir /w --http_executor_domain_sockets --runtime_dir {run} --domain_socket_location {run}/s"
+        );
+        let error = socket(&parse(&flags).expect("valid flags")).await.expect_err("refused");
+        assert!(in_words(&error).contains("one of the agent's"), "{error}");
+    }
+
     #[tokio::test]
     async fn a_socket_takes_the_place_of_one_that_nobody_serves() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let path = work.path().join("own/agent.sock");
-        let served = make_socket(&path).expect("made");
+        let served = make_socket(&path, &[]).expect("made");
         check(&path, Err("another agent"));
         drop(served);
         assert!(path.exists(), "it is left");

@@ -14,7 +14,7 @@ use crate::support;
 use crate::support::containers::sandbox;
 use crate::support::executor::custom;
 use crate::support::http::{Answer, send};
-use crate::support::session::with_limits;
+use crate::support::session::{self, with_limits};
 use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 /// `ops:s` and `web:s`, as HTTP has them.
@@ -209,6 +209,35 @@ async fn an_executor_has_the_containers_in_its_own() {
     }
 }
 
+/// With the token it could have root launch its siblings.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_executor_runs_as_another_user_has_neither_its_token_nor_its_variables() {
+    if !nix::unistd::geteuid().is_root() {
+        return support::skip("it needs root");
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    fs::set_permissions(work.path(), Permissions::from_mode(0o755)).expect("for all");
+    let key = tempfile::NamedTempFile::new().expect("a temporary file");
+    fs::write(&key, "a key for tests").expect("written");
+    let flag = format!("--jwt_secret_key={}", key.path().display());
+    let (master, agent) = connected(work.path(), &[&flag]).await;
+    master.launch(custom_as("root", "touch ready; exec sleep 1000")).await;
+    let own = poll("the executor", || {
+        let latest = support::containers::sandbox(work.path(), "e").canonicalize().ok()?;
+        latest.join("ready").exists().then_some(latest)
+    });
+    let id = own.file_name().expect("a name").to_string_lossy();
+    let look = "echo ${MESOS_EXECUTOR_AUTHENTICATION_TOKEN:+token} $MESOS_EXECUTOR_ID";
+    for (user, expected) in [("root", "token e\n"), ("nobody", "\n")] {
+        let more = json!({"command": {"value": look, "user": user}});
+        let launch = || session::call(agent.port, "LAUNCH_CONTAINER", &[&id, user], more.clone());
+        poll("a launch", || (launch().status == 200).then_some(()));
+        assert_eq!(session::wait(agent.port, &[&id, user]), Some(0));
+        let said = fs::read_to_string(own.join("containers").join(user).join("stdout"));
+        assert_eq!(said.expect("its output"), expected);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_who_may_remove_a_standalone_container_launches_another_in_its_place() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -223,4 +252,11 @@ async fn only_who_may_remove_a_standalone_container_launches_another_in_its_plac
     assert_eq!(call(WEB, "LAUNCH_CONTAINER", launch.clone()), 200);
     assert_eq!(call(OPS, "WAIT_CONTAINER", json!({})), 200);
     assert_eq!([WEB, OPS].map(|who| call(who, "LAUNCH_CONTAINER", launch.clone())), [403, 200]);
+    // Nor by asking just as it ends.
+    for _ in 0..20 {
+        assert_eq!(call(OPS, "WAIT_CONTAINER", json!({})), 200);
+        assert_eq!(call(OPS, "LAUNCH_CONTAINER", launch.clone()), 200);
+        let mut answers = std::iter::repeat_with(|| call(WEB, "LAUNCH_CONTAINER", launch.clone()));
+        assert_eq!(answers.find(|status| *status != 202), Some(403));
+    }
 }

@@ -24,6 +24,7 @@ use crate::rights::with_rights_of;
 use crate::shim::file_system::{by_number, open};
 use crate::shim::process::Process;
 use crate::shim::spec::{Credentials, Spec, Streams, WindowSize};
+use crate::tokens;
 
 /// The size of terminals of which nobody says how large they are.
 const WINDOW: WindowSize = WindowSize { rows: 24, columns: 80 };
@@ -69,7 +70,7 @@ pub(super) fn specify(
     let hosts = spec.user.clone();
     // an empty name would be the agent's
     let spec = match user_of(Some(&guest.command)) {
-        Some(name) => with_user(spec, users.credentials(name)?),
+        Some(name) => with_user(spec, users.credentials(name)?, guest.owner.is_some()),
         None => spec,
     };
     let (terminal, is_session) = (terminal(guest.info.as_ref()), guest.owner.is_some());
@@ -110,7 +111,7 @@ pub(super) fn specify(
 
 /// Has a guest run as this user. Another one than its host's does not have that one's rights but its own, within what the host
 /// can ever have: root has all of that, and others nothing, nor a way to more.
-fn with_user(host: Spec, user: Option<Credentials>) -> Spec {
+fn with_user(host: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
     let id = |user: &Option<Credentials>| user.as_ref().map(|user| user.user);
     if id(&user) == id(&host.user) {
         return Spec { user, ..host };
@@ -122,9 +123,14 @@ fn with_user(host: Spec, user: Option<Credentials>) -> Spec {
     if let Some(capabilities) = &mut spec.capabilities {
         capabilities.effective = if is_root { capabilities.bounding } else { 0 };
     }
-    if !was_root {
-        // Variables have programs run others' code, and are the host's user's to choose.
-        spec.environment = environment::of_standalone(&spec.agent, spec.sandbox());
+    // By that one he could have containers of the host's user launched.
+    spec.environment.retain(|(name, _)| name != tokens::VARIABLE);
+    // Variables have programs run others' code, and are the host's user's to choose. Among root's are its secrets, which are for
+    // who comes to look, and not for what it runs as somebody less.
+    if !was_root || !is_session {
+        let address = spec.environment.iter().filter(|(name, _)| name == "MESOS_CONTAINER_IP");
+        let own = environment::of_standalone(&spec.agent, spec.sandbox());
+        spec.environment = own.into_iter().chain(address.cloned()).collect();
     }
     spec
 }

@@ -202,10 +202,12 @@ impl Asker {
         match wanted {
             Use::Launch(_) if host.is_none() => {
                 check(Action::LaunchStandaloneContainers)?;
-                // It would take the place of one that has ended.
-                let before = known.state.guests.get(id).filter(|guest| guest.end.is_some());
-                let user = before.map(|_| user_of_container(&known, id));
-                user.map_or(Ok(()), |it| self.check(Action::RemoveStandaloneContainers, Some(&it)))
+                // It would take the place of one that has ended, and one that runs may have by the time that it is launched.
+                let Some(before) = known.state.guests.get(id) else { return Ok(()) };
+                let user = user_of_container(&known, id);
+                let checked = self.check(Action::RemoveStandaloneContainers, Some(&user));
+                checked
+                    .map_err(|it| if before.end.is_some() { it } else { reply::accepted().into() })
             }
             Use::Wait if host.is_none() => check(Action::WaitStandaloneContainers),
             Use::Kill if host.is_none() => check(Action::KillStandaloneContainers),
