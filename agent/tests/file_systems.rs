@@ -320,8 +320,31 @@ async fn tasks_of_a_group_share_what_they_say_and_nothing_else() {
     master.launch_group("pod", tasks.to_vec()).await;
     master.wait_state("reader", TaskFinished).await;
     let said = std::fs::read_to_string(sandbox(work.path(), "pod").join("tasks/reader/stdout"));
-    // `containers`, `shared` and its own container
-    assert_eq!(said.expect("output"), "hello\n3\n");
+    // `containers` and its own container
+    assert_eq!(said.expect("output"), "hello\n2\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_is_read_only_by_that_name_alone() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), "filesystem/linux").await;
+    let volume = |kind, path, inside, mode| {
+        let source =
+            json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": kind, "path": path } });
+        json!({ "container_path": inside, "mode": mode, "source": source })
+    };
+    let volumes = json!({ "volumes": [
+        volume("PARENT", "data", "r", "RO"), volume("PARENT", "data", "w", "RW"),
+        volume("PARENT", ".", "all", "RO"), volume("SELF", "conf", "view", "RO"),
+    ] });
+    let script = "touch own w/a conf/b; for it in r all view; do touch $it/x && exit 1; done; \
+                  ls r/a all/data/a view/b";
+    master.launch_group("pod", vec![in_container(task("t", script), &volumes)]).await;
+    assert_eq!(support::outcome::end(&master, "t").await.state(), TaskFinished);
+    assert!(sandbox(work.path(), "pod").join("tasks/t/own").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -188,8 +188,14 @@ impl Isolator for SandboxPaths {
             }
             let mode = if source.is_read_only { Mode::Ro } else { volume.mode() };
             let place = Place::new(&container.sandbox, &volume.container_path, mode);
-            Place { from: Some(&source.root), ..place }
-                .link(&source.root.join(&source.path), spec)?;
+            let place = Place { from: Some(&source.root), ..place };
+            let path = source.root.join(&source.path);
+            // What a link leads to would be read-only by all its names.
+            if mode == Mode::Ro && spec.file_system.is_some() {
+                place.mount(&path, spec)?;
+            } else {
+                place.link(&path, spec)?;
+            }
         }
         Ok(())
     }
