@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -152,23 +153,27 @@ fn collect_of_groups(work_dir: &Path, known: &Shared, age: Duration, counts: &Co
         let state = &known.read().state;
         let running = state.executors.iter().filter(|(_, it)| it.is_default() && !it.has_ended);
         let place = |key, id| sandbox::path(work_dir, state.agent_id(), key, id);
-        running.map(|(key, it)| (key.clone(), place(key, &it.container_id))).collect()
+        running
+            .map(|(key, it)| (key.clone(), it.container_id.clone(), place(key, &it.container_id)))
+            .collect()
     };
     let mut count = 0;
-    for (key, whole) in executors {
+    for (key, id, whole) in executors {
         let open = |name| file_system::open(&whole.join(name));
         let (Ok(containers), Ok(tasks)) = (open("containers"), open("tasks")) else { continue };
         let sandboxes = entries(&file_system::by_number(&containers)).unwrap_or_default();
         // Asked last: a container is known before it has a sandbox.
         let running = known.read().state.executors.get(&key).map(Executor::running_containers);
-        let running: BTreeSet<_> =
-            running.iter().flatten().map(|id| container_id::own(id)).collect();
+        let running: BTreeSet<_> = running.into_iter().flatten().collect();
+        let runs = |id: String| {
+            running.contains(&id)
+                || known.read().state.guests.get(&id).is_some_and(|it| it.end.is_none())
+        };
         for sandbox in sandboxes {
             let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
-            // The guests of a task that runs have ages of their own.
-            if running.contains(&*name) {
+            if runs(format!("{id}.{name}")) {
                 touch(&sandbox);
-            } else if !running.contains(container_id::outermost(&name)) && is_old(&sandbox, age) {
+            } else if is_old(&sandbox, age) {
                 count += u64::from(remove_old(&sandbox, counts));
             }
         }
@@ -217,11 +222,12 @@ fn collect(
     // Asked last: a container is known before it has a sandbox.
     let at_first = used();
     for (sandboxes, runs) in found {
-        // Only clients use an id twice.
-        let is_back = |id: &str| runs.ends_with(STANDALONE) && used().contains(id);
+        // Only clients use an id twice, or choose it.
+        let is_clients = runs.ends_with(STANDALONE);
+        let is_back = |id: &str| is_clients && used().contains(id);
         for sandbox in sandboxes {
             let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
-            if name == LATEST {
+            if name == LATEST && !is_clients {
                 continue;
             }
             if at_first.contains(&*name) {
@@ -259,7 +265,8 @@ fn descend(root: &Path, path: &[&str]) -> io::Result<Vec<PathBuf>> {
 fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(directory) {
         Ok(entries) => entries.map(|entry| entry.map(|entry| entry.path())).collect(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        // Somebody may have left a file there.
+        Err(error) if [NotFound, NotADirectory].contains(&error.kind()) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }
@@ -362,12 +369,13 @@ mod tests {
         let work = tempfile::tempdir().expect("a temporary directory");
         let runs = work.path().join("slaves/a/frameworks/f/executors/e/runs");
         let hour = Duration::from_secs(3600);
-        let standalone = work.path().join(STANDALONE).join("alone");
+        let standalone = work.path().join(STANDALONE).join(LATEST);
         for sandbox in [runs.join("ended"), runs.join("silent"), standalone.clone()] {
             fs::create_dir_all(&sandbox).expect("made");
             let sandbox = File::open(sandbox).expect("opened");
             sandbox.set_modified(SystemTime::now() - 2 * hour).expect("aged");
         }
+        fs::write(work.path().join("slaves/notes.txt"), "").expect("written");
         std::os::unix::fs::symlink("silent", runs.join(LATEST)).expect("linked");
         let counts = Counts::default();
         let collect = |used: &[&str], age| {

@@ -399,6 +399,17 @@ async fn clients_signal_the_container_of_a_task_and_hear_its_end() {
     let path = [&*id.parent.as_ref().expect("an executor").value, &id.value];
     let whole = sandbox(work.path(), "pod");
     poll("trap", || whole.join("tasks/t/ready").exists().then_some(()));
+    // That of a guest's guest goes by its age, too, and not while it runs.
+    let limited = json!({ "type": "MESOS", "rlimit_info": {} });
+    let (guest, further) = ([path[0], path[1], "a"], [path[0], path[1], "a", "b"]);
+    for (path, container) in [(&guest[..], json!(null)), (&further[..], limited)] {
+        let more = json!({ "command": { "value": "exec sleep 1000" }, "container": container });
+        assert_eq!(session::call(agent.port, "LAUNCH_CONTAINER", path, more).status, 200);
+    }
+    let of_further = whole.join(format!("containers/{}.a.b", id.value));
+    assert!(of_further.exists());
+    assert_eq!(session::call(agent.port, "KILL_CONTAINER", &guest, json!({})).status, 200);
+    poll("the end of a guest's sandbox", || (!of_further.exists()).then_some(()));
     assert_eq!(session::call(agent.port, "REMOVE_CONTAINER", &path, json!({})).status, 500);
     assert_eq!(
         session::call(agent.port, "KILL_CONTAINER", &path, json!({ "signal": 1 })).status,
