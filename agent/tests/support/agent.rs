@@ -1,11 +1,12 @@
 //! An agent as a real process, with all that it leaves.
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use nix::mount::{MntFlags, umount2};
 use nix::unistd::User;
@@ -195,7 +196,13 @@ fn unmount(work_dir: &Path) {
 /// while an agent is dead.
 pub(crate) fn free_port() -> u16 {
     let candidates = std::iter::repeat_with(|| rand::rng().random_range(10_000..30_000));
-    let mut free =
-        candidates.take(1_000).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    let mut free = candidates.take(1_000).filter(|port| is_free(*port));
     free.next().expect("a free port")
+}
+
+/// A test of port mappings that was killed leaves the machine's rules, which send what comes for a port elsewhere.
+fn is_free(port: u16) -> bool {
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    let is_reached = |_open| TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
+    TcpListener::bind(address).is_ok_and(is_reached)
 }
