@@ -27,11 +27,19 @@ async fn tasks_come_in_order_and_updates_go_back() {
     for number in 0..20 {
         master.launch(custom(&format!("t{number}"), "sleep 1000")).await;
     }
+    let count = |stage: &str| {
+        let all =
+            crate::support::http::post(agent.port, "/api/v1", &json!({ "type": "GET_TASKS" }))
+                .json();
+        all["get_tasks"][stage].as_array().map_or(0, Vec::len)
+    };
+    poll("all tasks", || (count("queued_tasks") == 20).then_some(()));
     let executor = connect(&agent, &json!({}));
     for number in 0..20 {
         let event = executor.expect("LAUNCH");
         assert_eq!(event["launch"]["task"]["task_id"]["value"], format!("t{number}"));
     }
+    assert_eq!(["queued_tasks", "launched_tasks"].map(count), [0, 20]);
     say(&agent, &executor, "t0", "TASK_RUNNING");
     let status = master.wait_state("t0", TaskRunning).await;
     assert_eq!(status.data.as_deref(), Some(b"status".as_slice()));

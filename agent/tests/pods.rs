@@ -233,15 +233,15 @@ async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own
     };
     let (parents, tiny) = (json!({ "ipc_mode": "SHARE_PARENT" }), image("tiny:1"));
     let ours = fs::read_link("/proc/self/ns/ipc").expect("a namespace").display().to_string();
-    let word = tempfile::NamedTempFile::new_in("/dev/shm").expect("a temporary file");
-    let word = word.path().display();
-    let look = format!("busybox readlink /proc/self/ns/ipc; busybox cat {word}; exit 0");
+    let file = tempfile::NamedTempFile::new_in("/dev/shm").expect("a temporary file");
+    let file = file.path().display();
+    let look = format!("busybox readlink /proc/self/ns/ipc; busybox cat {file}; exit 0");
     let hosts = [(json!({}), true), (tiny.clone(), true), (with(&tiny, parents.clone()), false)];
     for (container, has_own) in hosts {
         let work = tempfile::tempdir().expect("a temporary directory");
         let (_master, agent, host) = with_host(work.path(), &flags, &container).await;
-        let joined = said(&agent, &[&host, "a"], &format!("echo hi > {word}; {look}"), &json!({}));
-        let on_machine = fs::read_to_string(word.to_string()).expect("read") + &ours;
+        let joined = said(&agent, &[&host, "a"], &format!("echo hi > {file}; {look}"), &json!({}));
+        let on_machine = fs::read_to_string(file.to_string()).expect("read") + &ours;
         assert_eq!(on_machine == format!("hi\n{ours}"), !has_own);
         assert_eq!(joined.starts_with(&ours), !has_own);
         let guests = [

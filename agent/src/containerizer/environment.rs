@@ -44,6 +44,7 @@ pub(crate) fn variables(facts: &Facts<'_>) -> Vec<(String, String)> {
         ("LIBPROCESS_IP", ip.to_owned()),
         ("LIBPROCESS_PORT", "0".to_owned()),
         ("MESOS_AGENT_ENDPOINT", facts.agent_address.to_owned()),
+        ("MESOS_CHECKPOINT", u8::from(facts.framework.checkpoint()).to_string()),
         ("MESOS_CONTAINER_IP", ip.to_owned()),
         ("MESOS_DIRECTORY", facts.sandbox.to_owned()),
         ("MESOS_EXECUTOR_ID", facts.executor_id.to_owned()),
@@ -59,7 +60,6 @@ pub(crate) fn variables(facts: &Facts<'_>) -> Vec<(String, String)> {
     // Only executors of checkpointing frameworks are to wait for a restarting agent (semantics
     // 273).
     if facts.framework.checkpoint() {
-        variables.push(("MESOS_CHECKPOINT", "1".to_owned()));
         variables.push(("MESOS_RECOVERY_TIMEOUT", duration_text::format(facts.recovery_timeout)));
         let backoff = duration_text::format(SUBSCRIPTION_BACKOFF_MAX);
         variables.push(("MESOS_SUBSCRIPTION_BACKOFF_MAX", backoff));
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn executors_find_the_variables_of_mesos() {
         let expected = format!(
-            "LIBPROCESS_IP=10.0.0.9 LIBPROCESS_PORT=0 MESOS_AGENT_ENDPOINT=10.0.0.9:5051 MESOS_CONTAINER_IP=10.0.0.9 \
+            "LIBPROCESS_IP=10.0.0.9 LIBPROCESS_PORT=0 MESOS_AGENT_ENDPOINT=10.0.0.9:5051 MESOS_CHECKPOINT=0 MESOS_CONTAINER_IP=10.0.0.9 \
              MESOS_DIRECTORY=/s MESOS_EXECUTOR_ID=e MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD=5secs MESOS_FRAMEWORK_ID=f \
              MESOS_HTTP_COMMAND_EXECUTOR=0 MESOS_SANDBOX=/s MESOS_SLAVE_ID=a MESOS_SLAVE_PID=slave(1)@10.0.0.9:5051 \
              PATH={DEFAULT_PATH} PWD=/s MESOS_ALLOCATION_ROLE=r"

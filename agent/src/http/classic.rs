@@ -221,7 +221,9 @@ fn executor(
         of_ended.clone().find_map(|info| allocation_role(&info.resources).map(str::to_owned))
     });
     let show = |(key, task): &(TaskKey, &Task)| self::task(key, task, agent_id);
-    let at = |stage: Stage| tasks.iter().filter(move |(_, task)| views::stage(task) == stage);
+    let at = |stage: Stage| {
+        tasks.iter().filter(move |(key, task)| views::stage(known, key, task) == stage)
+    };
     let completed = ended.iter().map(|(key, task)| self::task(key, task, agent_id));
     // ended tasks whose end is not acknowledged are listed with them
     let completed = completed.chain(at(Stage::Terminated).map(show));

@@ -21,6 +21,14 @@ impl Asker {
         };
         seen.live.master_hostname.clone_from(&known.live.master_hostname);
         seen.live.draining.clone_from(&known.live.draining);
+        for (key, live) in &known.live.executors {
+            seen.live
+                .executors
+                .entry(key.clone())
+                .or_default()
+                .delivered
+                .clone_from(&live.delivered);
+        }
         let sights =
             [Action::ViewFrameworks, Action::ViewExecutors, Action::ViewTasks, Action::ViewRoles];
         if !sights.into_iter().all(|action| rights.may_all(action)) {

@@ -229,10 +229,15 @@ pub(super) enum Stage {
     Terminated,
 }
 
-pub(super) fn stage(task: &Task) -> Stage {
+pub(super) fn stage(known: &Known, key: &TaskKey, task: &Task) -> Stage {
+    let was_given = || {
+        let (framework_id, executor_id) = (key.framework_id.clone(), task.executor_id.clone()?);
+        let live = known.live.executors.get(&ExecutorKey { framework_id, executor_id })?;
+        live.delivered.get(&key.task_id)
+    };
     if task.is_terminal() {
         Stage::Terminated
-    } else if task.statuses.is_empty() {
+    } else if task.statuses.is_empty() && was_given().is_none() {
         Stage::Queued
     } else {
         Stage::Launched
@@ -242,7 +247,8 @@ pub(super) fn stage(task: &Task) -> Stage {
 pub(super) fn get_tasks(known: &Known) -> GetTasks {
     let agent_id = known.state.agent_id();
     let of = |wanted: Stage| {
-        let tasks = known.state.tasks.iter().filter(move |(_, task)| stage(task) == wanted);
+        let tasks =
+            known.state.tasks.iter().filter(move |(key, task)| stage(known, key, task) == wanted);
         tasks.map(|(key, known)| task(key, known, agent_id)).collect()
     };
     let ended = known.history.executors.iter().flat_map(|ended| &ended.tasks);
