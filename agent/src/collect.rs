@@ -21,7 +21,7 @@ use crate::containerizer::sandbox::{self, LATEST, STANDALONE};
 use crate::containerizer::{Containerizer, apart, container_id, in_words};
 use crate::remove::remove_within;
 use crate::shim::file_system;
-use crate::shim::spec::RuntimeDirectory;
+use crate::shim::runtime_directory::RuntimeDirectory;
 use crate::turns::Shared;
 
 /// How long one sandbox may keep others waiting. The next look goes on with it.

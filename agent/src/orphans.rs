@@ -18,7 +18,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
 use crate::shim::process::Process;
-use crate::shim::spec::RuntimeDirectory;
+use crate::shim::runtime_directory::RuntimeDirectory;
 
 /// How long a shim may take to end its container. One that is stopped never will.
 const END_LIMIT: Duration = Duration::from_secs(15);

@@ -45,7 +45,7 @@ use crate::oversubscribe::{Oversubscription, OversubscriptionError};
 use crate::secrets;
 use crate::session::Session;
 use crate::shim::image_root::Backend;
-use crate::shim::spec::RuntimeDirectory;
+use crate::shim::runtime_directory::RuntimeDirectory;
 use crate::tokens::Tokens;
 use crate::turns::{INPUT_LIMIT, Shared, Turns};
 use crate::volume_directories::{VolumeDirectories, clear_trash};

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 
 use crate::containerizer::volumes::{DiskSource, Volume};
 use crate::reach::in_turn;
-use crate::shim::spec::{Durability, write_file};
+use crate::shim::runtime_directory::{Durability, write_file};
 
 /// The file, in the work directory.
 const FILE: &str = "meta/volumes";

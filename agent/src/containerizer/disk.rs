@@ -19,7 +19,8 @@ use super::{
     Container, IsolateError, Isolator, Limitation, Limited, container_id, image_changes, sandbox,
 };
 use crate::reach::{Queue, in_turn};
-use crate::shim::spec::{RuntimeDirectory, Spec};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::Spec;
 
 const MEBIBYTE: u64 = 1 << 20;
 /// The sandbox of a default executor, from that of one of its tasks.

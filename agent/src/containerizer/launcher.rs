@@ -29,7 +29,8 @@ use crate::shim::ANSWER;
 use crate::shim::executable::Executable;
 use crate::shim::nursery::Nursery;
 use crate::shim::process::{self, Process};
-use crate::shim::spec::{Exit, Order, RuntimeDirectory, Spec};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::{Exit, Order, Spec};
 
 /// Shims that are started at the same time. More would only wait for the processors.
 const LAUNCHES: usize = 16;

@@ -76,7 +76,8 @@ use crate::fetcher::{self, FetchError};
 use crate::images::{Image, ImageError, Wanted};
 use crate::secrets::SecretError;
 use crate::shim::process::Process;
-use crate::shim::spec::{Credentials, Exit, Order, RuntimeDirectory, Spec};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::{Credentials, Exit, Order, Spec};
 
 /// Everything a container is made from.
 #[derive(Debug, Clone, Default)]

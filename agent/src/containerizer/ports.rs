@@ -15,7 +15,8 @@ use super::{Container, IsolateError, Isolator, Limitation, Limited, container_id
 use crate::config::network::NetworkFlags;
 use crate::kernel::have_the_same_files;
 use crate::shim::process::{Process, descendants};
-use crate::shim::spec::{RuntimeDirectory, Spec};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::Spec;
 
 /// How the kernel writes that a socket listens.
 const LISTENS: &str = "0A";

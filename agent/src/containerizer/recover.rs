@@ -14,7 +14,8 @@ use super::launcher::end_orphans;
 use crate::kernel::is_shortage;
 use crate::remove::remove;
 use crate::shim::process::Process;
-use crate::shim::spec::{Exit, Killed, RuntimeDirectory};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::{Exit, Killed};
 
 /// What became of a container that an earlier agent process launched.
 #[derive(Debug, Clone, PartialEq, Eq)]

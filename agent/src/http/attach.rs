@@ -31,7 +31,8 @@ use super::request::{self, Posted};
 use crate::containerizer::container_id;
 use crate::shim::file_system::by_number;
 use crate::shim::frame::{FRAME_BYTES_MAX, Frame};
-use crate::shim::spec::{RuntimeDirectory, WindowSize};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::WindowSize;
 
 /// How often a silent stream shows that it lives (semantics 283).
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use std::sync::PoisonError;
 
 use super::reference::Reference;
 use super::{Image, ImageError, Images, failed};
-use crate::shim::spec::RuntimeDirectory;
+use crate::shim::runtime_directory::RuntimeDirectory;
 
 impl Images {
     /// An agent has started: notes what its containers are made of.

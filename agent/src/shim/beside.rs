@@ -10,7 +10,8 @@ use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, dup2_stdin};
 
-use super::spec::{RuntimeDirectory, Spec};
+use super::runtime_directory::RuntimeDirectory;
+use super::spec::Spec;
 use super::{forget_keys, join, tree};
 use crate::cgroups::tree::Tree;
 use crate::containerizer::guest::keep_together;

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::frame::Frame;
 use super::process::Process;
-use super::spec::{Exit, Killed, Order, RuntimeDirectory, WindowSize};
+use super::runtime_directory::RuntimeDirectory;
+use super::spec::{Exit, Killed, Order, WindowSize};
 
 fn directory() -> RuntimeDirectory {
     RuntimeDirectory(PathBuf::from("tests/golden/container"))

@@ -22,6 +22,7 @@ mod paths;
 mod peer;
 pub(crate) mod process;
 mod program;
+pub(crate) mod runtime_directory;
 pub(crate) mod seccomp;
 pub(crate) mod spec;
 mod streams;
@@ -44,7 +45,8 @@ use nix::unistd::setsid;
 
 use crate::kernel;
 use process::Process;
-use spec::{Exit, RuntimeDirectory};
+use runtime_directory::RuntimeDirectory;
+use spec::Exit;
 use supervise::{Running, Supervisor};
 
 /// What the shim says on standard output once the container runs or has failed to, unless it says why it failed itself.

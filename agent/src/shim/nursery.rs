@@ -20,7 +20,7 @@ use rustix::net::{
 use rustix::stdio::{dup2_stdin, dup2_stdout};
 
 use super::executable::Executable;
-use super::spec::RuntimeDirectory;
+use super::runtime_directory::RuntimeDirectory;
 use crate::allocator::IS_SHIM;
 use crate::cgroups::service;
 use crate::kernel;

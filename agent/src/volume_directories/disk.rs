@@ -17,7 +17,7 @@ use crate::kernel;
 use crate::remove::remove;
 use crate::root::mount_of;
 use crate::shim::file_system::{by_number, open};
-use crate::shim::spec::{Durability, write_file};
+use crate::shim::runtime_directory::{Durability, write_file};
 
 /// Among the volumes of a disk: what is to be deleted, and what tells this disk apart from others.
 const TRASH: &str = ".trash";

@@ -15,7 +15,8 @@ use crate::containerizer::file_system::place;
 use crate::containerizer::inside::{check_writable, open_below};
 use crate::containerizer::{Host, IsolateError, remount, sandbox};
 use crate::root::Root;
-use crate::shim::spec::{Inode, RuntimeDirectory, ShownVolume, inode};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::{Inode, ShownVolume, inode};
 
 type Shown = Vec<(ShownVolume, Inode)>;
 

@@ -24,7 +24,8 @@ use super::du::Measured;
 use super::share::Share;
 use super::{Container, Host, IsolateError, Isolator, Limitation, container_id, image_changes};
 use crate::config::Config;
-use crate::shim::spec::{RuntimeDirectory, Spec};
+use crate::shim::runtime_directory::RuntimeDirectory;
+use crate::shim::spec::Spec;
 
 /// See the module.
 #[derive(Debug, Clone)]
