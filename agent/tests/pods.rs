@@ -258,6 +258,12 @@ async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own
         let own =
             said(&agent, &[&host, "c"], &look, &with(&tiny, json!({ "ipc_mode": "PRIVATE" })));
         assert!(!own.contains("hi") && !joined.starts_with(&own), "{own}");
+        // Its host could lead the volume elsewhere.
+        let mut mounts = tiny.clone();
+        mounts["volumes"] = shared("data", "/dev/shm/data")["volumes"].clone();
+        assert!(!said(&agent, &[&host, "d"], &look, &mounts).contains("hi"));
+        let refused = launch(agent.port, &[&host, "e"], &look, &with(&mounts, parents.clone()));
+        assert!(refused.text().contains("can have volumes in it"), "{}", refused.text());
     }
 }
 

@@ -17,6 +17,7 @@ use nix::sched::CloneFlags;
 use protocol::v1;
 use protocol::v1::linux_info::IpcMode;
 
+use super::docker::Parameters;
 use super::{Container, IsolateError, Isolator, container_id, namespaces};
 use crate::config::linux::LinuxFlags;
 use crate::shim::file_system::{Memory, SHARED_MEMORY};
@@ -44,6 +45,9 @@ impl OwnIpc {
     ) -> Result<Self, String> {
         if !has_file_systems {
             return Err("it needs the isolator filesystem/linux".to_owned());
+        }
+        if work_dir.starts_with(SHARED_MEMORY) {
+            return Err(format!("it would cover the work directory in {SHARED_MEMORY}"));
         }
         namespaces::check("ipc")?;
         Ok(Self {
@@ -95,11 +99,7 @@ impl Isolator for OwnIpc {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let whose = whose(container).map_err(|why| IsolateError::Refused(why.to_owned()))?;
-        spec.has_own_ipc = match whose {
-            Whose::Machine => false,
-            Whose::Host { has_own } => has_own,
-            Whose::Own | Whose::Executor(..) => true,
-        };
+        spec.has_own_ipc = whose != Whose::Machine;
         let memory = Path::new(SHARED_MEMORY);
         match (whose, &mut spec.file_system) {
             (Whose::Machine, _) if !self.may_share => {
@@ -109,7 +109,7 @@ impl Isolator for OwnIpc {
             (Whose::Machine, Some(file_system)) if file_system.is_image() => {
                 file_system.show_covered(memory, memory, false);
             }
-            (Whose::Host { .. }, Some(file_system)) => {
+            (Whose::Host, Some(file_system)) => {
                 file_system.show_host_memory();
                 spec.ends_with.iter_mut().for_each(|above| above.shares_ipc = true);
             }
@@ -144,10 +144,8 @@ impl Isolator for OwnIpc {
 enum Whose<'a> {
     Machine,
     Own,
-    /// Those of the container that it lives in, which are the machine's unless that has its own.
-    Host {
-        has_own: bool,
-    },
+    /// Those of the container that it lives in.
+    Host,
     /// Those of the executor with this container, which asks for this.
     Executor(&'a str, Option<&'a v1::LinuxInfo>),
 }
@@ -163,11 +161,15 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
         return Err("only a /dev/shm of the container's own can have a size");
     }
     let is_private = linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::Private);
-    if is_private || has_size {
+    let mounts_there = mounts_in_memory(container);
+    if shares(linux) && mounts_there {
+        return Err("only a /dev/shm of the container's own can have volumes in it");
+    }
+    if is_private || has_size || mounts_there {
         return Ok(Whose::Own);
     }
     if let Some(host) = &container.host {
-        return Ok(Whose::Host { has_own: host.spec.has_own_ipc });
+        return Ok(if host.spec.has_own_ipc { Whose::Host } else { Whose::Machine });
     }
     Ok(match container.parent.as_ref().zip(container_id::parent(&container.id)) {
         Some((parent, id)) => {
@@ -177,6 +179,16 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
         None if shares(linux) => Whose::Machine,
         None => Whose::Own,
     })
+}
+
+/// Whoever shares the memory could put links there, which would lead such a volume onto the programs of the image.
+fn mounts_in_memory(container: &Container) -> bool {
+    let disks = container.share.resources.iter().filter_map(|it| it.disk.as_ref()?.volume.as_ref());
+    let volumes = container.info.iter().flat_map(|info| &info.volumes).chain(disks);
+    let memories = Parameters::of(container.info.as_ref()).unwrap_or_default().memories;
+    let places = volumes.map(|volume| Path::new(&volume.container_path));
+    let mut places = places.chain(memories.iter().map(|(place, _)| place.as_path()));
+    places.any(|place| place.parent().is_some_and(|above| above.starts_with(SHARED_MEMORY)))
 }
 
 /// Removes what tasks have shared, if there is something.
@@ -215,7 +227,7 @@ mod tests {
             let found = whose(&container).ok().map(|whose| match whose {
                 Whose::Machine => "machine",
                 Whose::Own => "own",
-                Whose::Host { .. } => "host",
+                Whose::Host => "host",
                 Whose::Executor(id, _) => id,
             });
             assert_eq!(found, expected, "{executor:?} {task:?} {size:?}");

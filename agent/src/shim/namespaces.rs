@@ -92,7 +92,8 @@ pub(super) fn enter(spec: &Spec, ends: &Ends, processes: Option<&OwnedFd>) -> Re
     }
     let host = spec.ends_with.filter(|above| above.shares_ipc);
     let memory = host.map(|host| share_ipc(host.first)).transpose();
-    let memory = memory.map_err(say("cannot share the other container's queues and memory"))?;
+    let memory =
+        memory.map_err(say("cannot share queues and memory, as all do that are not PRIVATE"))?;
     let own = own(spec);
     if own.is_empty() {
         return Ok(());
@@ -165,7 +166,7 @@ pub(super) fn mount_processes(place: &OwnedFd, other: Option<&OwnedFd>) -> Resul
 /// The `/proc` of a container, mounted at no place: only who is in there could mount a new one.
 pub(super) fn processes_of(container: &OwnedFd) -> Result<OwnedFd, String> {
     let cannot = "cannot find the /proc of the other container";
-    let found = take_from(container, "/proc", false).map_err(say(cannot))?;
+    let found = take_from(container, "/proc").map_err(say(cannot))?;
     let kind = fstatfs(&found).map_err(say(cannot))?.f_type;
     if kind == PROC_SUPER_MAGIC {
         Ok(found)
@@ -178,16 +179,15 @@ pub(super) fn processes_of(container: &OwnedFd) -> Result<OwnedFd, String> {
 fn share_ipc(first: Process) -> io::Result<OwnedFd> {
     let (mounts, queues) = (mounts_of(first)?, namespace_of(first, "ipc")?);
     setns(queues, CloneFlags::CLONE_NEWIPC)?;
-    // With all below: if it is the machine's, some of it may be hidden.
-    take_from(&mounts, SHARED_MEMORY, true)
+    take_from(&mounts, SHARED_MEMORY)
 }
 
-/// Mounts at no place what is at a path among the mounts of another container.
-fn take_from(container: &OwnedFd, path: &str, with_all_below: bool) -> io::Result<OwnedFd> {
+/// Mounts at no place what is at a path among the mounts of another container, without what is mounted in it.
+fn take_from(container: &OwnedFd, path: &str) -> io::Result<OwnedFd> {
     let (here, root) = (File::open("/proc/self/ns/mnt")?, File::open("/")?);
     setns(container, CloneFlags::CLONE_NEWNS)?;
     let found = open(Path::new(path)).map_err(io::Error::other);
-    let found = found.and_then(|found| mounts::again(found, with_all_below));
+    let found = found.and_then(|found| mounts::again(found, false));
     setns(here, CloneFlags::CLONE_NEWNS)?;
     // this agent's, if it was given one
     fchdir(root).and_then(|()| chroot("."))?;
