@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -310,6 +311,14 @@ async fn a_docker_container_brings_its_login_among_its_uris() {
     };
     let why = refusal(&master, with("link", ["others", "link.tar"])).await;
     assert!(why.contains("401"), "{why}");
+    let zeros = || futures::stream::repeat_with(|| Ok::<_, std::io::Error>(vec![0; 1 << 16]));
+    let endless =
+        Server::start("127.0.0.1", move |_| Body::from_stream(zeros()).into_response()).await;
+    let mut task = with("endless", ["others", "others"]);
+    task.command.as_mut().expect("a command").uris[0].value =
+        format!("http://{}/a", endless.address);
+    let why = refusal(&master, task).await;
+    assert!(why.contains("401"), "it is given up long before the disk is full: {why}");
     let words = said(&master, work.path(), with("own", ["others", "docker.tar"])).await;
     assert_eq!(words, "for this machine\n");
     let left = std::fs::read_dir(work.path().join("images/partial")).expect("a directory");

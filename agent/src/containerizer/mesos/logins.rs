@@ -4,20 +4,25 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::pin::pin;
 use std::slice;
+use std::time::Duration;
 
 use nix::fcntl::OFlag;
 use protocol::v1::container_info::Type;
 use tokio::task::block_in_place;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::Parts;
-use crate::containerizer::{Container, LaunchError, sandbox};
+use crate::containerizer::{Container, LaunchError, du, sandbox};
 use crate::root::Root;
 
 /// Where `docker login` writes, and where it once did.
 const FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
-const LIMIT_BYTES: u64 = 1 << 20;
+/// What comes of a URI with logins is no larger.
+const LIMIT_BYTES: u64 = 8 << 20;
+const PAUSE: Duration = Duration::from_millis(10);
 
 impl Parts {
     /// Fetches its URIs until one has logins. Not into its sandbox: whose that is only the image can say.
@@ -31,8 +36,18 @@ impl Parts {
             let user = user.map_err(|source| LaunchError::Isolate { isolator: "user", source })?;
             let (place, user) = (self.images.partial(), user.as_ref());
             sandbox::make_files(&place.directory, user, user).map_err(LaunchError::Sandbox)?;
-            let (uris, never) = (slice::from_ref(uri), CancellationToken::new());
-            let fetched = self.fetcher.fetch_each(uris, &place.directory, user, &never).await;
+            let (uris, given_up) = (slice::from_ref(uri), CancellationToken::new());
+            let fetched = {
+                let mut fetched =
+                    pin!(self.fetcher.fetch_each(uris, &place.directory, user, &given_up));
+                tokio::select! {
+                    fetched = &mut fetched => fetched,
+                    () = outgrown(&place.directory) => {
+                        given_up.cancel();
+                        fetched.await.or(Ok(()))
+                    }
+                }
+            };
             let found = block_in_place(|| {
                 let place = place;
                 FILES.iter().find_map(|file| read(&place.directory, file))
@@ -43,6 +58,14 @@ impl Parts {
             }
         }
         Ok(None)
+    }
+}
+
+/// No quota holds here, and logins are small.
+async fn outgrown(directory: &Path) {
+    let is_small = || du::measure(directory).is_ok_and(|it| it.is_whole && it.bytes <= LIMIT_BYTES);
+    while block_in_place(is_small) {
+        sleep(PAUSE).await;
     }
 }
 
