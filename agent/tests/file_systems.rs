@@ -320,8 +320,8 @@ async fn tasks_of_a_group_share_what_they_say_and_nothing_else() {
     master.launch_group("pod", tasks.to_vec()).await;
     master.wait_state("reader", TaskFinished).await;
     let said = std::fs::read_to_string(sandbox(work.path(), "pod").join("tasks/reader/stdout"));
-    // `containers` and its own container
-    assert_eq!(said.expect("output"), "hello\n2\n");
+    // `containers`, `shared` and its own container
+    assert_eq!(said.expect("output"), "hello\n3\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -345,6 +345,9 @@ async fn a_directory_is_read_only_by_that_name_alone() {
     master.launch_group("pod", vec![in_container(task("t", script), &volumes)]).await;
     assert_eq!(support::outcome::end(&master, "t").await.state(), TaskFinished);
     assert!(sandbox(work.path(), "pod").join("tasks/t/own").exists());
+    let volumes = [volume("SELF", "conf", "a", "RO"), volume("SELF", "data", "a/b", "RW")];
+    let hidden = in_container(task("hidden", "true"), &json!({ "volumes": volumes }));
+    assert!(support::outcome::refusal(&master, hidden).await.contains("is to be in it"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

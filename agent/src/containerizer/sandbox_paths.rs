@@ -18,7 +18,7 @@ use super::file_system::{Place, place};
 use super::inside::open_below;
 use super::volumes::Volume;
 use super::{Container, IsolateError, Isolator};
-use crate::shim::file_system::{by_number, open};
+use crate::shim::file_system::{FileSystem, by_number, open};
 use crate::shim::spec::{Credentials, Spec};
 
 /// An extended attribute of directories, which only root can change (xattr(7)). See [`make_shared`].
@@ -171,6 +171,22 @@ fn make_shared(
     Ok(())
 }
 
+/// The mount would hide it.
+fn check_nothing_in(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
+    let volumes =
+        container.info.iter().flat_map(|info| &info.volumes).map(|it| &*it.container_path);
+    let files = container.command.uris.iter().map(v1::command_info::Uri::output_file);
+    let own = Path::new(&volume.container_path);
+    let is_in_it = |other| Path::new(other).parent().is_some_and(|above| above.starts_with(own));
+    if own.is_relative() && volumes.chain(files).any(is_in_it) {
+        return Err(refuse(
+            volume,
+            "is read-only, and another volume or a fetched file is to be in it",
+        ));
+    }
+    Ok(())
+}
+
 fn refuse(volume: &v1::Volume, why: &str) -> IsolateError {
     IsolateError::Refused(format!("the volume '{}' {why}", volume.container_path))
 }
@@ -181,20 +197,29 @@ impl Isolator for SandboxPaths {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let mut all = Vec::new();
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             let Some(source) = self.source(container, volume)? else { continue };
+            let mode = if source.is_read_only { Mode::Ro } else { volume.mode() };
+            all.push((volume, source.root.join(&source.path), source, mode));
+        }
+        for (volume, path, source, mode) in &all {
             if !source.may_be_fetched(container, volume) {
                 source.make(container, volume, spec)?;
             }
-            let mode = if source.is_read_only { Mode::Ro } else { volume.mode() };
-            let place = Place::new(&container.sandbox, &volume.container_path, mode);
+            let place = Place::new(&container.sandbox, &volume.container_path, *mode);
             let place = Place { from: Some(&source.root), ..place };
-            let path = source.root.join(&source.path);
-            // What a link leads to would be read-only by all its names.
-            if mode == Mode::Ro && spec.file_system.is_some() {
-                place.mount(&path, spec)?;
+            // What a link leads to is read-only by all its names.
+            let written =
+                all.iter().filter(|(.., mode)| *mode == Mode::Rw).map(|(_, path, ..)| &**path);
+            let shown = spec.file_system.iter().flat_map(FileSystem::written);
+            let overlaps = |other: &Path| other.starts_with(path) || path.starts_with(other);
+            let is_written = written.chain(shown).any(overlaps);
+            if *mode == Mode::Ro && is_written {
+                check_nothing_in(container, volume)?;
+                place.mount(path, spec)?;
             } else {
-                place.link(&path, spec)?;
+                place.link(path, spec)?;
             }
         }
         Ok(())

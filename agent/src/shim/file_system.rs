@@ -132,6 +132,12 @@ impl FileSystem {
         self.hidden.iter().any(|hidden| path.starts_with(hidden))
     }
 
+    /// What it may write to of the machine, by the names that these have there.
+    pub(crate) fn written(&self) -> impl Iterator<Item = &Path> {
+        let is_same = |it: &&Mount| matches!(&it.source, Source::Path(path) if *path == it.target);
+        self.mounts.iter().filter(is_same).filter(|it| !it.is_read_only).map(|it| &*it.target)
+    }
+
     /// Whether some of what it hides is in this directory.
     pub(crate) fn hides_in(&self, path: &Path) -> bool {
         self.hidden.iter().any(|hidden| hidden.starts_with(path))
