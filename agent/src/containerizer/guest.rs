@@ -127,10 +127,14 @@ fn with_user(host: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
     spec.environment.retain(|(name, _)| name != tokens::VARIABLE);
     // Variables have programs run others' code, and are the host's user's to choose. Among root's are its secrets, which are for
     // who comes to look, and not for what it runs as somebody less.
+    if !was_root {
+        spec.image_environment.clear();
+    }
     if !was_root || !is_session {
         let address = spec.environment.iter().filter(|(name, _)| name == "MESOS_CONTAINER_IP");
         let own = environment::of_standalone(&spec.agent, spec.sandbox());
-        spec.environment = own.into_iter().chain(address.cloned()).collect();
+        let of_image = spec.image_environment.iter();
+        spec.environment = own.into_iter().chain(of_image.chain(address).cloned()).collect();
     }
     spec
 }
@@ -217,4 +221,27 @@ pub(crate) fn keep_together(spec: Spec, own: &str) -> Result<Spec, IsolateError>
     };
     let cgroups = spec.cgroups.iter().map(enter).collect();
     Ok(Spec { cgroups, tree: Some(tree), ..spec })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_user_has_what_is_neither_secret_nor_chosen_by_somebody_less() {
+        let check = |host, is_session, expected: &[&str]| {
+            let user = |user| Some(Credentials { user, group: user, groups: Vec::new() });
+            let all =
+                ["IMAGE", "SECRET", tokens::VARIABLE].map(|name| (name.to_owned(), String::new()));
+            let (environment, image_environment) = (all.to_vec(), all[..1].to_vec());
+            let host = Spec { user: user(host), environment, image_environment, ..Spec::default() };
+            let guest = with_user(host, user(2), is_session).environment;
+            let kept: Vec<_> = all.iter().filter(|it| guest.contains(it)).map(|it| &it.0).collect();
+            assert_eq!(kept, expected);
+        };
+        check(2, false, &["IMAGE", "SECRET", tokens::VARIABLE]);
+        check(0, true, &["IMAGE", "SECRET"]);
+        check(0, false, &["IMAGE"]);
+        check(1, true, &[]);
+    }
 }

@@ -28,6 +28,7 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         arguments,
         stop_signal: runtime.filter(|_| is_docker).and_then(Runtime::stop_signal),
         environment: environment::merge(environment, &container.command)?,
+        image_environment: runtime.into_iter().flat_map(Runtime::environment).collect(),
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),
         streams: guest::terminal(container.info.as_ref())

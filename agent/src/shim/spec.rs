@@ -30,6 +30,9 @@ pub(crate) struct Spec {
     pub(crate) arguments: Vec<String>,
     /// The whole environment, nothing is inherited.
     pub(crate) environment: Vec<(String, String)>,
+    /// What its image has given of that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) image_environment: Vec<(String, String)>,
     /// The sandbox, as the machine has it.
     pub(crate) directory: PathBuf,
     /// The device and the inode of that, as its shim finds it: in the container something else may have its name.
