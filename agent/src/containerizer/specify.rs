@@ -23,6 +23,8 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         }
         _ => command_line(&container.command, runtime)?,
     };
+    // Images are made for these: `> /dev/stdout` would empty a file.
+    let pipes = Streams { has_no_input: true, ..Streams::default() };
     let spec = Spec {
         program: Some(program),
         arguments,
@@ -32,7 +34,8 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),
         streams: guest::terminal(container.info.as_ref())
-            .map(|size| Streams { terminal: Some(size), ..Streams::default() }),
+            .map(|size| Streams { terminal: Some(size), ..Streams::default() })
+            .or(is_docker.then_some(pipes)),
         max_completion_ms: container
             .max_completion
             .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
