@@ -359,7 +359,7 @@ async fn shared_memory_and_names_are_the_containers_own() {
     let (master, _agent) = connected(work.path(), "filesystem/linux,namespaces/ipc").await;
     let kept = Path::new("/dev/shm").join(format!("mesolith-test-{}", std::process::id()));
     std::fs::write(&kept, "x").expect("written");
-    let script = "ls /dev/shm; hostname; dd if=/dev/zero of=/dev/shm/x bs=1M count=3; \
+    let script = "ls /dev/shm; hostname; cat /etc/hostname; hostname -i; dd if=/dev/zero of=/dev/shm/x bs=1M count=3; \
                   stat -c %s /dev/shm/x; readlink /proc/self/ns/ipc";
     let own =
         json!({ "hostname": "web-1", "linux_info": { "ipc_mode": "PRIVATE", "shm_size": 2 } });
@@ -367,7 +367,10 @@ async fn shared_memory_and_names_are_the_containers_own() {
     master.wait_state("own", TaskFinished).await;
     let said = output(work.path(), "own");
     let ours = std::fs::read_link("/proc/self/ns/ipc").expect("a namespace").display().to_string();
-    assert!(said.starts_with("web-1\n2097152\n") && !said.contains(&ours), "{said}");
+    assert!(
+        said.starts_with("web-1\nweb-1\n127.0.0.1\n2097152\n") && !said.contains(&ours),
+        "{said}"
+    );
     let shares = json!({ "linux_info": { "ipc_mode": "SHARE_PARENT" } });
     let script = format!("cat {}; readlink /proc/self/ns/ipc", kept.display());
     master.launch(in_container(task("shares", &script), &shares)).await;

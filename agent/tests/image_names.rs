@@ -45,7 +45,7 @@ async fn images_come_from_oci_layouts() {
     }
     let looks = in_container(task("looks", "busybox cat word; busybox ls"), &image("a/tiny:1"));
     let found = said(&master, work.path(), looks).await;
-    assert_eq!(found, "hello\nhosts\npasswd\nresolv.conf\nword\n");
+    assert_eq!(found, "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\n");
     for (id, name, tag) in [("no-tag", "a/tiny", "latest"), ("other-tag", "bare:3", "3")] {
         let why = refusal(&master, of_image(id, &image(name))).await;
         assert!(why.contains(&format!("has no image '{tag}'")), "{why}");

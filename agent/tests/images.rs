@@ -60,7 +60,7 @@ async fn check_files(backend: &str, directories: usize) {
     for id in ["first", "second"] {
         master.launch(in_container(task(id, script), &image("tiny:1"))).await;
         master.wait_state(id, TaskFinished).await;
-        let expected = "/etc\nhi /mnt/mesos/sandbox\nhello\nhosts\npasswd\nresolv.conf\nword\n\
+        let expected = "/etc\nhi /mnt/mesos/sandbox\nhello\nhostname\nhosts\npasswd\nresolv.conf\nword\n\
                         bin\ndev\netc\nmnt\nproc\nsys\n";
         assert_eq!(output(work.path(), id), expected);
         assert!(sandbox(work.path(), id).join("file").exists());
@@ -96,7 +96,7 @@ async fn images_may_be_closed_to_changes() {
                   echo mine > $MESOS_SANDBOX/file; echo x > /dev/null && echo open";
     master.launch(in_container(task("t", script), &image("tiny:1"))).await;
     master.wait_state("t", TaskFinished).await;
-    assert_eq!(output(work.path(), "t"), "hello\nhosts\npasswd\nresolv.conf\nword\nclosed\nopen\n");
+    assert_eq!(output(work.path(), "t"), "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\nclosed\nopen\n");
 }
 
 /// Nor does its disk hold what overlayfs says of layers.
@@ -112,7 +112,7 @@ async fn an_agent_whose_disk_is_an_overlay_copies_images() {
     let (master, _agent) = connected(&work, images.path().to_str().expect("a path")).await;
     master.launch(in_container(task("t", "busybox cat word; busybox ls"), &image("tiny:1"))).await;
     master.wait_state("t", TaskFinished).await;
-    assert_eq!(output(&work, "t"), "hello\nhosts\npasswd\nresolv.conf\nword\n");
+    assert_eq!(output(&work, "t"), "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\n");
     let flags = ["--isolation=filesystem/linux", "--image_provisioner_backend=overlay"];
     let why = AgentProcess::failure(&master, &disk.0.path().join("merged/other"), &flags);
     assert!(why.contains("backend=overlay cannot be had"), "{why}");

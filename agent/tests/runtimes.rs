@@ -26,7 +26,7 @@ const LOOK: &str = "cd /proc/self; for kind in cgroup ipc mnt net pid user uts; 
      for device in /dev/[!s]*; do busybox test -c $device && echo device $device; done; true";
 
 /// What only ours has: a sandbox, and files about the machine's network, which the task shares.
-const OWN: [&str; 3] = ["/mnt/mesos/sandbox", "/etc/hosts", "/etc/resolv.conf"];
+const OWN: [&str; 4] = ["/mnt/mesos/sandbox", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
 /// What only theirs have: Mesos gives no message queues.
 const THEIRS: [&str; 1] = ["/dev/mqueue"];
 

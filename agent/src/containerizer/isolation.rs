@@ -22,6 +22,7 @@ use super::hostname::Hostname;
 use super::image_changes::ImageChanges;
 use super::image_volumes::ImageVolumes;
 use super::log_rotation::LogRotation;
+use super::name_files::NameFiles;
 use super::network::Networks;
 use super::no_new_privileges::NoNewPrivileges;
 use super::own_directories::OwnDirectories;
@@ -106,6 +107,7 @@ impl Isolation {
             volumes.close();
         }
         // They need to know whether containers have file systems of their own.
+        isolators.push(Box::new(NameFiles { runtime_dir: config.runtime_dir() }));
         isolators.push(Box::new(PersistentVolumes::new(config, volumes)));
         isolators.push(Box::new(SandboxPaths::new(&config.work_dir)));
         isolators.push(Box::new(HostPaths));

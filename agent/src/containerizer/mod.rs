@@ -31,6 +31,7 @@ pub(crate) mod launcher;
 mod leftovers;
 pub(crate) mod log_rotation;
 pub(crate) mod mesos;
+mod name_files;
 pub(crate) mod namespaces;
 pub(crate) mod network;
 pub(crate) mod no_new_privileges;

@@ -94,7 +94,7 @@ pub(crate) fn make_places(root: &Path) -> io::Result<()> {
     for directory in ["/dev", "/proc", "/sys", SANDBOX] {
         root.make_directory(Path::new(directory))?;
     }
-    for file in ["/etc/hosts", "/etc/resolv.conf"] {
+    for file in ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"] {
         root.make_file(Path::new(file))?;
     }
     Ok(())

@@ -404,7 +404,11 @@ fn resolv_conf(dns: &Value) -> String {
         dns[key].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     };
     let servers = words("nameservers").into_iter().map(|server| format!("nameserver {server}\n"));
-    let lists = [("search", words("search")), ("options", words("options"))];
+    let lists = [
+        ("domain", Vec::from_iter(dns["domain"].as_str())),
+        ("search", words("search")),
+        ("options", words("options")),
+    ];
     let lists = lists.into_iter().filter(|(_, words)| !words.is_empty());
     servers.chain(lists.map(|(name, words)| format!("{name} {}\n", words.join(" ")))).collect()
 }
@@ -422,5 +426,6 @@ mod tests {
             "nameserver 10.0.0.1\nnameserver 10.0.0.2\n",
         );
         check(json!({ "search": ["a.example", "example"] }), "search a.example example\n");
+        check(json!({ "domain": "a", "search": ["b"] }), "domain a\nsearch b\n");
     }
 }

@@ -1,0 +1,69 @@
+//! Isolator: a container with a file system to itself finds its name in `/etc/hostname`, and an address for it in
+//! `/etc/hosts`. Many programs, Java's among them, look that up before all else.
+
+use std::fs;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+
+use super::{Container, IsolateError, Isolator};
+use crate::shim::file_system::FileSystem;
+use crate::shim::spec::Spec;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct NameFiles {
+    pub(super) runtime_dir: PathBuf,
+}
+
+impl NameFiles {
+    /// Writes what a container of this name is to have in `/etc` to its own directory, with which it goes.
+    fn write(&self, id: &str, name: &str, spec: &Spec) -> io::Result<Vec<PathBuf>> {
+        let directory = self.runtime_dir.join(id);
+        fs::create_dir_all(&directory)?;
+        let write =
+            |file, text| fs::write(directory.join(file), text).map(|()| directory.join(file));
+        let mut files = vec![write("hostname", format!("{name}\n"))?];
+        let of_network = spec.network.as_ref().map(|namespace| namespace.with_file_name("hosts"));
+        let known =
+            fs::read_to_string(of_network.unwrap_or("/etc/hosts".into())).unwrap_or_default();
+        let lines = known.lines().filter_map(|line| line.split('#').next());
+        if !lines.flat_map(str::split_whitespace).any(|word| word == name) {
+            let told = spec.environment.iter().find(|(name, _)| name == "MESOS_CONTAINER_IP");
+            let address = told.and_then(|(_, address)| address.parse().ok());
+            let address = address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+            files.push(write("hosts", format!("{}\n{address} {name}\n", known.trim_end()))?);
+        }
+        Ok(files)
+    }
+}
+
+impl Isolator for NameFiles {
+    fn name(&self) -> &'static str {
+        "namespaces/uts"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let Some(is_image) = spec.file_system.as_ref().map(FileSystem::is_image) else {
+            return Ok(());
+        };
+        let files = match &spec.hostname {
+            Some(name) => self.write(&container.id, name, spec).map_err(|source| {
+                IsolateError::Io { doing: "cannot write the container's name".to_owned(), source }
+            })?,
+            None => Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname"))),
+        };
+        let Some(file_system) = &mut spec.file_system else { return Ok(()) };
+        for file in files {
+            let path = Path::new("/etc").join(file.file_name().unwrap_or_default());
+            // An image that all have together may have been kept without a place for it, and none can be made.
+            let has_place = file_system.has_own_image() || path.ends_with("hosts");
+            let target =
+                if is_image { has_place.then_some(path) } else { path.canonicalize().ok() };
+            if let (Ok(source), Some(target)) = (file.canonicalize(), target) {
+                file_system.show(&source, &target, true);
+            }
+        }
+        Ok(())
+    }
+}
