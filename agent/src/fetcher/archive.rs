@@ -220,6 +220,9 @@ impl Target<'_> {
         changed: Option<SystemTime>,
     ) -> Result<(), ArchiveError> {
         let original = self.place(to)?;
+        if let Ok(to) = original.read_link() {
+            return self.link(entry, &to);
+        }
         let source = OpenOptions::new()
             .read(true)
             // nor is anybody waited for who has put something else there
@@ -319,11 +322,14 @@ mod tests {
             ("d/", tar::EntryType::Directory, ""),
             ("d/e/f", regular, "content"),
             ("copy", tar::EntryType::Link, "d/e/f"),
+            ("link", tar::EntryType::Symlink, "copy"),
+            ("second", tar::EntryType::Link, "link"),
         ]);
         result.expect("unpacked");
         let read = |name: &str| fs::read_to_string(directory.path().join("sandbox").join(name));
         assert_eq!(read("d/e/f").expect("read"), "content");
         assert_eq!(read("copy").expect("read"), "content");
+        assert!(directory.path().join("sandbox/second").is_symlink());
         let mode =
             fs::metadata(directory.path().join("sandbox/copy")).expect("there").permissions();
         assert_eq!(mode.mode() & 0o7777, 0o755, "no set-user-id bit");
