@@ -270,7 +270,7 @@ async fn sandboxes_are_listed_read_and_downloaded() {
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
-    let script = "printf 0123456789; ln -s /etc/passwd out; mkdir d; mkfifo pipe";
+    let script = "printf 0123456789; ln -s /etc/passwd out; mkdir d; mkfifo pipe; ln -s d to-d";
     master.launch(task("t", script)).await;
     master.wait_state("t", TaskFinished).await;
     let real = work
@@ -287,9 +287,11 @@ async fn sandboxes_are_listed_read_and_downloaded() {
             .iter()
             .filter_map(|file| file["path"].as_str())
             .collect();
-        let expected =
-            ["d", "out", "pipe", "stderr", "stdout"].map(|name| format!("{sandbox}/{name}"));
+        let expected = ["d", "out", "pipe", "stderr", "stdout", "to-d"]
+            .map(|name| format!("{sandbox}/{name}"));
         assert_eq!(paths, expected);
+        let kinds = [1, 5].map(|link| listed[link]["mode"].as_str().and_then(|mode| mode.get(..1)));
+        assert_eq!(kinds, [Some("l"), Some("d")], "what links lead to is told if it may be read");
         let part =
             get(agent.port, &format!("/files/read?path={sandbox}/stdout&offset=3&length=4")).json();
         assert_eq!(part, json!({ "offset": 3, "data": "3456" }));
@@ -313,7 +315,7 @@ async fn sandboxes_are_listed_read_and_downloaded() {
     }
     let list = json!({ "type": "LIST_FILES", "list_files": { "path": real } });
     let listed = post(agent.port, "/slave(1)/api/v1", &list).json();
-    assert_eq!(listed["list_files"]["file_infos"].as_array().map(Vec::len), Some(5));
+    assert_eq!(listed["list_files"]["file_infos"].as_array().map(Vec::len), Some(6));
 }
 
 #[tokio::test(flavor = "multi_thread")]

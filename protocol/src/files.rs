@@ -88,7 +88,12 @@ pub fn numbers(metadata: &Metadata) -> (String, String) {
     (metadata.uid().to_string(), metadata.gid().to_string())
 }
 
-fn describe(path: String, metadata: &Metadata, (user, group): (String, String)) -> v1::FileInfo {
+/// One file as it is listed.
+pub fn describe(
+    path: String,
+    metadata: &Metadata,
+    (user, group): (String, String),
+) -> v1::FileInfo {
     let modified = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     v1::FileInfo {
         path,

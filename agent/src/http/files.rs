@@ -36,6 +36,9 @@ use crate::shim::file_system::{self, by_number};
 /// The name of the agent's own log, if there is a file of it.
 const LOG: &str = "/slave/log";
 
+/// How many links of one directory are followed when it is listed.
+const LINKS_MAX: usize = 256;
+
 /// What is shown, and how many names further begins what belongs to one user: the container of an executor, a standalone
 /// one, a volume.
 const SHOWN: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), (ROLES, 2)];
@@ -95,14 +98,9 @@ fn is_closed(directory: &OwnedFd, depth: usize) -> io::Result<bool> {
 /// leads elsewhere is not found.
 fn own_part(api: &Api, real: &Path) -> Result<Option<PathBuf>, FileError> {
     let work_dir = &api.config.work_dir;
-    let volumes: Vec<PathBuf> = {
-        let known = api.known.read();
-        let volumes = known.state.total.iter().filter_map(|resource| Volume::of(resource));
-        volumes.map(|volume| volume.directory(work_dir)).collect()
-    };
     let shown = SHOWN.map(|(name, depth)| Some((work_dir.join(name).canonicalize().ok()?, depth)));
     // Nothing is asked of the volumes' disks: one may not answer.
-    let volumes = volumes.into_iter().map(|volume| (volume, 0));
+    let volumes = volumes(api).into_iter().map(|volume| (volume, 0));
     for (root, mut depth) in volumes.chain(shown.into_iter().flatten()) {
         let Ok(inside) = real.strip_prefix(&root) else { continue };
         let inside: Vec<_> = inside.iter().collect();
@@ -163,9 +161,42 @@ pub(super) async fn list(
             let mut known = known.borrow_mut();
             known.entry((file.uid(), file.gid())).or_insert_with(|| owner(file)).clone()
         };
-        files::list(real, path.trim_end_matches('/'), owner)
+        let mut all = files::list(real, path.trim_end_matches('/'), owner)?;
+        let links = all.iter_mut().filter(|file| file.mode() & libc::S_IFMT == libc::S_IFLNK);
+        for link in links.take(LINKS_MAX) {
+            look_behind(api, asker, link, owner);
+        }
+        Ok(all)
     };
     with(api, asker, path, list).await
+}
+
+/// Has a link be listed as what it leads to, if he may be led there: clients go into nothing but directories, and volumes and the
+/// sandboxes of a group's tasks are links.
+fn look_behind(
+    api: &Api,
+    asker: &Asker,
+    link: &mut v1::FileInfo,
+    owner: impl Fn(&Metadata) -> (String, String),
+) -> Option<()> {
+    let work_dir = &api.config.work_dir;
+    let place = place(work_dir, api.known.read().state.agent_id(), &link.path)?;
+    if disk_on_the_way(&place, work_dir) == disk_on_the_way(place.parent()?, work_dir) {
+        let found = resolve(api, asker, &link.path, Some(&place)).ok()?;
+        let found = by_number(&found).metadata().ok()?;
+        *link = files::describe(link.path.clone(), &found, owner(&found));
+    } else if volumes(api).contains(&place.read_link().ok()?) {
+        // Its disk may not answer.
+        link.mode = Some(libc::S_IFDIR | 0o755);
+    }
+    Some(())
+}
+
+/// The directories of all persistent volumes.
+fn volumes(api: &Api) -> Vec<PathBuf> {
+    let known = api.known.read();
+    let volumes = known.state.total.iter().filter_map(|resource| Volume::of(resource));
+    volumes.map(|volume| volume.directory(&api.config.work_dir)).collect()
 }
 
 /// The names of a file's user and group, or their numbers if they have none.
