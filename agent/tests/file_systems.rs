@@ -348,6 +348,13 @@ async fn a_directory_is_read_only_by_that_name_alone() {
     let volumes = [volume("SELF", "conf", "a", "RO"), volume("SELF", "data", "a/b", "RW")];
     let hidden = in_container(task("hidden", "true"), &json!({ "volumes": volumes }));
     assert!(support::outcome::refusal(&master, hidden).await.contains("is to be in it"));
+    let closed = json!({ "volumes": [volume("SELF", "conf", "a", "RO")] });
+    let mut fetches =
+        in_container(support::outcome::with_uri("fetches", "true", "/etc/passwd"), &closed);
+    fetches.command.as_mut().expect("a command").uris[0].output_file = Some("./a/b".to_owned());
+    assert!(
+        support::outcome::refusal(&master, fetches).await.contains("a volume that is read-only")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -96,7 +96,10 @@ async fn images_may_be_closed_to_changes() {
                   echo mine > $MESOS_SANDBOX/file; echo x > /dev/null && echo open";
     master.launch(in_container(task("t", script), &image("tiny:1"))).await;
     master.wait_state("t", TaskFinished).await;
-    assert_eq!(output(work.path(), "t"), "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\nclosed\nopen\n");
+    assert_eq!(
+        output(work.path(), "t"),
+        "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\nclosed\nopen\n"
+    );
 }
 
 /// Nor does its disk hold what overlayfs says of layers.

@@ -149,6 +149,13 @@ impl Container {
         parent.or(host)
     }
 
+    /// Those that it names, and its own persistent ones.
+    pub(crate) fn volumes(&self) -> impl Iterator<Item = &v1::Volume> {
+        let persistent =
+            self.share.resources.iter().filter_map(|it| it.disk.as_ref()?.volume.as_ref());
+        self.info.iter().flat_map(|info| &info.volumes).chain(persistent)
+    }
+
     /// The image that it is to be made from.
     pub(crate) fn wanted_image(&self) -> Option<Wanted<'_>> {
         let info = self.info.as_ref()?;

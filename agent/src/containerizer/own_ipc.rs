@@ -183,10 +183,8 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
 
 /// Whoever shares the memory could put links there, which would lead such a volume onto the programs of the image.
 fn mounts_in_memory(container: &Container) -> bool {
-    let disks = container.share.resources.iter().filter_map(|it| it.disk.as_ref()?.volume.as_ref());
-    let volumes = container.info.iter().flat_map(|info| &info.volumes).chain(disks);
     let memories = Parameters::of(container.info.as_ref()).unwrap_or_default().memories;
-    let places = volumes.map(|volume| Path::new(&volume.container_path));
+    let places = container.volumes().map(|volume| Path::new(&volume.container_path));
     let mut places = places.chain(memories.iter().map(|(place, _)| place.as_path()));
     places.any(|place| place.parent().is_some_and(|above| above.starts_with(SHARED_MEMORY)))
 }

@@ -1,5 +1,7 @@
 //! What tasks ask for and this agent cannot give.
 
+use std::path::Path;
+
 use protocol::v1;
 use protocol::v1::container_info::docker_info::Network;
 use protocol::v1::linux_info::IpcMode;
@@ -19,6 +21,7 @@ pub(super) fn refuse_unsupported(
         let why = "this agent has no named networks (network/cni is off)".to_owned();
         return Err(IsolateError::Refused(why));
     }
+    refuse_writes(container)?;
     let info = &container.info.clone().unwrap_or_default();
     let has_own = container.above().is_some() && !container.shares_cgroups();
     let linux = info.linux_info.clone().unwrap_or_default();
@@ -63,6 +66,22 @@ pub(super) fn refuse_unsupported(
         }
         None => Ok(()),
     }
+}
+
+/// To the fetcher no volume is read-only.
+fn refuse_writes(container: &Container) -> Result<(), IsolateError> {
+    let closed = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
+    for place in closed.map(|volume| Path::new(&volume.container_path)) {
+        let mut files = container.command.uris.iter().map(|uri| Path::new(uri.output_file()));
+        if let Some(file) = files.find(|file| {
+            file.strip_prefix(".").unwrap_or(file).ancestors().skip(1).any(|above| above == place)
+        }) {
+            let why =
+                format!("'{}' cannot be fetched into a volume that is read-only", file.display());
+            return Err(IsolateError::Refused(why));
+        }
+    }
+    Ok(())
 }
 
 /// What is asked for with an image, and not supported.

@@ -173,16 +173,12 @@ fn make_shared(
 
 /// The mount would hide it.
 fn check_nothing_in(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
-    let volumes =
+    let mut volumes =
         container.info.iter().flat_map(|info| &info.volumes).map(|it| &*it.container_path);
-    let files = container.command.uris.iter().map(v1::command_info::Uri::output_file);
     let own = Path::new(&volume.container_path);
     let is_in_it = |other| Path::new(other).parent().is_some_and(|above| above.starts_with(own));
-    if own.is_relative() && volumes.chain(files).any(is_in_it) {
-        return Err(refuse(
-            volume,
-            "is read-only, and another volume or a fetched file is to be in it",
-        ));
+    if own.is_relative() && volumes.any(is_in_it) {
+        return Err(refuse(volume, "is read-only, and another volume is to be in it"));
     }
     Ok(())
 }
