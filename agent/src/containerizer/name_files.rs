@@ -25,8 +25,8 @@ impl NameFiles {
             |file, text| fs::write(directory.join(file), text).map(|()| directory.join(file));
         let mut files = vec![write("hostname", format!("{name}\n"))?];
         let of_network = spec.network.as_ref().map(|namespace| namespace.with_file_name("hosts"));
-        let known =
-            fs::read_to_string(of_network.unwrap_or("/etc/hosts".into())).unwrap_or_default();
+        let known = fs::read(of_network.unwrap_or("/etc/hosts".into())).unwrap_or_default();
+        let known = String::from_utf8_lossy(&known);
         let lines = known.lines().filter_map(|line| line.split('#').next());
         if !lines.flat_map(str::split_whitespace).any(|word| word == name) {
             let told = spec.environment.iter().find(|(name, _)| name == "MESOS_CONTAINER_IP");
@@ -61,7 +61,9 @@ impl Isolator for NameFiles {
             let target =
                 if is_image { has_place.then_some(path) } else { path.canonicalize().ok() };
             if let (Ok(source), Some(target)) = (file.canonicalize(), target) {
-                file_system.show(&source, &target, true);
+                // As in Mesos, they are its own to change in a network that is not the machine's.
+                let is_own = spec.network.is_some() && source.starts_with(&self.runtime_dir);
+                file_system.show(&source, &target, !is_own);
             }
         }
         Ok(())
