@@ -35,7 +35,7 @@ async fn an_image_may_be_read_only_and_have_directories_in_memory() {
     let (master, _agent) = with_image(work.path(), images.path()).await;
     let script = "for place in /etc /run /mnt $MESOS_SANDBOX; do \
                       busybox cp /bin/busybox $place && echo $place written && $place/busybox echo run; \
-                  done; echo home $HOME > /dev/stdout";
+                  done; [ -p /dev/stdin ] || echo home $HOME > /dev/stdout";
     let asked = [("read-only", "true"), ("tmpfs", "/run:size=64k"), ("tmpfs", "/mnt")];
     master.launch(in_container(task("t", script), &docker(&asked))).await;
     master.wait_state("t", TaskFinished).await;

@@ -193,6 +193,11 @@ async fn a_terminal_has_a_size_and_keys_and_an_end() {
     let mut session = Output::session(agent.port, &[&host, "b"], "cat; echo over", true);
     Input::open(agent.port, &[&host, "b"]).write("");
     session.expect("over");
+    let mut session = Output::session(agent.port, &[&host, "c"], "cat; echo over", true);
+    let mut input = Input::open(agent.port, &[&host, "c"]);
+    input.write("half a line");
+    input.write("");
+    session.expect("over");
 }
 
 /// Who watches and does not read misses what comes, and the task goes on.

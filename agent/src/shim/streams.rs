@@ -81,7 +81,7 @@ impl Ends {
 
 /// Opens a terminal of this size, or else pipes.
 pub(super) fn open(spec: &Spec, size: Option<WindowSize>) -> Result<(Ends, Kept), String> {
-    let (ends, kept) = match size {
+    let (mut ends, kept) = match size {
         Some(size) => open_terminal(spec, size).map_err(say("cannot open a terminal"))?,
         None => open_pipes().map_err(say("cannot make pipes"))?,
     };
@@ -90,6 +90,10 @@ pub(super) fn open(spec: &Spec, size: Option<WindowSize>) -> Result<(Ends, Kept)
         for end in [&ends.stdin, &ends.stdout, &ends.stderr] {
             fchown(end, Some(user.user), None).map_err(say("cannot give the streams away"))?;
         }
+    }
+    if spec.streams.is_some_and(|streams| streams.has_no_input) {
+        // Scripts take a pipe for a sign that there is input.
+        ends.stdin = File::open("/dev/null").map_err(say("cannot open /dev/null"))?.into();
     }
     for file in [Some(&kept.input), Some(&kept.output), kept.error.as_ref()].into_iter().flatten() {
         fcntl(file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(say("cannot set up streams"))?;

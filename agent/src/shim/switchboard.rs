@@ -45,6 +45,8 @@ pub(super) struct Switchboard {
     input: Option<File>,
     typed: BytesMut,
     is_all_typed: bool,
+    /// Whether the last line that was typed has no end yet.
+    is_in_line: bool,
     outputs: Vec<Output>,
     terminal: Option<OwnedFd>,
 }
@@ -76,6 +78,7 @@ impl Switchboard {
             input: Some(kept.input),
             typed: BytesMut::new(),
             is_all_typed: false,
+            is_in_line: false,
             outputs,
             terminal: kept.terminal,
         })
@@ -155,7 +158,11 @@ impl Switchboard {
             for frame in said.drain(..) {
                 match frame {
                     Frame::Input(data) if data.is_empty() => self.is_all_typed = true,
-                    Frame::Input(data) if !self.is_all_typed => self.typed.extend_from_slice(&data),
+                    Frame::Input(data) if !self.is_all_typed => {
+                        self.is_in_line =
+                            !matches!(data.last(), Some(&(b'\n' | b'\r' | END_OF_TRANSMISSION)));
+                        self.typed.extend_from_slice(&data);
+                    }
                     Frame::Resize(size) => {
                         // The size of what has no terminal means nothing.
                         let _ =
@@ -177,8 +184,10 @@ impl Switchboard {
         };
         let mut reads = peer::write(input, &mut self.typed);
         if reads && self.typed.is_empty() && self.is_all_typed {
-            // Who reads a terminal is told by a character. A pipe is closed.
-            reads = self.terminal.is_some() && input.write(&[END_OF_TRANSMISSION]).is_ok();
+            // Who reads a terminal is told by a character, which in a line only ends that (termios(3)). A pipe is closed.
+            let end =
+                vec![END_OF_TRANSMISSION; 1 + usize::from(std::mem::take(&mut self.is_in_line))];
+            reads = self.terminal.is_some() && input.write(&end).is_ok();
             self.is_all_typed = false;
         }
         if !reads {
