@@ -44,6 +44,10 @@ pub(crate) enum DownloadError {
     Status(StatusCode),
     #[error("the server redirects to nowhere")]
     Redirect,
+    #[error(
+        "the server redirects to an address of {0}, and only those of http and https are followed"
+    )]
+    Scheme(String),
     #[error("the server redirects more than {REDIRECTS} times")]
     Circle,
     #[error("nothing came for {} s", .0.as_secs())]
@@ -171,8 +175,17 @@ pub(crate) fn follow(from: &Uri, location: &str) -> Result<Uri, DownloadError> {
     let location = &escape(location);
     let scheme = from.scheme_str().unwrap_or("http");
     let host = from.authority().map_or("", |authority| authority.as_str());
-    if location.starts_with("http://") || location.starts_with("https://") {
-        return Ok(location.parse()?);
+    let is_letter = |it: char| it.is_ascii_alphanumeric() || "+-.".contains(it);
+    if let Some((own, rest)) =
+        location.split_once(':').filter(|(own, _)| own.chars().all(is_letter))
+    {
+        return match own.to_ascii_lowercase().as_str() {
+            own @ ("http" | "https") => Ok(format!("{own}:{rest}").parse()?),
+            own => Err(DownloadError::Scheme(own.to_owned())),
+        };
+    }
+    if location.starts_with('?') {
+        return Ok(format!("{scheme}://{host}{}{location}", from.path()).parse()?);
     }
     if let Some(rest) = location.strip_prefix("//") {
         return Ok(format!("{scheme}://{rest}").parse()?);
@@ -222,9 +235,14 @@ mod tests {
             ("/a b%20", "https://h:1/a%20b%20"),
             ("./../../y/z", "https://h:1/y/z"),
             ("y", "https://h:1/a/y"),
+            ("HTTP://x/y", "http://x/y"),
+            ("?c=d:e", "https://h:1/a/b?c=d:e"),
         ] {
             let uri = follow(&from, location).expect("valid");
             assert_eq!(uri.to_string(), expected);
+        }
+        for other in ["ftp://x/y", "file:///y"] {
+            assert!(matches!(follow(&from, other), Err(DownloadError::Scheme(_))), "{other}");
         }
     }
 }
