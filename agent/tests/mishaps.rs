@@ -77,7 +77,7 @@ async fn resource_limits_that_cannot_be_fail_the_launch() {
         ),
         ("half", json!({ "soft": 100 }), "RLMT_NOFILE: either both"),
         // No kernel lets anybody have as many files open.
-        ("endless", json!({}), "cannot set resource limit"),
+        ("endless", json!({}), "cannot set resource limit RLMT_NOFILE"),
     ] {
         limit["type"] = json!("RLMT_NOFILE");
         let task =

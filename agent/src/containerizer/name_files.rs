@@ -40,7 +40,7 @@ impl NameFiles {
 
 impl Isolator for NameFiles {
     fn name(&self) -> &'static str {
-        "namespaces/uts"
+        "filesystem/names"
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {

@@ -82,6 +82,12 @@ fn resolve_one(limit: &RLimit) -> Result<Limit, IsolateError> {
     Ok(Limit { resource, soft, hard })
 }
 
+/// What Mesos calls the limit that Linux knows by this number.
+pub(crate) fn name(resource: u32) -> &'static str {
+    let mut kinds = (0..).map_while(|kind| Type::try_from(kind).ok());
+    kinds.find(|kind| number(*kind) == Some(resource)).unwrap_or_default().as_str_name()
+}
+
 fn number(kind: Type) -> Option<u32> {
     Some(match kind {
         Type::Unknown => return None,

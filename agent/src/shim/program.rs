@@ -23,6 +23,7 @@ use super::spec::{Credentials, Limit, Spec};
 use super::streams::Ends;
 use super::{init, join, namespaces};
 use crate::cgroups::aside;
+use crate::containerizer::rlimits;
 use crate::images;
 use crate::kernel;
 use crate::rights::with_rights_here;
@@ -202,7 +203,11 @@ pub(super) fn say<E: Display>(what: &str) -> impl FnOnce(E) -> String {
 
 pub(super) fn apply(limit: Limit) -> Result<(), String> {
     kernel::set_resource_limit(limit.resource, limit.soft, limit.hard).map_err(|error| {
-        format!("cannot set resource limit {} to {}: {error}", limit.resource, limit.soft)
+        let Limit { soft, hard, .. } = limit;
+        format!(
+            "cannot set resource limit {} to {soft} of {hard}: {error}",
+            rlimits::name(limit.resource)
+        )
     })
 }
 
