@@ -16,6 +16,7 @@ use super::task_find::{Sought, address};
 use crate::client::{Address, Containers};
 use crate::execute::{command_info, variable};
 use crate::exit;
+use crate::say::say;
 
 const EXAMPLES: &str = "\
 One word is run by a shell, several are a program and its arguments. It sees what the task sees: files,
@@ -79,10 +80,16 @@ impl TaskExec {
         let written = agent.watch(&launch).await?;
         let console =
             Console { has_input: self.interactive, is_terminal: self.tty, is_attached: false };
-        match console.lend(&agent, container_id.clone(), written).await? {
-            Parting::Interrupted(code) => Ok(code),
-            Parting::Ended | Parting::Detached => status(&agent, container_id).await,
-        }
+        let ended = match console.lend(&agent, container_id.clone(), written).await {
+            Ok(Parting::Interrupted(code)) => Ok(code),
+            Ok(Parting::Ended | Parting::Detached) => status(&agent, container_id).await,
+            Err(error) => Err(error),
+        };
+        // It has been launched: 1 would be taken for its own answer.
+        Ok(ended.unwrap_or_else(|error| {
+            say(&format!("nobody knows how the command ended: {error:#}"));
+            exit::NOT_RUN
+        }))
     }
 
     fn launch(&self, container_id: ContainerId) -> Call {

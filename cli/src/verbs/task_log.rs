@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::block_on;
 use super::task_find::{Sought, address};
-use crate::client::{Address, Sandbox};
+use crate::client::{Address, OutputError, Sandbox};
 
 /// Pause between two looks at the task's files.
 const OUTPUT_PAUSE: Duration = Duration::from_millis(200);
@@ -69,7 +69,11 @@ impl TaskLog {
         while !ended {
             for _ in 0..LOOKS_PER_QUESTION {
                 sleep(OUTPUT_PAUSE).await;
-                sandbox.copy().await?;
+                match sandbox.copy().await {
+                    // An agent that is restarting shows its files later.
+                    Err(OutputError::Http(_)) => {}
+                    copied => copied?,
+                }
             }
             ended = self.sought.find(&leader).await?.1;
         }

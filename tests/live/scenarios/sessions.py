@@ -81,7 +81,7 @@ def run(mesolith, dice):
             pipes(execute, dice)
             terminals(command)
             attach(command, client)
-            follow(command, execute, client)
+            follow(cluster, command, execute, client)
             many(execute)
             death(cluster, command, execute)
         cluster.stop()
@@ -138,13 +138,16 @@ def attach(command, client):
     assert refused.returncode == 1 and b"task log --follow" in refused.stderr, refused
 
 
-def follow(command, execute, client):
-    """Who follows a task's output sees what is written later, and comes to an end with it."""
+def follow(cluster, command, execute, client):
+    """Who follows a task's output sees what is written later, whatever happens to its agent, and comes to an end with it."""
     client.run("talker-1", "echo first; until [ -e go ]; do sleep 0.02; done; echo second")
     client.wait_state("talker-1", "TASK_RUNNING")
     terminal = Terminal(command("log", "--follow", "talker-1"))
     terminal.expect("first")
-    execute("talker-1", "touch go")
+    cluster.kill("agent-1")
+    time.sleep(0.5)  # long enough for it to find nobody there
+    cluster.start("agent-1")
+    persist(execute, "talker-1", "touch go")
     terminal.expect("second")
     assert terminal.wait() == 0
 
@@ -166,14 +169,19 @@ def death(cluster, command, execute):
     assert other.wait(PATIENCE_SECONDS) == 130
     wait_gone(other_pid)
     cluster.kill("agent-1")
-    assert session.wait(PATIENCE_SECONDS) == 1
+    assert session.wait(PATIENCE_SECONDS) == 125
     wait_gone(pid)
     cluster.start("agent-1")
+    assert is_running(int(persist(execute, "host-1", "cat pid").stdout)), "the task runs on"
+
+
+def persist(execute, task, script):
+    """Runs a script as soon as the agent is back."""
     deadline = time.monotonic() + PATIENCE_SECONDS
-    while (done := execute("host-1", "cat pid")).returncode != 0:
+    while (done := execute(task, script)).returncode != 0:
         assert time.monotonic() < deadline, done
         time.sleep(0.1)
-    assert is_running(int(done.stdout)), "the task runs on"
+    return done
 
 
 def wait_gone(pid):
