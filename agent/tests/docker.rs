@@ -1,6 +1,7 @@
 //! What those who come from Docker count on. They need root and Debian's busybox-static, and say so where they are skipped.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -110,4 +111,20 @@ async fn a_container_is_stopped_by_the_signal_that_its_image_names() {
     master.kill("t", Some(Duration::from_secs(1000))).await;
     let status = master.wait_state("t", TaskKilled).await;
     assert_eq!(status.message(), "Command terminated with signal User defined signal 1");
+}
+
+/// Entrypoints change its owner.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_input_of_an_image_is_not_the_machines_device() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (master, _agent) = with_image(work.path(), images.path()).await;
+    let ours = std::fs::metadata("/dev/null").expect("a device");
+    let script = "busybox cat /dev/stdin && busybox stat -Lc '%t:%T %d' /dev/stdin";
+    for (id, container) in [("docker", docker(&[])), ("mesos", image("tiny:1"))] {
+        let said = said(&master, work.path(), in_container(task(id, script), &container)).await;
+        assert!(said.starts_with("1:3 ") && said != format!("1:3 {}\n", ours.dev()), "{said}");
+    }
 }

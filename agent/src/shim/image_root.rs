@@ -36,10 +36,11 @@ const BASE: &str = "../base";
 const MERGED: &str = "../merged";
 /// How many layers are mounted by their own names, of 32 letters each.
 const NAMED_LAYERS_MAX: usize = 60;
+const NULL: (&str, (u64, u64)) = ("null", (1, 3));
 /// Devices that every container has, with their numbers.
 const DEVICES: [(&str, (u64, u64)); 6] = [
     ("full", (1, 7)),
-    ("null", (1, 3)),
+    NULL,
     ("random", (1, 8)),
     ("tty", (5, 0)),
     ("urandom", (1, 9)),
@@ -306,6 +307,14 @@ pub(super) fn make_terminals() -> io::Result<OwnedFd> {
 }
 
 /// Makes a device that everybody may use: the container's own, or the machine's where this agent may make none.
+/// Opens a `/dev/null` that is nobody else's.
+pub(super) fn own_null() -> io::Result<OwnedFd> {
+    let (name, numbers) = NULL;
+    let directory = mounts::new("tmpfs", &[], MountAttrFlags::empty())?;
+    make_device(&directory, name, numbers)?;
+    Ok(openat(&directory, name, OFlag::O_CLOEXEC, Mode::empty())?)
+}
+
 fn make_device(directory: &OwnedFd, name: &str, (major, minor): (u64, u64)) -> io::Result<()> {
     let everybody = Mode::from_bits_truncate(0o666);
     let made = mknodat(directory, name, SFlag::S_IFCHR, everybody, makedev(major, minor));

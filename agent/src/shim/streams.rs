@@ -13,8 +13,8 @@ use rustix::process::ioctl_tiocsctty;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::file_system::by_number;
-use super::image_root::make_terminals;
+use super::file_system::{FileSystem, by_number};
+use super::image_root::{make_terminals, own_null};
 use super::log;
 use super::program::say;
 use super::spec::{Spec, WindowSize};
@@ -73,9 +73,8 @@ impl Ends {
     /// The files of its sandbox, as the machine has it: in the container something else may be mounted in its place, with
     /// links that lead anywhere.
     pub(super) fn to_files(spec: &Spec) -> Result<Self, String> {
-        let stdin = File::open("/dev/null").map_err(say("cannot open /dev/null"))?;
         let [stdout, stderr] = log::open_both(&spec.directory, spec.user.as_ref())?.map(Into::into);
-        Ok(Self { stdin: stdin.into(), stdout, stderr, is_terminal: false, terminals: None })
+        Ok(Self { stdin: nothing(spec)?, stdout, stderr, is_terminal: false, terminals: None })
     }
 }
 
@@ -93,12 +92,21 @@ pub(super) fn open(spec: &Spec, size: Option<WindowSize>) -> Result<(Ends, Kept)
     }
     if spec.streams.is_some_and(|streams| streams.has_no_input) {
         // Scripts take a pipe for a sign that there is input.
-        ends.stdin = File::open("/dev/null").map_err(say("cannot open /dev/null"))?.into();
+        ends.stdin = nothing(spec)?;
     }
     for file in [Some(&kept.input), Some(&kept.output), kept.error.as_ref()].into_iter().flatten() {
         fcntl(file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(say("cannot set up streams"))?;
     }
     Ok((ends, kept))
+}
+
+/// The input of who has none. Entrypoints change the owner of `/dev/stdin`: an image is not to reach the machine's by that.
+fn nothing(spec: &Spec) -> Result<OwnedFd, String> {
+    let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
+    // Where the agent may make no device, its containers may change none.
+    let own = is_image.then(own_null).and_then(Result::ok);
+    own.map_or_else(|| File::open("/dev/null").map(Into::into), Ok)
+        .map_err(say("cannot open /dev/null"))
 }
 
 fn open_pipes() -> io::Result<(Ends, Kept)> {
