@@ -1,14 +1,16 @@
 //! Isolator: a container with a file system to itself finds its name in `/etc/hostname`, and an address for it in
 //! `/etc/hosts`. Many programs, Java's among them, look that up before all else.
 
-use std::fs;
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use super::{Container, IsolateError, Isolator};
 use crate::shim::file_system::FileSystem;
 use crate::shim::spec::Spec;
+
+const HOSTS_BYTES_MAX: u64 = 8 << 20;
 
 /// See the module.
 #[derive(Debug)]
@@ -25,7 +27,7 @@ impl NameFiles {
             |file, text| fs::write(directory.join(file), text).map(|()| directory.join(file));
         let mut files = vec![write("hostname", format!("{name}\n"))?];
         let of_network = spec.network.as_ref().map(|namespace| namespace.with_file_name("hosts"));
-        let known = fs::read(of_network.unwrap_or("/etc/hosts".into())).unwrap_or_default();
+        let known = read(&of_network.unwrap_or("/etc/hosts".into()))?;
         let known = String::from_utf8_lossy(&known);
         let lines = known.lines().filter_map(|line| line.split('#').next());
         if !lines.flat_map(str::split_whitespace).any(|word| word == name) {
@@ -36,6 +38,17 @@ impl NameFiles {
         }
         Ok(files)
     }
+}
+
+/// Root in a network may have made its file as large as it likes.
+fn read(hosts: &Path) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    if let Ok(file) = File::open(hosts)
+        && file.take(HOSTS_BYTES_MAX).read_to_end(&mut text)? as u64 == HOSTS_BYTES_MAX
+    {
+        return Err(io::Error::other(format!("{} is too large", hosts.display())));
+    }
+    Ok(text)
 }
 
 impl Isolator for NameFiles {
@@ -67,5 +80,28 @@ impl Isolator for NameFiles {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_added_to_those_that_are_known() {
+        let place = tempfile::tempdir().expect("a temporary directory");
+        let (names, known) =
+            (NameFiles { runtime_dir: place.path().into() }, place.path().join("hosts"));
+        let spec = Spec { network: Some(place.path().join("ns")), ..Spec::default() };
+        let check = |text: &[u8], expected: Option<&str>| {
+            fs::write(&known, text).expect("written");
+            let files = names.write("c", "web", &spec).expect("written");
+            let hosts = files.get(1).map(|file| fs::read_to_string(file).expect("read"));
+            assert_eq!(hosts.as_deref(), expected);
+        };
+        check(b"10.0.0.2 web\n", None);
+        check(b"::1 localhost # web \xfc", Some("::1 localhost # web \u{fffd}\n127.0.0.1 web\n"));
+        File::create(&known).and_then(|file| file.set_len(1 << 30)).expect("made");
+        names.write("c", "web", &spec).expect_err("too large");
     }
 }
