@@ -21,7 +21,8 @@ pub(super) fn refuse_unsupported(
         let why = "this agent has no named networks (network/cni is off)".to_owned();
         return Err(IsolateError::Refused(why));
     }
-    refuse_writes(container)?;
+    let mut closed = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
+    closed.try_for_each(|volume| refuse_writes(container, volume))?;
     let info = &container.info.clone().unwrap_or_default();
     let has_own = container.above().is_some() && !container.shares_cgroups();
     let linux = info.linux_info.clone().unwrap_or_default();
@@ -68,14 +69,15 @@ pub(super) fn refuse_unsupported(
     }
 }
 
-/// To the fetcher no volume is read-only.
-fn refuse_writes(container: &Container) -> Result<(), IsolateError> {
-    let closed = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
-    for place in closed.map(|volume| Path::new(&volume.container_path)) {
-        let mut files = container.command.uris.iter().map(|uri| Path::new(uri.output_file()));
-        if let Some(file) = files.find(|file| {
-            file.strip_prefix(".").unwrap_or(file).ancestors().skip(1).any(|above| above == place)
-        }) {
+/// Refuses URIs that are to go into a volume which is read-only: to the fetcher none is.
+pub(super) fn refuse_writes(
+    container: &Container,
+    volume: &v1::Volume,
+) -> Result<(), IsolateError> {
+    for uri in &container.command.uris {
+        let file = Path::new(uri.output_file());
+        let mut above = file.strip_prefix(".").unwrap_or(file).ancestors().skip(1);
+        if above.any(|above| above == Path::new(&volume.container_path)) {
             let why =
                 format!("'{}' cannot be fetched into a volume that is read-only", file.display());
             return Err(IsolateError::Refused(why));

@@ -16,6 +16,7 @@ use rustix::fs::{XattrFlags, removexattr, setxattr};
 
 use super::file_system::{Place, place};
 use super::inside::open_below;
+use super::refuse::refuse_writes;
 use super::volumes::Volume;
 use super::{Container, IsolateError, Isolator};
 use crate::shim::file_system::{FileSystem, by_number, open};
@@ -196,7 +197,12 @@ impl Isolator for SandboxPaths {
         let mut all = Vec::new();
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             let Some(source) = self.source(container, volume)? else { continue };
-            let mode = if source.is_read_only { Mode::Ro } else { volume.mode() };
+            let mode = if source.is_read_only {
+                refuse_writes(container, volume)?;
+                Mode::Ro
+            } else {
+                volume.mode()
+            };
             all.push((volume, source.root.join(&source.path), source, mode));
         }
         for (volume, path, source, mode) in &all {
