@@ -1,7 +1,7 @@
 //! `mesolith task log`: what a task has written.
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Args;
@@ -16,6 +16,8 @@ use crate::client::{Address, OutputError, Sandbox};
 const OUTPUT_PAUSE: Duration = Duration::from_millis(200);
 /// Looks at the files between two questions whether the task has ended.
 const LOOKS_PER_QUESTION: u32 = 5;
+/// How long an agent may be away.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 const EXAMPLES: &str = "\
 Its stdout goes to stdout, its stderr to stderr.
@@ -31,7 +33,7 @@ pub(crate) struct TaskLog {
     #[command(flatten)]
     sought: Sought,
 
-    /// Go on until the task has ended
+    /// Go on until the task has ended, or its agent has been away for two minutes
     #[arg(long, short)]
     follow: bool,
 }
@@ -69,16 +71,23 @@ impl TaskLog {
         while !ended {
             for _ in 0..LOOKS_PER_QUESTION {
                 sleep(OUTPUT_PAUSE).await;
-                match sandbox.copy().await {
-                    // An agent that is restarting shows its files later.
-                    Err(OutputError::Http(_)) => {}
-                    copied => copied?,
-                }
+                self.copy(&mut sandbox).await?;
             }
             ended = self.sought.find(&leader).await?.1;
         }
         // What was written between the last look and the end.
-        sandbox.copy().await?;
-        Ok(())
+        Ok(self.copy(&mut sandbox).await?)
+    }
+
+    /// Who follows waits for an agent that is restarting.
+    async fn copy(&self, sandbox: &mut Sandbox) -> Result<(), OutputError> {
+        let began = Instant::now();
+        loop {
+            match sandbox.copy().await {
+                Err(OutputError::Http(_)) if self.follow && began.elapsed() < PATIENCE => {}
+                copied => return copied,
+            }
+            sleep(OUTPUT_PAUSE).await;
+        }
     }
 }
