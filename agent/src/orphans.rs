@@ -122,13 +122,15 @@ impl Shim {
         !self.has_directory || self.is_replaced(address)
     }
 
-    /// Whether its agent does not run, and was reached at `address`.
+    /// Whether its agent does not run, and was reached at `address` in this network: in another that is somebody else's.
     fn is_replaced(&self, address: &str) -> bool {
         let directory = PathBuf::from(format!("/proc/{}/cwd", self.process.pid));
         let runtime_dir = File::open(directory.join(".."));
         let is_held = runtime_dir.and_then(|it| Ok(it.try_lock_shared()?)).is_err();
         let spec = RuntimeDirectory(directory).read_spec();
-        !is_held && spec.is_ok_and(|spec| spec.agent == address)
+        let network = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
+        let is_here = network(&self.process.pid.to_string()) == network("thread-self");
+        !is_held && is_here && spec.is_ok_and(|spec| spec.agent == address)
     }
 }
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
@@ -12,7 +13,7 @@ use redb::{Database, TableDefinition};
 use serde_json::json;
 
 use crate::support::cgroups::{can_be_had, of_containers};
-use crate::support::containers::in_container;
+use crate::support::containers::{can_make_namespaces, in_container};
 use crate::support::http::get;
 use crate::support::networks::{self, Bridge, network};
 use crate::support::{AgentProcess, FakeMaster, connected, poll, shim_of, task};
@@ -130,6 +131,30 @@ async fn containers_end_at_whose_agents_address_another_is() {
     agent.restart();
     master.wait_connected(2).await;
     assert!(processes_of(&mark).is_empty(), "they run on");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_same_address_in_another_network_is_another() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let [first, second] = ["a", "b"].map(|name| work.path().join(name));
+    let (master, mut agent) = connected(&first, PLAIN).await;
+    let mark = agent.cgroups_root.clone();
+    run(&master, &mark, 1).await;
+    agent.work_dir = second;
+    let script = r#"exec unshare -n sh -c 'ip link set lo up; exec "$@"' sh "$@""#;
+    agent.restart_by(script, Path::new("sh"));
+    let (network, port) = (format!("/proc/{}/ns/net", agent.pid()), agent.port);
+    let ask = || {
+        setns(fs::File::open(&network).ok()?, CloneFlags::CLONE_NEWNET).ok()?;
+        std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(|_| get(port, "/health"))
+    };
+    poll("its answer", || std::thread::scope(|scope| scope.spawn(ask).join().expect("no panic")));
+    let left = processes_of(&mark);
+    agent.work_dir = first;
+    assert!(!left.is_empty(), "they were ended");
 }
 
 #[tokio::test(flavor = "multi_thread")]
