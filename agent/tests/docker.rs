@@ -113,18 +113,29 @@ async fn a_container_is_stopped_by_the_signal_that_its_image_names() {
     assert_eq!(status.message(), "Command terminated with signal User defined signal 1");
 }
 
-/// Entrypoints change its owner.
+/// Entrypoints change their owner.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_input_of_an_image_is_not_the_machines_device() {
+async fn no_stream_of_an_image_is_the_machines_device() {
     if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    let (master, _agent) = with_image(work.path(), images.path()).await;
+    save_with(&json!({}), &images.path().join("tiny:1.tar"));
+    let registry = format!("--docker_registry={}", images.path().display());
+    let flags = ["--isolation=filesystem/linux,namespaces/pid", &registry];
+    let (master, _agent) = connected(work.path(), &flags).await;
     let ours = std::fs::metadata("/dev/null").expect("a device");
-    let script = "busybox cat /dev/stdin && busybox stat -Lc '%t:%T %d' /dev/stdin";
+    let check = "echo ignored && busybox stat -Lc '%t:%T %d' /proc/$$/fd/[012] | busybox tee draft && busybox mv draft seen";
+    let check = json!({ "type": "COMMAND", "delay_seconds": 0, "command": { "command": { "value": check } } });
+    let check = protocol::json::from_slice(check.to_string().as_bytes()).ok();
+    let script = "until [ -e seen ]; do busybox sleep 0.01; done; busybox cat /dev/stdin seen >> /proc/1/fd/1; \
+                  busybox stat -Lc '%t:%T %d' /dev/stdin /proc/1/fd/0";
     for (id, container) in [("docker", docker(&[])), ("mesos", image("tiny:1"))] {
-        let said = said(&master, work.path(), in_container(task(id, script), &container)).await;
-        assert!(said.starts_with("1:3 ") && said != format!("1:3 {}\n", ours.dev()), "{said}");
+        let task =
+            v1::TaskInfo { check: check.clone(), ..in_container(task(id, script), &container) };
+        let said = said(&master, work.path(), task).await;
+        let is_own =
+            |line: &&str| line.starts_with("1:3 ") && *line != format!("1:3 {}", ours.dev());
+        assert_eq!(said.lines().filter(is_own).count(), 5, "{said}");
     }
 }

@@ -93,7 +93,8 @@ async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
     let (master, _agent) = bridge.connected(work.path()).await;
     let mut named = network(&json!({}));
     named["hostname"] = json!("web-1");
-    let script = "grep -qx web-1 /etc/hostname && echo x > /etc/hostname || exit; hostname; getent hosts web-1; echo $MESOS_CONTAINER_IP; ls /sys/class/net > /dev/null; \
+    let script = "grep -qx web-1 /etc/hostname && echo x > /etc/hostname || exit; \
+                  hostname; getent hosts web-1; echo $MESOS_CONTAINER_IP; ls /sys/class/net > /dev/null; \
                   cut -d: -f1 /proc/self/net/dev | tail -n +3 | tr -d ' ' | sort";
     master.launch(in_container(task("named", script), &named)).await;
     let status = master.wait_state("named", TaskFinished).await;

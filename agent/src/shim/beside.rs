@@ -1,18 +1,17 @@
 //! A command that runs beside a container's program, in its namespaces and cgroups and with its rights: a check.
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, dup2_stdin};
+use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout};
 
 use super::runtime_directory::RuntimeDirectory;
 use super::spec::Spec;
-use super::{forget_keys, join, tree};
+use super::{forget_keys, join, streams, tree};
 use crate::cgroups::tree::Tree;
 use crate::containerizer::guest::keep_together;
 use crate::kernel;
@@ -30,7 +29,7 @@ pub(crate) fn carried((name, value): (String, String)) -> (String, String) {
     (format!("{PREFIX}{name}"), value)
 }
 
-/// Runs a program, after which comes its whole argv, with the variables that were [`carried`] here, and this process's files. Its
+/// Runs a program, after which comes its whole argv, with the variables that were [`carried`] here, and without streams. Its
 /// exit status, as a shell would tell it.
 ///
 /// All that it has started ends with it, and with the standard input: the agent has given it up, or is dead.
@@ -50,7 +49,8 @@ pub(super) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
         .collect();
     let spec = Spec { program, arguments, environment, ..spec };
     let agent = io::stdin().as_fd().try_clone_to_owned()?;
-    dup2_stdin(File::open("/dev/null")?)?;
+    let null = streams::nothing(&spec).map_err(io::Error::other)?;
+    dup2_stdin(&null).and_then(|()| dup2_stdout(&null)).and_then(|()| dup2_stderr(null))?;
     set_child_subreaper(true)?;
     let spec = count_apart(spec)?;
     let started = join::start_check(&spec, &container);

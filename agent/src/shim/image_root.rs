@@ -306,15 +306,15 @@ pub(super) fn make_terminals() -> io::Result<OwnedFd> {
     mounts::new("devpts", &[("ptmxmode", "0666"), ("mode", "0620"), ("gid", "5")], attributes)
 }
 
-/// Makes a device that everybody may use: the container's own, or the machine's where this agent may make none.
 /// Opens a `/dev/null` that is nobody else's.
 pub(super) fn own_null() -> io::Result<OwnedFd> {
     let (name, numbers) = NULL;
     let directory = mounts::new("tmpfs", &[], MountAttrFlags::empty())?;
     make_device(&directory, name, numbers)?;
-    Ok(openat(&directory, name, OFlag::O_CLOEXEC, Mode::empty())?)
+    Ok(openat(&directory, name, OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?)
 }
 
+/// Makes a device that everybody may use: the container's own, or the machine's where this agent may make none.
 fn make_device(directory: &OwnedFd, name: &str, (major, minor): (u64, u64)) -> io::Result<()> {
     let everybody = Mode::from_bits_truncate(0o666);
     let made = mknodat(directory, name, SFlag::S_IFCHR, everybody, makedev(major, minor));

@@ -1,7 +1,7 @@
 //! The first process of a container that has process ids of its own. It runs the program, reaps what that
 //! leaves behind, and takes all the others with it when it ends: the kernel sees to that.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
@@ -10,7 +10,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl::{set_dumpable, set_pdeathsig};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitStatus, waitpid};
-use nix::unistd::{Pid, chdir, dup2_stderr, dup2_stdin, dup2_stdout, setsid};
+use nix::unistd::{Pid, chdir, setsid};
 
 use super::namespaces;
 use super::program::{become_program, close_all_but, enter_cgroups, report_and_exit, say, spawn};
@@ -29,13 +29,7 @@ pub(super) fn announce() -> nix::Result<()> {
 pub(super) fn run(spec: &Spec, ends: &Ends, failures: OwnedFd, status: OwnedFd) -> ! {
     let kept = [failures.as_raw_fd(), status.as_raw_fd()].into_iter();
     let kept: Vec<_> = kept.chain(ends.descriptors()).collect();
-    // In the container something else may be mounted in its place.
-    let null = OpenOptions::new().read(true).write(true).open("/dev/null");
-    let null = null.map_err(say("cannot open /dev/null"));
-    let prepared = null.and_then(|null| {
-        prepare(spec, ends)?;
-        let_go_but(&kept, null)
-    });
+    let prepared = prepare(spec, ends).and_then(|()| let_go_but(&kept, ends));
     match prepared.and_then(|()| spawn(|| become_program(spec, ends))) {
         Err(failure) => report_and_exit(&failures, &failure),
         Ok(program) => {
@@ -65,11 +59,10 @@ fn prepare(spec: &Spec, ends: &Ends) -> Result<(), String> {
 
 /// Lets go of what the shim had open, and of where it was: others in the container could go to the machine's files by way
 /// of its first process (`/proc/1/fd`).
-fn let_go_but(kept: &[RawFd], null: File) -> Result<(), String> {
+fn let_go_but(kept: &[RawFd], ends: &Ends) -> Result<(), String> {
     chdir("/").map_err(say("cannot enter the container's root"))?;
-    let replaced = dup2_stdin(&null).and_then(|()| dup2_stdout(&null));
-    replaced.and_then(|()| dup2_stderr(&null)).map_err(say("cannot replace a stream"))?;
-    drop(null);
+    // Images write their logs to `/proc/1/fd/1`.
+    ends.take()?;
     // Nor may root without capabilities take this program, which is the machine's, for a file of its own (`/proc/1/exe`).
     set_dumpable(false).map_err(say("cannot hide the first process"))?;
     close_all_but(kept)

@@ -100,12 +100,12 @@ pub(super) fn open(spec: &Spec, size: Option<WindowSize>) -> Result<(Ends, Kept)
     Ok((ends, kept))
 }
 
-/// The input of who has none. Entrypoints change the owner of `/dev/stdin`: an image is not to reach the machine's by that.
-fn nothing(spec: &Spec) -> Result<OwnedFd, String> {
+/// The stream of who has none. Entrypoints change the owner of `/dev/stdin`: an image is not to reach the machine's by that.
+pub(super) fn nothing(spec: &Spec) -> Result<OwnedFd, String> {
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
     // Where the agent may make no device, its containers may change none.
     let own = is_image.then(own_null).and_then(Result::ok);
-    own.map_or_else(|| File::open("/dev/null").map(Into::into), Ok)
+    own.map_or_else(|| File::options().read(true).write(true).open("/dev/null").map(Into::into), Ok)
         .map_err(say("cannot open /dev/null"))
 }
 
