@@ -66,7 +66,7 @@ impl TaskLog {
         let (task, ended) = self.sought.find(&leader).await?;
         let agent = address(&leader, &task.agent_id.value).await?;
         let mut sandbox = sandbox(agent, &task);
-        sandbox.copy().await?;
+        self.copy(&mut sandbox).await?;
         let mut ended = ended || !self.follow;
         while !ended {
             for _ in 0..LOOKS_PER_QUESTION {
