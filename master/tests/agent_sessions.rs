@@ -149,3 +149,13 @@ async fn what_a_framework_had_is_used_until_its_agent_says_that_it_has_stopped()
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_process_that_asks_for_an_id_twice_gets_the_same() {
+    let cluster = Cluster::start(1).await;
+    let address = cluster.leader().await;
+    let of = |process: &str| Hello { session_id: process.to_owned(), ..hello("cpus:1") };
+    let first = Agent::connect(&address, of("p")).await;
+    assert_eq!(Agent::connect(&address, of("p")).await.id, first.id);
+    assert_ne!(Agent::connect(&address, of("q")).await.id, first.id);
+}

@@ -119,6 +119,7 @@ fn set_up(bench: &mut Bench) {
     let agents = (0..AGENTS).map(|number| {
         agent::Register {
             agent: None,
+            process: None,
             description: agent::Description {
                 hostname: "node".into(),
                 address: "127.0.0.1:5051".into(),

@@ -32,6 +32,9 @@ pub struct State {
     /// Registered agents, unreachable ones included.
     #[serde(rename = "a")]
     pub agents: OrdMap<AgentId, Arc<Agent>>,
+    /// The same by their [first processes](Agent::first_process).
+    #[serde(rename = "ap", default, skip_serializing_if = "OrdMap::is_empty")]
+    pub agent_processes: OrdMap<Arc<str>, AgentId>,
     /// Agents that were marked gone, as long as the operator wants them remembered.
     #[serde(rename = "ag", default, skip_serializing_if = "OrdMap::is_empty")]
     pub gone_agents: OrdMap<AgentId, GoneAgent>,

@@ -175,6 +175,7 @@ impl World {
         let number = agent.map_or(self.state.cluster.agents, |agent| agent.0);
         agent::Register {
             agent,
+            process: None,
             description: agent::Description {
                 hostname: "node".into(),
                 address: format!("127.0.0.1:{}", 5051 + number).into(),

@@ -245,10 +245,17 @@ fn framework_events() -> Vec<Event> {
 
 fn agent_events() -> Vec<Event> {
     let (id, session) = (AgentId(5), Session(12));
+    let registered = |total, process| AgentRegistered {
+        id,
+        description: agent_description(),
+        session,
+        total,
+        process,
+    };
     vec![
-        AgentRegistered { id, description: agent_description(), session, total: None }.into(),
-        AgentRegistered { id, description: agent_description(), session, total: Some(resources()) }
-            .into(),
+        registered(None, None).into(),
+        registered(Some(resources()), None).into(),
+        registered(None, Some("p".into())).into(),
         AgentReregistered {
             id,
             description: agent_description(),

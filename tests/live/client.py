@@ -34,6 +34,8 @@ class Ledger:
         self.asked = False
         # (state, uuid, reason), oldest first, each uuid once.
         self.updates = []
+        # What the last of them says in words.
+        self.message = None
         # (state, reason) of everything that the master said by itself.
         self.answers = []
         self.acknowledged = set()
@@ -227,6 +229,7 @@ class Client(Scheduler):
                 known = uuid is not None and any(uuid == known for _, known, _ in task.updates)
                 if not known and not task.ended:
                     task.updates.append((status["state"], uuid, status.get("reason")))
+                    task.message = status.get("message")
             if uuid is not None and self.call(driver.acknowledgeStatusUpdate, status) and task:
                 task.acknowledged.add(uuid)
             self.changed.notify_all()

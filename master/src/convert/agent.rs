@@ -73,6 +73,7 @@ pub(crate) fn read(
     }
     Ok(Register {
         agent,
+        process: Some(hello.session_id.as_str().into()).filter(|_| !hello.session_id.is_empty()),
         description,
         session,
         tasks: hello

@@ -314,5 +314,11 @@ fn added(id: AgentId, has: &Amounts) -> AgentRegistered {
         tells_stops: false,
         payload: Bytes::default(),
     };
-    AgentRegistered { id, description: Arc::new(description), session: Session(0), total: None }
+    AgentRegistered {
+        id,
+        description: Arc::new(description),
+        session: Session(0),
+        total: None,
+        process: None,
+    }
 }

@@ -110,6 +110,9 @@ pub struct Agent {
     /// Volumes that were destroyed and that it has not confirmed to be without.
     #[serde(rename = "w", default, skip_serializing_if = "OrdMap::is_empty")]
     pub destroyed: Destroyed,
+    /// The [process](Register::process) that was given its id.
+    #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
+    pub first_process: Option<Arc<str>>,
 }
 
 /// Volumes by role and id, and the number of the decision that destroyed them.
@@ -222,6 +225,9 @@ impl State {
         let Some(agent) = self.agents.remove(&agent) else {
             return;
         };
+        if let Some(process) = &agent.first_process {
+            self.agent_processes.remove(process);
+        }
         if let Some(until) = agent.connection.deadline() {
             self.deadlines.remove(&(until, Deadline::AgentReregister(agent.id)));
         }

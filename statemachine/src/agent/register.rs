@@ -32,6 +32,8 @@ use crate::time::Time;
 pub struct Register {
     /// The id that it brings; none for a new agent.
     pub agent: Option<AgentId>,
+    /// Random, and the same in every Hello of one process: by it a new agent is known that has not heard its id.
+    pub process: Option<Arc<str>>,
     /// What it says of itself.
     pub description: Description,
     /// The stream it came over.
@@ -85,6 +87,9 @@ pub struct AgentRegistered {
     /// All it has, if operations have changed that while it had another id.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub total: Option<Resources>,
+    /// See [`Register::process`].
+    #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
+    pub process: Option<Arc<str>>,
 }
 
 /// An agent came back, over a new stream.
@@ -126,9 +131,12 @@ impl Decide for Register {
             let fault = format!("an agent's own resources are not revocable: {wrong}");
             return Err(Rejection::Invalid(fault.into()));
         }
-        let known = self.agent.and_then(|id| draft.state().agents.get(&id));
+        // The leader that registered it may have fallen before it answered, and tasks may be waiting for it by now.
+        let unheard = || draft.state().agent_processes.get(self.process.as_ref()?).copied();
+        let id = self.agent.or_else(unheard);
+        let known = id.and_then(|id| draft.state().agents.get(&id));
         let counted = known.is_some_and(|agent| agent.unreachable_since.is_none());
-        let id = match self.agent {
+        let id = match id {
             None => self.register(draft)?,
             Some(agent) => self.reregister(agent, draft)?,
         };
@@ -158,6 +166,7 @@ impl Register {
             description: Arc::new(self.description.clone()),
             session: self.session,
             total: Some(total).filter(|total| total != resources),
+            process: self.process.clone(),
         });
         Ok(id)
     }
@@ -337,7 +346,9 @@ impl Fold for AgentRegistered {
             offers: OrdSet::new(),
             lingering: OrdMap::new(),
             destroyed: OrdMap::new(),
+            first_process: self.process.clone(),
         };
+        state.agent_processes.extend(self.process.clone().map(|process| (process, self.id)));
         state.admit(agent);
         state.place(self.id, effects);
         effects.push(Effect::Operators(OperatorMessage::AgentAdded(self.id)));

@@ -34,7 +34,10 @@ pub(super) fn replace(draft: &mut Draft<'_>, address: &Arc<str>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::effect::{Effect, OperatorMessage};
+    use crate::agent::Register;
+    use crate::draft::Reply;
+    use crate::effect::{Directive, Effect, OperatorMessage};
+    use crate::id::AgentId;
     use crate::status::{Reason, TaskState};
     use crate::testing::{World, told_states};
 
@@ -78,6 +81,40 @@ mod tests {
     fn an_agent_that_is_there_or_may_be_elsewhere_is_not() {
         check(None, true, false);
         check(Some(600_000), true, false);
+    }
+
+    /// Whether the leader has fallen, has seen the stream break, or has noticed nothing.
+    #[test]
+    fn an_agent_that_has_not_heard_its_id_is_told_it_again_with_its_tasks() {
+        let mishaps: [fn(&mut World, AgentId); 3] =
+            [|world, _| world.lead(2), |world, id| world.disconnect(id), |_, _| ()];
+        for mishap in mishaps {
+            let mut world = World::new();
+            let hello = Register { process: Some("p".into()), ..world.hello(None, HAS) };
+            world.must(hello.clone());
+            let framework = world.framework(&["*"]);
+            world.launch(framework, "t", "cpus:1;mem:64");
+            mishap(&mut world, AgentId(0));
+            world.sent();
+            let session = world.session();
+            assert_eq!(world.must(Register { session, ..hello }), Reply::Registered(AgentId(0)));
+            let is_launch =
+                |it: &&Effect| matches!(it, Effect::Agent { directive: Directive::Launch(..), .. });
+            assert_eq!(world.effects.iter().filter(is_launch).count(), 1);
+            assert_eq!((world.state.agents.len(), world.state.tasks.len()), (1, 1));
+        }
+    }
+
+    #[test]
+    fn a_process_is_forgotten_with_its_agent() {
+        let mut world = World::new();
+        let hello = Register { process: Some("p".into()), ..world.hello(None, HAS) };
+        world.must(hello.clone());
+        world.disconnect(AgentId(0));
+        let session = world.session();
+        world.must(Register { process: Some("q".into()), session, ..hello });
+        let known = world.state.agent_processes.iter().map(|(process, id)| (&**process, *id));
+        assert_eq!(known.collect::<Vec<_>>(), [("q", AgentId(1))]);
     }
 
     #[test]

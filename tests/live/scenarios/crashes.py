@@ -69,8 +69,10 @@ def crash(cluster, dice):
 
 
 def never_began(task):
-    """Refused with its offer, or never heard of by the leader that answers: nothing ever ran."""
-    is_refused = task.ended and task.updates[-1][2] in ("REASON_INVALID_OFFERS", "REASON_RECONCILIATION")
+    """Refused with its offer, never heard of by the leader that answers, or meant for an agent that was killed before it
+    had heard its id: nothing ever ran."""
+    reasons = ("REASON_INVALID_OFFERS", "REASON_RECONCILIATION", "REASON_AGENT_REMOVED")
+    is_refused = task.ended and task.updates[-1][2] in reasons
     return is_refused or task.state in ("TASK_DROPPED", "TASK_UNKNOWN")
 
 
@@ -106,6 +108,8 @@ def confirm_all(cluster, client):
 
 def check_marks(client, marks):
     """Each task ran exactly once."""
+    unmarked = {it: (task.updates, task.message) for it, task in client.tasks.items() if not os.path.exists(f"{marks}/{it}")}
+    assert not unmarked, f"{len(unmarked)} of {len(client.tasks)} tasks ended and never ran: {unmarked}"
     for task_id in client.tasks:
         with open(f"{marks}/{task_id}") as file:
             starts = len(file.readlines())
@@ -146,7 +150,7 @@ def compare(client, events):
     twice = [task_id for task_id, count in launched.items() if count > 1]
     assert not twice, f"launched twice: {twice}"
     # What its agent never heard of was launched again under another name.
-    ran = {task_id for task_id in launched if ends.get(task_id) != "TASK_DROPPED"}
+    ran = {task_id for task_id in launched if ends.get(task_id) not in ("TASK_DROPPED", "TASK_LOST")}
     assert ran == client.tasks.keys(), ran ^ client.tasks.keys()
     for task_id, task in client.tasks.items():
         assert ends[task_id] == task.state, f"{task_id}: {ends[task_id]} and {task.state}"

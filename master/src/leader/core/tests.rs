@@ -25,6 +25,7 @@ fn register(session: u64) -> Command {
 fn describe(session: u64, bytes: usize) -> Command {
     agent::Register {
         agent: None,
+        process: None,
         description: agent::Description {
             hostname: "h".into(),
             address: "h:1".into(),

@@ -72,6 +72,8 @@ pub struct Agent {
     disk: Checkpoint,
     /// Frameworks that it was told to shut down and of which something runs; forgotten in a crash.
     stopping: BTreeSet<Arc<str>>,
+    /// How often it has forgotten all, for which a real one would have to be started again.
+    fresh_starts: u32,
     resources: String,
     /// What it would lend out revocably.
     estimate: Resources,
@@ -88,6 +90,7 @@ impl Agent {
             connection: Connection::new(Place::Agent(number)),
             disk: Checkpoint::default(),
             stopping: BTreeSet::new(),
+            fresh_starts: 0,
             resources,
             estimate: Resources::default(),
         }
@@ -158,6 +161,7 @@ impl Agent {
     fn forget_all(&mut self) {
         self.containers.all.clear();
         self.disk = Checkpoint::default();
+        self.fresh_starts += 1;
     }
 
     /// Looks at its timers.
@@ -228,6 +232,7 @@ impl Agent {
         });
         Register {
             agent: self.disk.id,
+            process: Some(format!("{}.{}.{}", self.number, self.life, self.fresh_starts).into()),
             description: Description {
                 hostname: format!("node{}", self.number).into(),
                 address: format!("127.0.0.1:{}", 5051 + u16::from(self.number)).into(),
