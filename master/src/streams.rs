@@ -25,6 +25,8 @@ pub(crate) struct Streams {
 struct Open {
     schedulers: HashMap<Session, Scheduler>,
     agents: HashMap<Session, Agent>,
+    /// The stream of each that is registered.
+    registered: HashMap<AgentId, Session>,
     operators: BTreeMap<Session, Operator>,
 }
 
@@ -126,10 +128,17 @@ impl Streams {
     }
 
     /// Says whose an agent's stream is. False if it has ended already.
+    ///
+    /// The one that it had before ends. That may be the one which it uses, if this Hello was held up on its way: nothing said
+    /// there would count any more, and it would never know.
     pub(crate) fn registered(&self, session: Session, agent: AgentId) -> bool {
         let mut open = self.lock();
+        if let Some(displaced) = open.registered.remove(&agent) {
+            open.agents.remove(&displaced);
+        }
         let Some(stream) = open.agents.get_mut(&session) else { return false };
         stream.agent = Some(agent);
+        open.registered.insert(agent, session);
         true
     }
 
@@ -235,6 +244,7 @@ impl Streams {
         let mut open = self.lock();
         let framework = open.schedulers.remove(&session).and_then(|it| it.framework);
         let agent = open.agents.remove(&session).and_then(|it| it.agent);
+        agent.and_then(|agent| open.registered.remove(&agent));
         open.operators.remove(&session);
         drop(open);
         if let Some(framework) = framework {

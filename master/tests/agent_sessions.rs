@@ -155,7 +155,8 @@ async fn a_process_that_asks_for_an_id_twice_gets_the_same() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let of = |process: &str| Hello { session_id: process.to_owned(), ..hello("cpus:1") };
-    let first = Agent::connect(&address, of("p")).await;
+    let mut first = Agent::connect(&address, of("p")).await;
     assert_eq!(Agent::connect(&address, of("p")).await.id, first.id);
+    assert_eq!(first.next().await, None, "the stream that counts no more ends");
     assert_ne!(Agent::connect(&address, of("q")).await.id, first.id);
 }

@@ -29,6 +29,8 @@ class Cluster:
         self.cgroups = os.path.basename(self.directory)
         os.environ["MESOLITH_CGROUPS_ROOT"] = self.cgroups
         self.started = []
+        # Whether an agent was killed before it had heard its id.
+        self.killed_nameless = False
 
     def __enter__(self):
         # Tasks of agents that we start again become ours when their agent dies.

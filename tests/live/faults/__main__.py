@@ -49,7 +49,7 @@ def main():
             inject(cluster, arguments.seed, arguments.faults)
             cluster.wait_leader()
             over.set()
-            again = crashes.launch_lost_again(client, marks)
+            again = crashes.launch_lost_again(cluster, client, marks)
             client.wait_ended(PATIENCE_SECONDS)
             crashes.confirm_all(cluster, client)
             crashes.check_marks(client, marks)

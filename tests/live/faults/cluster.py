@@ -87,6 +87,8 @@ class FragileCluster(Cluster):
         process = self.member(name)["process"]
         process.kill()
         process.wait()
+        with open(self.member(name)["log"], "rb") as log:
+            self.killed_nameless |= name in self.agents and b"registered with the leader" not in log.read()
 
     def set_wrong(self, name, ahead_s=0, disk_fails=False):
         """Sets a master's clock and the state of its disk, as wrong.c reads them."""

@@ -31,7 +31,7 @@ def run(mesolith, dice):
             for _ in range(KILLS):
                 crash(cluster, dice)
             work.join()
-            again = launch_lost_again(client, marks)
+            again = launch_lost_again(cluster, client, marks)
             client.wait_ended(PATIENCE_SECONDS)
             confirm_all(cluster, client)
             check_marks(client, marks)
@@ -68,21 +68,21 @@ def crash(cluster, dice):
     cluster.start(victim)
 
 
-def never_began(task):
+def never_began(cluster, task):
     """Refused with its offer, never heard of by the leader that answers, or meant for an agent that was killed before it
     had heard its id: nothing ever ran."""
-    reasons = ("REASON_INVALID_OFFERS", "REASON_RECONCILIATION", "REASON_AGENT_REMOVED")
+    reasons = ["REASON_INVALID_OFFERS", "REASON_RECONCILIATION"] + ["REASON_AGENT_REMOVED"] * cluster.killed_nameless
     is_refused = task.ended and task.updates[-1][2] in reasons
     return is_refused or task.state in ("TASK_DROPPED", "TASK_UNKNOWN")
 
 
-def launch_lost_again(client, marks):
+def launch_lost_again(cluster, client, marks):
     """What was refused because its offer died with a leader is launched under another name, as clients do."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     again = 0
     while time.monotonic() < deadline:
         with client.changed:
-            refused = [it for it, task in client.tasks.items() if never_began(task)]
+            refused = [it for it, task in client.tasks.items() if never_began(cluster, task)]
             for task_id in refused:
                 again += 1
                 task = client.tasks.pop(task_id)
