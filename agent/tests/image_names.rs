@@ -53,6 +53,20 @@ async fn images_come_from_oci_layouts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_archive_without_a_tag_is_the_latest() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    save_with(&json!({}), &images.path().join("tiny.tar"));
+    let (master, _agent) = connected(work.path(), images.path(), &[]).await;
+    for (id, name) in [("bare", "tiny"), ("latest", "tiny:latest")] {
+        said(&master, work.path(), in_container(task(id, "true"), &image(name))).await;
+    }
+    assert!(refusal(&master, of_image("other", &image("tiny:1"))).await.contains("no tiny:1.tar"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_tag_that_has_changed_is_seen_by_who_asks_again() {
     if !can_be_had(&[BUSYBOX]) {
         return;

@@ -323,4 +323,10 @@ async fn a_docker_container_brings_its_login_among_its_uris() {
     assert_eq!(words, "for this machine\n");
     let left = std::fs::read_dir(work.path().join("images/partial")).expect("a directory");
     assert_eq!(left.count(), 0);
+    let old: Value = serde_json::from_str(&logins).expect("JSON");
+    std::fs::write(files.join(".dockercfg"), old["auths"].to_string()).expect("written");
+    let empty = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = hub.connected(empty.path(), &[]).await;
+    let words = said(&master, empty.path(), with("old", ["others", ".dockercfg"])).await;
+    assert_eq!(words, "for this machine\n");
 }

@@ -27,9 +27,11 @@ struct Login {
 impl Logins {
     /// Reads `{"auths":{"<address>":{"auth":"…"}}}`, or the older form without `auths`.
     pub(crate) fn parse(text: &[u8]) -> Result<Self, String> {
-        let mut whole: serde_json::Value =
+        let mut whole: serde_json::Map<String, serde_json::Value> =
             serde_json::from_slice(text).map_err(|error| error.to_string())?;
-        let all = whole.get_mut("auths").map(serde_json::Value::take).unwrap_or(whole);
+        // Such as `credsStore`, which may be all that there is.
+        whole.retain(|name, value| name == "auths" || value.is_object());
+        let all = whole.remove("auths").unwrap_or(whole.into());
         let all: BTreeMap<String, Login> =
             serde_json::from_value(all).map_err(|error| error.to_string())?;
         let known = all.into_iter().filter_map(|(address, login)| {
@@ -100,6 +102,8 @@ mod tests {
     fn both_forms_are_read_and_nonsense_is_not() {
         let old = Logins::parse(br#"{"r.example":{"auth":"YTpi","email":"x"}}"#).expect("valid");
         assert!(old.authorization("r.example").is_some());
+        let none = Logins::parse(br#"{"credsStore":"pass"}"#).expect("valid");
+        assert!(none.authorization("r.example").is_none());
         for wrong in ["", "[]", r#"{"auths":{"a":{"auth":"%"}}}"#, r#"{"auths":{"a":1}}"#] {
             Logins::parse(wrong.as_bytes()).expect_err(wrong);
         }
