@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::support::cgroups::{can_be_had, holding, read};
 use crate::support::executor::{call, connect, custom, say, subscribe, update};
-use crate::support::http::{get, post, send};
+use crate::support::http::{get, post};
 use crate::support::session::{self, with_limits};
 use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, connected, poll, task};
 
@@ -387,78 +387,6 @@ async fn a_task_killed_before_its_executor_subscribed_is_never_delivered() {
     });
 }
 
-/// semantics 253
-#[tokio::test(flavor = "multi_thread")]
-async fn calls_are_refused_with_the_right_status() {
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let master = FakeMaster::start().await;
-    let agent = AgentProcess::start(&master, work.path());
-    master.wait_connected(1).await;
-    let path = "/slave(1)/api/v1/executor";
-    let stranger = subscribe(&json!({}));
-    assert_eq!(post(agent.port, path, &stranger).text(), "Framework cannot be found");
-    master.launch(custom("t", "sleep 1000")).await;
-    poll("the executor", || {
-        let answer =
-            post(agent.port, path, &call("MESSAGE", &json!({ "message": { "data": "" } })));
-        (answer.status == 403).then_some(())
-    });
-    let (status, _) = update("t", "TASK_STAGING");
-    for (bad, expected) in [
-        (call("UPDATE", &json!({ "update": { "status": status } })), 400),
-        (call("SUBSCRIBE", &json!({})), 400),
-        (call("UNKNOWN", &json!({})), 501),
-        (call("HEARTBEAT", &json!({})), 202),
-        (call("NONSENSE", &json!({})), 400),
-        (json!({ "type": "SUBSCRIBE" }), 400),
-        (json!([]), 400),
-    ] {
-        assert_eq!(post(agent.port, path, &bad).status, expected, "{bad}");
-    }
-    let mut other = call("SUBSCRIBE", &json!({ "subscribe": {} }));
-    other["executor_id"] = json!({ "value": "other" });
-    assert_eq!(post(agent.port, path, &other).text(), "Executor cannot be found");
-}
-
-/// semantics 253
-#[tokio::test(flavor = "multi_thread")]
-async fn who_cannot_prove_it_is_no_executor() {
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let files = tempfile::tempdir().expect("a temporary directory");
-    let key = files.path().join("key");
-    std::fs::write(&key, "a key for tests").expect("written");
-    let master = FakeMaster::start().await;
-    let key = format!("--jwt_secret_key={}", key.display());
-    let agent =
-        AgentProcess::start_with(&master, work.path(), &[&key, "--authenticate_http_executors"]);
-    master.wait_connected(1).await;
-    let token = files.path().join("token");
-    let tell = "printf %s \"$MESOS_EXECUTOR_AUTHENTICATION_TOKEN\"";
-    let path = token.display();
-    master
-        .launch(custom(
-            "t",
-            &format!("{tell} > {path}.draft; mv {path}.draft {path}; exec sleep 1000"),
-        ))
-        .await;
-    let token = poll("the executor's token", || std::fs::read_to_string(&token).ok());
-    let ask = |token: Option<&str>, executor: &str| {
-        let mut call = call("MESSAGE", &json!({ "message": { "data": "" } }));
-        call["executor_id"]["value"] = json!(executor);
-        let mut headers = vec!["Content-Type: application/json".to_owned()];
-        headers.extend(token.map(|token| format!("Authorization: Bearer {token}")));
-        let line = "POST /api/v1/executor HTTP/1.1";
-        send(agent.port, line, &headers, call.to_string().as_bytes())
-    };
-    for stranger in [None, Some("x"), Some(&token[1..])] {
-        let answer = ask(stranger, "e");
-        assert_eq!(answer.status, 401, "{}", answer.text());
-        assert!(answer.headers["www-authenticate"].starts_with("Bearer realm="));
-    }
-    assert_eq!(ask(Some(&token), "other").text(), "The token is another executor's");
-    assert_eq!(ask(Some(&token), "e").text(), "Executor is not subscribed", "it is let in");
-}
-
 /// Nothing can be written to `/dev/full`, which is mounted in the place of a limit here, until the cgroup is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_executor_that_cannot_be_held_to_what_its_tasks_asked_for_is_ended() {
@@ -484,26 +412,6 @@ async fn an_executor_that_cannot_be_held_to_what_its_tasks_asked_for_is_ended() 
         let status = master.wait_state(task, TaskGone).await;
         assert_eq!(status.reason(), Reason::ContainerUpdateFailed, "{}", status.message());
     }
-}
-
-/// Whoever runs as an executor could end what others run in its framework, and have their resources offered again.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_executor_speaks_for_its_own_tasks_alone() {
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let (master, agent) = connected(work.path(), &[]).await;
-    master.launch(task("neighbour", "exec sleep 1000")).await;
-    master.wait_state("neighbour", TaskRunning).await;
-    master.launch(custom("own", "sleep 1000")).await;
-    let executor = connect(&agent, &json!({}));
-    executor.expect("LAUNCH");
-    let say = |(mut status, _): (serde_json::Value, String), data: usize| {
-        status["data"] = "A".repeat(data).into();
-        let update = call("UPDATE", &json!({ "update": { "status": status } }));
-        post(agent.port, "/api/v1/executor", &update).status
-    };
-    assert_eq!(say(update("neighbour", "TASK_FINISHED"), 0), 403);
-    assert_eq!(say(update("own", "TASK_RUNNING"), 4 << 20), 400);
-    assert_eq!(master.heard.lock().expect("heard").states("neighbour").last(), Some(&TaskRunning));
 }
 
 /// semantics 253, 257

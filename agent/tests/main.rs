@@ -8,6 +8,7 @@ mod command_tasks;
 mod crashes;
 mod disks;
 mod docker;
+mod executor_calls;
 mod executor_volumes;
 mod executors;
 mod file_systems;
