@@ -355,6 +355,13 @@ async fn a_directory_is_read_only_by_that_name_alone() {
     assert!(
         support::outcome::refusal(&master, fetches).await.contains("a volume that is read-only")
     );
+    let alias = json!({ "volumes": [volume("SELF", "data", "a", "RW")] });
+    let mut fetches =
+        in_container(support::outcome::with_uri("alias", "true", "/etc/passwd"), &alias);
+    fetches.command.as_mut().expect("a command").uris[0].output_file = Some("a/b".to_owned());
+    fetches.resources.push(crate::executor_volumes::volume("v", "data", "RO"));
+    let why = support::outcome::refusal(&master, fetches).await;
+    assert!(why.contains("a volume that is read-only"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -63,6 +63,11 @@ impl Inside {
     }
 }
 
+/// Whether a path is below a directory, and not that itself. No file is looked at.
+pub(super) fn is_below(path: &Path, directory: impl AsRef<Path>) -> bool {
+    path.parent().is_some_and(|above| above.starts_with(directory))
+}
+
 /// Refuses what the agent itself has in the sandbox of a default executor.
 fn check_free(path: &Path) -> io::Result<()> {
     let first = path.components().next().map(Component::as_os_str);

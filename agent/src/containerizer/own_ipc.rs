@@ -18,6 +18,7 @@ use protocol::v1;
 use protocol::v1::linux_info::IpcMode;
 
 use super::docker::Parameters;
+use super::inside::is_below;
 use super::{Container, IsolateError, Isolator, container_id, namespaces};
 use crate::config::linux::LinuxFlags;
 use crate::shim::file_system::{Memory, SHARED_MEMORY};
@@ -186,7 +187,7 @@ fn mounts_in_memory(container: &Container) -> bool {
     let memories = Parameters::of(container.info.as_ref()).unwrap_or_default().memories;
     let places = container.volumes().map(|volume| Path::new(&volume.container_path));
     let mut places = places.chain(memories.iter().map(|(place, _)| place.as_path()));
-    places.any(|place| place.parent().is_some_and(|above| above.starts_with(SHARED_MEMORY)))
+    places.any(|place| is_below(place, SHARED_MEMORY))
 }
 
 /// Removes what tasks have shared, if there is something.

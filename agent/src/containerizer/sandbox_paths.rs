@@ -15,7 +15,7 @@ use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 use rustix::fs::{XattrFlags, removexattr, setxattr};
 
 use super::file_system::{Place, place};
-use super::inside::open_below;
+use super::inside::{is_below, open_below};
 use super::refuse::refuse_writes;
 use super::volumes::Volume;
 use super::{Container, IsolateError, Isolator};
@@ -174,11 +174,9 @@ fn make_shared(
 
 /// The mount would hide it.
 fn check_nothing_in(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
-    let mut volumes =
-        container.info.iter().flat_map(|info| &info.volumes).map(|it| &*it.container_path);
     let own = Path::new(&volume.container_path);
-    let is_in_it = |other| Path::new(other).parent().is_some_and(|above| above.starts_with(own));
-    if own.is_relative() && volumes.any(is_in_it) {
+    let is_in_it = |other: &v1::Volume| is_below(Path::new(&other.container_path), own);
+    if own.is_relative() && container.volumes().any(is_in_it) {
         return Err(refuse(volume, "is read-only, and another volume is to be in it"));
     }
     Ok(())
