@@ -142,6 +142,13 @@ async fn volumes_come_and_go_in_a_file_system_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn volumes_come_and_go_among_files_that_are_read_only() {
+    if can_make_namespaces() {
+        check(&["--isolation=filesystem/linux,filesystem/strict"], &json!({})).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn volumes_come_and_go_in_an_image() {
     if busybox::can_be_had(&[BUSYBOX]) {
         let images = tempfile::tempdir().expect("a temporary directory");

@@ -31,6 +31,7 @@ mod own_pids;
 mod pods;
 mod programs;
 mod protobuf;
+mod quotas;
 mod recovery;
 mod registries;
 mod rights;

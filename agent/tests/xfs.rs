@@ -233,6 +233,21 @@ async fn what_is_changed_of_an_image_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn temporary_files_and_those_of_a_network_count() {
+    let Some(disk) = Disk::new() else { return };
+    let networks = format!("--network_cni_config_dir={}", disk.place.display());
+    let isolation = "--isolation=filesystem/linux,filesystem/strict,network/cni,disk/xfs";
+    let (master, agent) = connected(&disk, &[isolation, &networks]).await;
+    let alone = json!({ "network_infos": [{ "name": "none" }] });
+    for (id, file) in [("tmp", "/tmp/file"), ("hosts", "/etc/hosts"), ("name", "/etc/hostname")] {
+        master.launch(in_container(sized(id, 4.0, &fill(file, 16)), &alone)).await;
+        master.wait_state(id, TaskRunning).await;
+        let errors = errors(&sandbox(&agent.work_dir, id));
+        assert!(errors.contains(FULL), "{id}: {errors}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_is_to_be_ended_for_it_is_told_the_numbers() {
     let Some(disk) = Disk::new() else { return };
     let flags = [ISOLATION, "--xfs_kill_containers", "--container_disk_watch_interval=20ms"];

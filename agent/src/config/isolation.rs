@@ -98,6 +98,7 @@ pub(crate) enum Optional {
     Disk,
     Xfs,
     FileSystem,
+    Strict,
     OwnIpc,
     Network,
     Ports,
@@ -159,14 +160,17 @@ const ABSENT: [(&str, &str); 7] = [
     ("cgroups/net_cls", "leave it out; packets are not marked"),
     ("cgroups/net_prio", "leave it out; packets have no priorities"),
     ("docker/volume", "leave it out; tasks with volumes of Docker's plugins are refused"),
-    ("filesystem/shared", "name 'filesystem/linux' instead"),
+    (
+        "filesystem/shared",
+        "name 'filesystem/linux' instead, and 'filesystem/strict' for a private /tmp",
+    ),
     ("network/port_mapping", "name 'network/cni' instead"),
     ("volume/csi", "leave it out; tasks with volumes of CSI are refused"),
 ];
 
 impl Optional {
     const CGROUPS: [Self; 3] = [Self::Cpu, Self::Memory, Self::Pids];
-    const ALL: [Self; 19] = [
+    const ALL: [Self; 20] = [
         Self::Cpu,
         Self::Memory,
         Self::Pids,
@@ -177,6 +181,7 @@ impl Optional {
         Self::Disk,
         Self::Xfs,
         Self::FileSystem,
+        Self::Strict,
         Self::OwnIpc,
         Self::Network,
         Self::Ports,
@@ -201,6 +206,7 @@ impl Optional {
             Self::Disk => "disk/du",
             Self::Xfs => "disk/xfs",
             Self::FileSystem => "filesystem/linux",
+            Self::Strict => "filesystem/strict",
             Self::OwnIpc => "namespaces/ipc",
             Self::Network => "network/cni",
             Self::Ports => "network/ports",

@@ -1,9 +1,12 @@
 //! Isolator `disk/du`: how much of the disk a container's sandbox and persistent volumes take, looked at
 //! from time to time, and its end when it is more than it asked for, if that is wanted.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::slice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,7 +19,8 @@ use super::du::{self, Measured};
 use super::share::Share;
 use super::volumes::Volume;
 use super::{
-    Container, IsolateError, Isolator, Limitation, Limited, container_id, image_changes, sandbox,
+    Container, IsolateError, Isolator, Limitation, Limited, container_id, descriptors,
+    image_changes, sandbox, unlinked,
 };
 use crate::reach::{Queue, in_turn};
 use crate::shim::runtime_directory::RuntimeDirectory;
@@ -221,30 +225,44 @@ impl Disk {
         places: Vec<(PathBuf, Option<Quota>)>,
     ) -> Option<Limitation> {
         places.into_iter().find_map(|(place, quota)| {
-            let (is_own, path) = (place.as_os_str().is_empty(), sandbox.join(&place));
-            // First: what is removed meanwhile must not be counted without being taken off.
-            let ended =
-                if place == Path::new(EXECUTOR) { self.ended(container_id, sandbox) } else { 0 };
-            let mut measured = match du::measure(&path) {
-                Ok(measured) => measured,
-                Err(error) => {
-                    // A volume may not be there yet, and a sandbox not any more.
-                    tracing::debug!(container_id, path = %path.display(), %error, "not measured");
-                    return None;
-                }
-            };
-            measured.bytes = measured.bytes.saturating_sub(ended);
-            let beside = if is_own { self.beside(container_id, sandbox) } else { Vec::new() };
-            for more in beside.iter().filter_map(|more| du::measure(more).ok()) {
-                measured.bytes += more.bytes;
-                measured.is_whole &= more.is_whole;
-            }
+            let measured = self.measure(container_id, sandbox, &place);
+            // A volume may not be there yet, and a sandbox not any more.
+            let tell = |error: &_| tracing::debug!(container_id, ?place, %error, "not measured");
+            let measured = measured.inspect_err(tell).ok()?;
             if let Some(known) = self.containers().get_mut(container_id) {
                 known.used.insert(place, measured.bytes);
             }
             let quota = quota.filter(|quota| self.is_enforced && !quota.is_whole_disk())?;
             exceeded(quota.bytes, &measured)
         })
+    }
+
+    /// All that counts for one place.
+    fn measure(&self, container_id: &str, sandbox: &Path, place: &Path) -> io::Result<Measured> {
+        let (is_own, is_executors) = (place.as_os_str().is_empty(), place == Path::new(EXECUTOR));
+        let above = sandbox.ancestors().nth(2).filter(|_| is_executors);
+        let top = above.map_or_else(|| sandbox.join(place), Path::to_owned);
+        let beside = if is_own { self.beside(container_id, sandbox) } else { Vec::new() };
+        let directories = [slice::from_ref(&top), &beside].concat();
+        let writer = if is_own { container_id } else { container_id::outermost(container_id) };
+        let writers = descriptors::with_guests(&self.runtime_dir, writer);
+        let mut unlinked = unlinked::find(&writers, &directories);
+        // Before the walk: what is removed meanwhile must not be counted without being taken off.
+        let ended = if is_executors { self.ended(container_id, sandbox) } else { 0 };
+        let mut measured = du::measure(&top)?;
+        measured.bytes = measured.bytes.saturating_sub(ended);
+        for more in beside.iter().filter_map(|more| du::measure(more).ok()) {
+            measured.bytes += more.bytes;
+            measured.is_whole &= more.is_whole;
+        }
+        if !unlinked.is_empty() {
+            // What has got a name or was closed meanwhile is not to count beside what the walk has found in its place.
+            let still = unlinked::find(&writers, &directories);
+            unlinked.retain(|file, _| still.contains_key(file));
+        }
+        measured.bytes += unlinked.values().sum::<u64>();
+        measured.bytes += if is_own { own_file_bytes(&writers) } else { 0 };
+        Ok(measured)
     }
 }
 
@@ -303,6 +321,13 @@ impl Isolator for Disk {
     fn release(&self, container_id: &str) {
         self.containers().remove(container_id);
     }
+}
+
+/// What the files take that containers have been given beside their directories.
+fn own_file_bytes(containers: &[RuntimeDirectory]) -> u64 {
+    let file_systems = containers.iter().filter_map(|it| it.read_spec().ok()?.file_system);
+    let files: BTreeSet<_> = file_systems.flat_map(|it| it.own_files).collect();
+    files.iter().filter_map(|file| Some(fs::metadata(file).ok()?.blocks() * du::BLOCK)).sum()
 }
 
 /// What was asked for: in the sandbox, under the empty path, and in each persistent volume.

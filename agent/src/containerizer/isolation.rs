@@ -34,6 +34,7 @@ use super::rlimits::ResourceLimits;
 use super::sandbox_paths::SandboxPaths;
 use super::seccomp::Seccomp;
 use super::secrets::SecretVolumes;
+use super::strict::Strict;
 use super::usage::ProcessUsage;
 use super::volumes::PersistentVolumes;
 use super::xfs::Xfs;
@@ -196,6 +197,10 @@ fn make(
     let cgroups = cgroups.clone();
     Ok(match kind {
         Optional::FileSystem => Box::new(OwnFileSystem::new(config, hidden)?),
+        Optional::Strict if !others.contains(&Optional::FileSystem) => {
+            return Err("it needs the isolator filesystem/linux".to_owned());
+        }
+        Optional::Strict => Box::new(Strict),
         Optional::OwnIpc => Box::new(OwnIpc::new(
             &config.linux,
             &config.work_dir,

@@ -16,7 +16,7 @@ impl Isolator for LogRotation {
     fn prepare(&self, _: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         spec.rotations = self.0;
         // Its program must not write to the files itself.
-        spec.streams.get_or_insert(Streams { has_no_input: true, ..Streams::default() });
+        spec.streams.get_or_insert(Streams::OUTPUT);
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod apart;
 pub(crate) mod capabilities;
 pub(crate) mod cgroups;
 pub(crate) mod container_id;
+mod descriptors;
 pub(crate) mod disk;
 mod docker;
 mod du;
@@ -50,8 +51,10 @@ pub(crate) mod seccomp;
 pub(crate) mod secrets;
 pub(crate) mod share;
 pub(crate) mod specify;
+mod strict;
 mod tree;
 mod unheld;
+mod unlinked;
 pub(crate) mod usage;
 pub(crate) mod user;
 pub(crate) mod volumes;
@@ -156,12 +159,15 @@ impl Container {
         self.info.iter().flat_map(|info| &info.volumes).chain(persistent)
     }
 
+    /// Whether it is of type DOCKER.
+    pub(crate) fn is_docker(&self) -> bool {
+        self.info.as_ref().is_some_and(|info| info.r#type() == v1::container_info::Type::Docker)
+    }
+
     /// The image that it is to be made from.
     pub(crate) fn wanted_image(&self) -> Option<Wanted<'_>> {
         let info = self.info.as_ref()?;
-        if info.r#type() == v1::container_info::Type::Docker
-            && let Some(docker) = &info.docker
-        {
+        if let Some(docker) = info.docker.as_ref().filter(|_| self.is_docker()) {
             let may_be_old = !docker.force_pull_image();
             return Some(Wanted { name: &docker.image, may_be_old, logins: None });
         }

@@ -75,8 +75,11 @@ impl Isolator for NameFiles {
                 if is_image { has_place.then_some(path) } else { path.canonicalize().ok() };
             if let (Ok(source), Some(target)) = (file.canonicalize(), target) {
                 // As in Mesos, they are its own to change in a network that is not the machine's.
-                let is_own = spec.network.is_some() && source.starts_with(&self.runtime_dir);
-                file_system.show(&source, &target, !is_own);
+                if spec.network.is_some() && source.starts_with(&self.runtime_dir) {
+                    file_system.show_own(&source, &target);
+                } else {
+                    file_system.show(&source, &target, true);
+                }
             }
         }
         Ok(())

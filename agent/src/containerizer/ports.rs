@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,10 +11,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::share::{Ranges, Share, ports};
-use super::{Container, IsolateError, Isolator, Limitation, Limited, container_id};
+use super::{Container, IsolateError, Isolator, Limitation, Limited, container_id, descriptors};
 use crate::config::network::NetworkFlags;
-use crate::kernel::have_the_same_files;
-use crate::shim::process::{Process, descendants};
 use crate::shim::runtime_directory::RuntimeDirectory;
 use crate::shim::spec::Spec;
 
@@ -45,21 +43,11 @@ impl Ports {
         }
     }
 
-    /// The shims of those that clients have launched in a container.
-    fn guests(&self, container_id: &str) -> impl Iterator<Item = i32> {
-        let all = fs::read_dir(&self.runtime_dir).into_iter().flatten().flatten();
-        let guests = all.filter(move |entry| {
-            let name = entry.file_name();
-            name != container_id && container_id::belongs(&name.to_string_lossy(), container_id)
-        });
-        let shims = guests.filter_map(|entry| RuntimeDirectory(entry.path()).claimant().ok()?);
-        shims.filter(Process::is_alive).map(|shim| shim.pid)
-    }
-
     /// Ports on which the container listens without having asked for them.
-    fn look(&self, container_id: &str, shim: i32) -> BTreeSet<u16> {
-        let sockets: HashSet<_> =
-            self.guests(container_id).chain([shim]).flat_map(sockets).collect();
+    fn look(&self, container_id: &str) -> BTreeSet<u16> {
+        let containers = descriptors::with_guests(&self.runtime_dir, container_id);
+        let open = containers.iter().flat_map(descriptors::of);
+        let sockets: HashSet<_> = open.filter_map(|file| socket(&file.name)).collect();
         let allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
         let ranges =
             allowed.get(container_id::outermost(container_id)).map_or(&[][..], Vec::as_slice);
@@ -100,14 +88,13 @@ impl Isolator for Ports {
             .read_spec()
             .ok()
             .filter(|spec| spec.network.is_none() && spec.ends_with.is_none())?;
-        let shim = directory.claimant().ok()??.pid;
         let (this, id) = (self.clone(), container_id.to_owned());
         let watched = async move {
             let mut told = BTreeSet::new();
             loop {
                 tokio::time::sleep(this.interval).await;
                 let (looking, container_id) = (this.clone(), id.clone());
-                let look = tokio::task::spawn_blocking(move || looking.look(&container_id, shim));
+                let look = tokio::task::spawn_blocking(move || looking.look(&container_id));
                 // A look that broke is made again.
                 let Ok(ports) = look.await else { continue };
                 if ports.is_empty() || ports == told {
@@ -138,22 +125,9 @@ fn overstepped(ports: &BTreeSet<u16>) -> Limitation {
     Limitation { resource: Limited::Ports(ranges), message }
 }
 
-/// The sockets that processes below this one have open, by their numbers.
-fn sockets(shim: i32) -> HashSet<u64> {
-    let list = |path: String| fs::read_dir(path).into_iter().flatten().flatten();
-    let with_files = |pid: i32| {
-        let threads = list(format!("/proc/{pid}/task"));
-        let threads = threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok());
-        // A thread may have files of its own, and the first one may have ended.
-        let mut threads: Vec<i32> = threads.collect();
-        threads.dedup_by(|one, other| have_the_same_files(*one, *other));
-        threads.into_iter().map(move |thread| format!("/proc/{pid}/task/{thread}/fd"))
-    };
-    let open = descendants(shim).into_iter().flat_map(with_files).flat_map(list);
-    let names = open.filter_map(|file| fs::read_link(file.path()).ok());
-    names
-        .filter_map(|name| name.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok())
-        .collect()
+/// The number of what is open under this name, if it is a socket.
+fn socket(name: &Path) -> Option<u64> {
+    name.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
 }
 
 /// Ports and sockets of those that listen, in a table of the kernel's.
@@ -170,13 +144,7 @@ fn listening(table: &str) -> Vec<(u16, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead, BufReader};
-    use std::process::{Command, Stdio};
-
-    use protocol::v1;
-
     use super::*;
-    use crate::skip::skip;
 
     #[test]
     fn who_listens_is_read_from_the_kernels_tables() {
@@ -185,47 +153,5 @@ mod tests {
             1: 0100007F:1F91 0100007F:C350 01 00000000:00000000 00:00000000 00000000 0 0 778 1 0 100 0\n\
             2: broken\n";
         assert_eq!(listening(table), [(8080, 777)]);
-    }
-
-    #[test]
-    fn a_socket_that_one_thread_has_to_itself_is_found() {
-        let script = "import ctypes, os, socket, sys, threading
-def listen():
-    assert ctypes.CDLL(None).unshare(0x400) == 0
-    with socket.create_server(('127.0.0.1', 0)) as own:
-        print(os.fstat(own.fileno()).st_ino, flush=True)
-        sys.stdin.read()
-threading.Thread(target=listen).start()";
-        let mut python = Command::new("python3");
-        python.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let Ok(mut child) = python.spawn() else { return skip("there is no python3") };
-        let said = BufReader::new(child.stdout.take().expect("a pipe")).lines().next();
-        let socket = said.expect("a line").expect("text").parse().expect("a number");
-        assert!(sockets(std::process::id() as i32).contains(&socket));
-        child.wait().expect("reaped");
-    }
-
-    #[test]
-    fn a_socket_of_a_child_is_found() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = listener.local_addr().expect("an address").port();
-        let mut child = Command::new("sleep")
-            .arg("1000")
-            .stdin(Stdio::from(std::os::fd::OwnedFd::from(listener)))
-            .spawn()
-            .expect("started");
-        let ports = Ports {
-            runtime_dir: PathBuf::new(),
-            interval: Duration::ZERO,
-            is_enforced: true,
-            allowed: Arc::default(),
-        };
-        let myself = std::process::id() as i32;
-        assert!(ports.look("c", myself).contains(&port));
-        let resources = vec![v1::Resource::ranges("ports", &[(port.into(), port.into())])];
-        ports.allow("c", &Share { resources, ..Share::default() });
-        assert!(!ports.look("c", myself).contains(&port));
-        child.kill().expect("killed");
-        child.wait().expect("reaped");
     }
 }

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use protocol::v1;
-use protocol::v1::container_info::Type;
 
 use super::{Container, IsolateError, environment, guest};
 use crate::images::Runtime;
@@ -13,7 +12,7 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let runtime = container.image.as_ref().map(|image| &image.runtime);
     let directory = runtime.map(|runtime| &runtime.working_dir).filter(|it| !it.is_empty());
     let mut environment = environment::with_image(container.environment.clone(), runtime);
-    let is_docker = container.info.as_ref().is_some_and(|info| info.r#type() == Type::Docker);
+    let is_docker = container.is_docker();
     if is_docker {
         environment.push(("MESOS_CONTAINER_NAME".to_owned(), format!("mesos-{}", container.id)));
     }
@@ -24,7 +23,7 @@ pub(super) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         _ => command_line(&container.command, runtime)?,
     };
     // Images are made for these: `> /dev/stdout` would empty a file.
-    let pipes = Streams { has_no_input: true, ..Streams::default() };
+    let pipes = Streams::OUTPUT;
     let spec = Spec {
         program: Some(program),
         arguments,

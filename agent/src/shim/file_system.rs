@@ -1,10 +1,12 @@
 //! The file system that a container has to itself: the machine's, with mounts that nobody else sees, and
 //! without what belongs to the agent.
 
+mod mount;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -16,11 +18,11 @@ use serde::{Deserialize, Serialize};
 use super::image_root::{Backend, ImageRoot, make_terminals, mount_terminals};
 use super::mounts::{self, attach};
 use super::program::say;
+use super::seal::{Private, seal};
 use super::spec::{Credentials, Spec};
 use super::streams::Ends;
 use crate::kernel::make_mount_read_only;
-use crate::rights::with_rights_here;
-use crate::root::{Root, is_directory, mount_of};
+use crate::root::{Root, is_directory};
 
 /// Where containers find their shared memory.
 pub(crate) const SHARED_MEMORY: &str = "/dev/shm";
@@ -39,6 +41,12 @@ pub(crate) struct FileSystem {
     /// Whether nothing of these can be changed, but what is mounted among them.
     #[serde(default)]
     pub(crate) has_read_only_image: bool,
+    /// The same of the machine's files, if set: it has these directories to write to instead of those that everybody has.
+    #[serde(default)]
+    pub(crate) private: Option<Vec<Private>>,
+    /// Files outside of its sandbox that it may fill.
+    #[serde(default)]
+    pub(crate) own_files: Vec<PathBuf>,
 }
 
 /// An empty directory in memory, for everybody to write to.
@@ -143,6 +151,27 @@ impl FileSystem {
         self.hidden.iter().any(|hidden| hidden.starts_with(path))
     }
 
+    /// Where on the machine something is that the container calls so, if it is on a disk.
+    pub(crate) fn outside(&self, inside: &Path) -> Option<PathBuf> {
+        let below = |top: &Path, source: &Path| Some(source.join(inside.strip_prefix(top).ok()?));
+        let Some(mount) = self.mounts.iter().rfind(|it| inside.starts_with(&it.target)) else {
+            let private =
+                self.private.iter().flatten().find_map(|it| below(&it.target, &it.source));
+            return private.or_else(|| Some(self.image.as_ref()?.changes.clone()));
+        };
+        match &mount.source {
+            Source::Path(source) => below(&mount.target, source),
+            Source::Image(image) => Some(image.changes.clone()),
+            _ => None,
+        }
+    }
+
+    /// Has one of [`Self::own_files`] be at `target`.
+    pub(crate) fn show_own(&mut self, file: &Path, target: &Path) {
+        self.own_files.push(file.to_owned());
+        self.show(file, target, false);
+    }
+
     /// Has what is at `source` on the machine be at `target`. What is asked for twice in one place is
     /// read-only if either says so.
     pub(crate) fn show(&mut self, source: &Path, target: &Path, is_read_only: bool) {
@@ -204,15 +233,17 @@ impl FileSystem {
 
     /// Has an empty directory in memory be at `target`. Of two sizes the last counts.
     pub(crate) fn show_memory(&mut self, target: &Path, memory: Memory) {
-        self.mounts.retain(|mount| mount.target != target);
-        self.add(Source::Memory(memory), target, false, None);
+        self.replace(Source::Memory(memory), target);
     }
 
     /// Has the shared memory of the container that it lives in be in the place of its own.
     pub(crate) fn show_host_memory(&mut self) {
-        let target = Path::new(SHARED_MEMORY);
+        self.replace(Source::HostMemory, Path::new(SHARED_MEMORY));
+    }
+
+    fn replace(&mut self, source: Source, target: &Path) {
         self.mounts.retain(|mount| mount.target != target);
-        self.add(Source::HostMemory, target, false, None);
+        self.add(source, target, false, None);
     }
 
     /// Whether it has anything of the machine that the agent has not chosen.
@@ -301,6 +332,10 @@ impl FileSystem {
             mount.make(source)?;
         }
         hidden.iter().try_for_each(close)?;
+        if let Some(private) = &self.private {
+            let kept = self.hidden.iter().chain(self.mounts.iter().map(|it| &it.target));
+            seal(kept, private, spec.user.as_ref())?;
+        }
         to_share.iter().map(|mount| open(&mount.target)).collect()
     }
 }
@@ -317,101 +352,6 @@ pub(super) fn share(shared: &[OwnedFd], places: &[OwnedFd]) -> Result<(), String
         attach(source, place).map_err(say("cannot share a volume with the machine"))?;
     }
     Ok(())
-}
-
-impl Mount {
-    /// What is the agent's, or its choice, is taken as it is. What others have chosen is taken without what is hidden in it.
-    fn is_taken_early(&self) -> bool {
-        self.is_hidden || self.reached_from.is_none()
-    }
-
-    /// Opens what its user may have moved since he was allowed to name it.
-    fn reach(&self, path: &Path, user: Option<&Credentials>) -> Result<OwnedFd, String> {
-        let Some(from) = &self.reached_from else { return open(path) };
-        let above = open(from)?;
-        let rest = path.strip_prefix(from).ok().filter(|rest| !rest.as_os_str().is_empty());
-        let how = OpenHow::new()
-            .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
-        with_rights_here(user, || Ok(openat2(&above, rest.unwrap_or(Path::new(".")), how)?))
-            .map_err(say(&format!("cannot use {}", path.display())))
-    }
-
-    fn open(
-        &self,
-        user: Option<&Credentials>,
-        memory: &mut Option<OwnedFd>,
-    ) -> Result<Option<OwnedFd>, String> {
-        match &self.source {
-            Source::Path(path) if self.is_taken_early() => {
-                let taken = mounts::again(self.reach(path, user)?, true);
-                taken.map(Some).map_err(say(&format!("cannot take {}", path.display())))
-            }
-            Source::Path(path) | Source::Alone(path) | Source::Covered(path) => {
-                self.reach(path, user).map(Some)
-            }
-            Source::Image(image) => image.mount_nowhere().map(Some),
-            Source::HostMemory => Ok(memory.take()),
-            Source::Memory(_) | Source::Shared(_) => Ok(None),
-        }
-    }
-
-    /// Its place in a root that is not this process's yet, whatever links are there.
-    fn find_in(&self, root: &Root, source: Option<&OwnedFd>) -> Result<OwnedFd, String> {
-        let place = match source.map(is_directory) {
-            Some(Ok(false)) => root.make_file(&self.target),
-            Some(Err(error)) => Err(error),
-            _ => root.make_directory(&self.target),
-        };
-        let place = place.map_err(say(&format!("cannot make {}", self.target.display())))?;
-        let identity =
-            |file: BorrowedFd<'_>| Some((mount_of(file).ok()?, fstat(file).ok()?.st_ino));
-        if identity(place.as_fd()) == identity(root.as_fd()) {
-            return Err(format!(
-                "nothing can be mounted at {}, which leads to '/'",
-                self.target.display()
-            ));
-        }
-        Ok(place)
-    }
-
-    /// Makes it there.
-    fn make_in(&self, root: &Root, source: Option<OwnedFd>) -> Result<(), String> {
-        self.make_at(&self.find_in(root, source.as_ref())?, source)
-    }
-
-    /// Either end is reached by its descriptor: who could put a link in its place comes too late.
-    fn make(&self, source: Option<OwnedFd>) -> Result<(), String> {
-        self.make_at(&open(&self.target)?, source)
-    }
-
-    fn make_at(&self, place: &OwnedFd, source: Option<OwnedFd>) -> Result<(), String> {
-        let (what, made) = match (&self.source, source) {
-            (Source::Path(path), Some(source)) => {
-                let is_taken = self.is_taken_early();
-                let source = if is_taken { Ok(source) } else { mounts::again(source, true) };
-                (path.display().to_string(), source)
-            }
-            (Source::Covered(path), Some(source)) => {
-                (path.display().to_string(), mounts::again(source, true))
-            }
-            (Source::Alone(path), Some(source)) => {
-                (path.display().to_string(), mounts::again(source, false))
-            }
-            (Source::Memory(memory), _) => ("memory".to_owned(), mounts::memory("1777", *memory)),
-            (Source::HostMemory, Some(source)) => ("shared memory".to_owned(), Ok(source)),
-            (Source::Image(_), Some(source)) => ("an image's files".to_owned(), Ok(source)),
-            (Source::Shared(_), _) | (_, None) => return Ok(()),
-        };
-        let mount = || {
-            let made = made?;
-            if self.is_read_only {
-                make_mount_read_only(&made, true)?;
-            }
-            attach(&made, place)
-        };
-        mount().map_err(say(&format!("cannot mount {what} at {}", self.target.display())))
-    }
 }
 
 /// Makes something of the kind of `source` on which it can be mounted.

@@ -182,6 +182,11 @@ pub(crate) struct Streams {
     pub(crate) has_no_input: bool,
 }
 
+impl Streams {
+    /// Pipes for what the program writes, and nothing else.
+    pub(crate) const OUTPUT: Self = Self { terminal: None, is_session: false, has_no_input: true };
+}
+
 /// How large a terminal is, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct WindowSize {

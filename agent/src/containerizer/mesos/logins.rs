@@ -9,7 +9,6 @@ use std::slice;
 use std::time::Duration;
 
 use nix::fcntl::OFlag;
-use protocol::v1::container_info::Type;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -30,8 +29,7 @@ impl Parts {
         &self,
         container: &Container,
     ) -> Result<Option<Vec<u8>>, LaunchError> {
-        let is_docker = container.info.as_ref().is_some_and(|info| info.r#type() == Type::Docker);
-        for uri in container.command.uris.iter().filter(|_| is_docker) {
+        for uri in container.command.uris.iter().filter(|_| container.is_docker()) {
             let user = block_in_place(|| self.users.of(container));
             let user = user.map_err(|source| LaunchError::Isolate { isolator: "user", source })?;
             let (place, user) = (self.images.partial(), user.as_ref());

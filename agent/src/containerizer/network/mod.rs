@@ -261,7 +261,7 @@ impl Isolator for Networks {
                 let path = Path::new("/etc").join(file);
                 let target = if file_system.is_image() { Ok(path) } else { fs::canonicalize(path) };
                 if let (Ok(target), true) = (target, place.join(file).exists()) {
-                    file_system.show(&place.join(file), &target, false);
+                    file_system.show_own(&place.join(file), &target);
                 }
             }
         }

@@ -6,7 +6,7 @@
 mod projects;
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ use super::du::Measured;
 use super::share::Share;
 use super::{Container, Host, IsolateError, Isolator, Limitation, container_id, image_changes};
 use crate::config::Config;
+use crate::kernel;
 use crate::shim::runtime_directory::RuntimeDirectory;
 use crate::shim::spec::Spec;
 
@@ -148,6 +149,18 @@ impl Xfs {
         projects::join(&changes, project)
     }
 
+    /// So do the files that it has been given beside its directories.
+    fn count_files(&self, container: &Container, spec: &Spec) -> io::Result<()> {
+        let Some(project) = self.known(host(container)).project else { return Ok(()) };
+        for file in spec.file_system.iter().flat_map(|it| &it.own_files) {
+            let file = File::open(file)?;
+            if file.metadata()?.dev() == fs::metadata(&self.work_dir)?.dev() {
+                kernel::set_project(&file, project, false)?;
+            }
+        }
+        Ok(())
+    }
+
     fn count_volumes(&self, resources: &[v1::Resource]) -> Result<(), IsolateError> {
         for (directory, quota) in quotas(resources, &self.work_dir) {
             // Who has a whole disk has its limit.
@@ -207,6 +220,10 @@ impl Isolator for Xfs {
         let above = container.parent.iter().flat_map(|parent| &parent.resources);
         let resources = container.share.resources.iter().chain(above);
         self.count_volumes(&resources.cloned().collect::<Vec<_>>())
+    }
+
+    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+        self.count_files(container, spec).map_err(failed(Path::new("/etc")))
     }
 
     fn add_volume(&self, _: &str, _: &Host, volume: &v1::Resource) -> Result<(), IsolateError> {

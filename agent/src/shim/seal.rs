@@ -1,0 +1,77 @@
+//! The machine's files become read-only to a container, around all that has been mounted for it.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use nix::mount::{MntFlags, umount2};
+use serde::{Deserialize, Serialize};
+
+use super::file_system::open;
+use super::mounts::{again, attach};
+use super::program::say;
+use super::spec::Credentials;
+use crate::kernel::make_mount_read_only;
+use crate::rights::with_rights_here;
+use crate::root::{Root, is_directory};
+
+/// What is on no disk, and of no use unless it can be written to.
+const KERNELS: [&str; 2] = ["/dev", "/proc"];
+
+/// A directory of the container's own, in the place of one that everybody writes to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Private {
+    pub(crate) source: PathBuf,
+    /// Free of links.
+    pub(crate) target: PathBuf,
+}
+
+/// Closes all but `kept`, which stay as they are, also if they lie where a `private` directory comes.
+///
+/// The kernel closes whole trees (`mount_setattr(2)`), so these are taken off before and put back after.
+pub(super) fn seal<'a>(
+    kept: impl Iterator<Item = &'a PathBuf>,
+    private: &[Private],
+    user: Option<&Credentials>,
+) -> Result<(), String> {
+    let mut kept: Vec<&Path> = kept.map(PathBuf::as_path).chain(KERNELS.map(Path::new)).collect();
+    kept.sort();
+    kept.dedup_by(|inner, outer| inner.starts_with(outer));
+    // A directory of the agent's that is not there had not to be hidden.
+    let kept = kept.into_iter().filter_map(|path| Some(take(path, open(path).ok()?)));
+    let kept = kept.collect::<Result<Vec<_>, _>>()?;
+    let own = private.iter().map(|it| take(&it.target, open(&it.source)?));
+    let own = own.collect::<Result<Vec<_>, _>>()?;
+    for (path, _) in kept.iter().filter(|(path, _)| !KERNELS.map(Path::new).contains(path)) {
+        // It would keep a volume in use that was taken away. Where nothing is mounted yet nothing has to go.
+        let _ = umount2(*path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
+    }
+    let root = Root::open(Path::new("/")).map_err(say("cannot open the machine's files"))?;
+    make_mount_read_only(&root, true).map_err(say("cannot close the machine's files"))?;
+    for (path, tree) in own.iter().chain(&kept) {
+        let made = make_place(path, tree, private, user);
+        made.map_err(say(&format!("cannot make {}", path.display())))?;
+        attach(tree, open(path)?).map_err(say(&format!("cannot mount {}", path.display())))?;
+    }
+    Ok(())
+}
+
+fn take(target: &Path, source: OwnedFd) -> Result<(&Path, OwnedFd), String> {
+    let tree = again(source, true).map_err(say(&format!("cannot take {}", target.display())))?;
+    Ok((target, tree))
+}
+
+/// Makes what a tree can be mounted on, if that lies in a private directory. What was fetched may have put links there.
+fn make_place(
+    path: &Path,
+    tree: &OwnedFd,
+    private: &[Private],
+    user: Option<&Credentials>,
+) -> io::Result<()> {
+    let mut all = private.iter().filter(|it| it.target != path);
+    let found = all.find_map(|it| Some((&it.target, path.strip_prefix(&it.target).ok()?)));
+    let Some((top, rest)) = found else { return Ok(()) };
+    let root = Root::open_straight(top)?;
+    let make = if is_directory(tree)? { Root::make_directory } else { Root::make_file };
+    with_rights_here(user, || make(&root, rest)).map(drop)
+}

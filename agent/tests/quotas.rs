@@ -1,0 +1,167 @@
+//! Tasks that look for room on the disk beside what they asked for, with `disk/du`. Most need root, and say so where they are
+//! skipped.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use protocol::v1;
+use protocol::v1::TaskState::{TaskFinished, TaskRunning};
+use protocol::v1::task_status::Reason;
+use serde_json::{Value, json};
+
+use crate::executor_volumes::volume;
+use crate::support::busybox::{self, BUSYBOX, image, save};
+use crate::support::containers::{can_make_namespaces, in_container, output, sandbox, statistics};
+use crate::support::networks::{self, Bridge, network};
+use crate::support::outcome::{end, said};
+use crate::support::{self, AgentProcess, FakeMaster, poll, task};
+
+const STRICT: &str = "filesystem/linux,filesystem/strict,namespaces/pid";
+
+async fn connected(work: &Path, isolation: &str, more: &[&str]) -> (FakeMaster, AgentProcess) {
+    let isolation = format!("--isolation=disk/du,{isolation}");
+    let flags =
+        [&isolation, "--container_disk_watch_interval=20ms", "--enforce_container_disk_quota"];
+    support::connected(work, &[&flags, more].concat()).await
+}
+
+/// A task with 4 MB that stays when its script is through.
+fn sized(id: &str, script: &str, container: &Value) -> v1::TaskInfo {
+    let mut task = task(id, &format!("set -e; {script}; exec sleep 1000"));
+    task.resources.push(v1::Resource::scalar("disk", 4.0));
+    in_container(task, container)
+}
+
+/// A script that writes 12 MB to a file that it has opened and deleted.
+fn unlinked(file: &str) -> String {
+    format!("exec 3> {file}; rm {file}; head -c 12582912 /dev/zero >&3")
+}
+
+/// The task is ended for having more than so many megabytes.
+async fn check(master: &FakeMaster, task: v1::TaskInfo, limit_mb: u32) {
+    let id = task.task_id.value.clone();
+    master.launch(task).await;
+    let status = end(master, &id).await;
+    assert_eq!(status.reason(), Reason::ContainerLimitationDisk, "{id}: {}", status.message());
+    assert!(status.message().ends_with(&format!("({limit_mb}MB)")), "{id}: {}", status.message());
+}
+
+/// Nothing counts but the megabyte that the task writes last.
+async fn check_spared(master: &FakeMaster, agent: &AgentProcess, task: v1::TaskInfo) {
+    let id = task.task_id.value.clone();
+    master.launch(task).await;
+    master.wait_state(&id, TaskRunning).await;
+    let used = || statistics(agent, &id)["disk_used_bytes"].as_u64();
+    poll("a look", || used().filter(|used| *used >> 20 == 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_deleted_and_open_counts_where_it_was() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, agent) = connected(work.path(), "posix/cpu", &[]).await;
+    let nothing = json!({});
+    check(&master, sized("own", &unlinked("file"), &nothing), 4).await;
+    check(&master, sized("output", "rm stdout; head -c 12M /dev/zero", &nothing), 4).await;
+    let mut in_volume = sized("volume", &unlinked("data/file"), &nothing);
+    in_volume.resources.push(volume("v", "data", "RW"));
+    check(&master, in_volume, 8).await;
+    let elsewhere = unlinked(&work.path().join("file").display().to_string());
+    let script = format!("{elsewhere}; head -c 1M /dev/zero > later");
+    check_spared(&master, &agent, sized("elsewhere", &script, &nothing)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_deleted_and_open_counts_in_an_image() {
+    if !busybox::can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    save(&images.path().join("tiny:1.tar"), |_| ());
+    let registry = format!("--docker_registry={}", images.path().display());
+    let (master, agent) = connected(work.path(), "filesystem/linux", &[&registry]).await;
+    let install = "busybox --install -s /bin 2> /dev/null || true";
+    let script =
+        format!("{install}; {}; head -c 1048576 /dev/zero > /later", unlinked("/dev/file"));
+    check_spared(&master, &agent, sized("memory", &script, &image("tiny:1"))).await;
+    for (id, file, limit_mb) in
+        [("image", "/file", 4), ("sandbox", "$MESOS_SANDBOX/file", 4), ("volume", "/data/file", 8)]
+    {
+        let script = format!("{install}; {}", unlinked(file));
+        let mut task = sized(id, &script, &image("tiny:1"));
+        task.resources.push(volume(id, "/data", "RW"));
+        check(&master, task, limit_mb).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_a_network_count() {
+    if !networks::can_be_had() {
+        return;
+    }
+    let (work, bridge) = (tempfile::tempdir().expect("a temporary directory"), Bridge::new());
+    let (master, _agent) =
+        connected(work.path(), "filesystem/linux,network/cni", &[&bridge.flag()]).await;
+    for name in ["hosts", "hostname"] {
+        // Never the machine's, whatever is wrong.
+        let script = format!("mountpoint /etc/{name}; head -c 12M /dev/zero >> /etc/{name}");
+        check(&master, sized(name, &script, &network(&json!({}))), 4).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_files_count_and_are_nobody_elses() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), STRICT, &[]).await;
+    let (name, nothing) = (uuid::Uuid::new_v4(), json!({}));
+    for (id, script) in [
+        ("tmp", format!("head -c 12M /dev/zero > /tmp/{name}")),
+        ("var", format!("head -c 12M /dev/zero > /var/tmp/{name}")),
+        ("unlinked", unlinked(&format!("/tmp/{name}"))),
+    ] {
+        check(&master, sized(id, &script, &nothing), 4).await;
+    }
+    assert!(sandbox(work.path(), "tmp").join(format!(".private/tmp/{name}")).exists());
+    let looks = format!("! ls /tmp/{name} && ! ls /var/tmp/{name}");
+    let mut neighbour = task("neighbour", &format!("{looks} && chmod -R u+rwX ."));
+    neighbour.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    said(&master, work.path(), neighbour).await;
+    assert!(["/tmp", "/var/tmp"].iter().all(|it| !Path::new(it).join(name.to_string()).exists()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_of_the_machine_is_written_to_but_volumes() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let open = || {
+        let mut builder = tempfile::Builder::new();
+        builder.permissions(Permissions::from_mode(0o755)).tempdir_in("/var/lib")
+    };
+    let [work, host] = [(); 2].map(|()| open().expect("a temporary directory"));
+    fs::set_permissions(host.path(), Permissions::from_mode(0o777)).expect("for all");
+    let (master, _agent) = connected(work.path(), STRICT, &[]).await;
+    let volumes = [("open", "RW"), ("closed", "RO")].map(|(inside, mode)| {
+        json!({ "container_path": inside, "mode": mode, "host_path": host.path() })
+    });
+    let (machine, agents) = (host.path().display(), work.path().display());
+    let script = format!(
+        "for it in . /tmp /var/tmp /dev/shm data open closed {machine} {agents}; do \
+           mktemp -p $it > made && rm $(cat made) && echo $it; done; echo 1000 > /proc/self/oom_score_adj"
+    );
+    for user in ["root", "nobody"] {
+        let mut task = in_container(task(user, &script), &json!({ "volumes": volumes }));
+        task.command.as_mut().expect("a command").user = Some(user.to_owned());
+        task.resources.push(volume(user, "data", "RW"));
+        master.launch(task).await;
+        assert_eq!(end(&master, user).await.state(), TaskFinished, "{user}");
+        assert_eq!(
+            output(work.path(), user),
+            ".\n/tmp\n/var/tmp\n/dev/shm\ndata\nopen\n",
+            "{user}"
+        );
+    }
+}
