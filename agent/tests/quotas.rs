@@ -165,3 +165,19 @@ async fn nothing_of_the_machine_is_written_to_but_volumes() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_volume_leads_its_temporary_files_into_what_is_closed() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let [work, closed] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    fs::set_permissions(closed.path(), Permissions::from_mode(0o700)).expect("closed");
+    fs::create_dir_all(closed.path().join("tmp/secret")).expect("made");
+    let (master, _agent) = connected(work.path(), STRICT, &[]).await;
+    let volume =
+        json!({ "container_path": ".private/var", "mode": "RW", "host_path": closed.path() });
+    let mut thief = in_container(task("thief", "ls /var/tmp"), &json!({ "volumes": [volume] }));
+    thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    assert_eq!(said(&master, work.path(), thief).await, "");
+}

@@ -355,7 +355,10 @@ pub(super) fn exceeded(quota: u64, measured: &Measured) -> Option<Limitation> {
         format!("Disk usage cannot be measured against the quota ({limit_mb}MB): too deep")
     } else if measured.bytes > quota {
         let used_mb = measured.bytes.div_ceil(MEBIBYTE);
-        format!("Disk usage ({used_mb}MB) exceeds quota ({limit_mb}MB)")
+        match limit_mb {
+            0 => format!("Disk usage ({}B) exceeds quota ({quota}B)", measured.bytes),
+            _ => format!("Disk usage ({used_mb}MB) exceeds quota ({limit_mb}MB)"),
+        }
     } else {
         return None;
     };
@@ -433,5 +436,7 @@ mod tests {
         check(10 * MEBIBYTE + 1, true, Some("Disk usage (11MB) exceeds quota (10MB)"));
         let text = "Disk usage cannot be measured against the quota (10MB): too deep";
         check(0, false, Some(text));
+        let tiny = exceeded(1000, &Measured { bytes: 4096, is_whole: true }).expect("too much");
+        assert_eq!(tiny.message, "Disk usage (4096B) exceeds quota (1000B)");
     }
 }

@@ -1,6 +1,7 @@
 //! Isolator `filesystem/strict`: a container without an image writes to nothing of the machine but its volumes. Its `/tmp` and
 //! `/var/tmp` are in its sandbox, where they count for its disk and no neighbour finds them.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
@@ -9,7 +10,6 @@ use nix::sys::stat::{FchmodatFlags, Mode, fchmodat};
 use super::inside::open_below;
 use super::{Container, IsolateError, Isolator};
 use crate::root::Root;
-use crate::shim::seal::Private;
 use crate::shim::spec::{Credentials, Spec};
 
 /// Where programs write without asking.
@@ -30,21 +30,17 @@ impl Isolator for Strict {
         let Some(file_system) = spec.file_system.as_mut().filter(|it| !it.is_image()) else {
             return Ok(());
         };
-        let mut private: Vec<Private> = Vec::new();
+        let mut private = BTreeMap::new();
         for name in TEMPORARY {
             // One may be missing, or a link to the other.
-            let target = Path::new("/").join(name).canonicalize().ok();
-            let Some(target) = target.filter(|it| private.iter().all(|other| other.target != *it))
-            else {
-                continue;
-            };
+            let Ok(target) = Path::new("/").join(name).canonicalize() else { continue };
             let path = Path::new(PRIVATE).join(name);
             make(&container.sandbox, &path, spec.user.as_ref()).map_err(|source| {
                 IsolateError::Io { doing: format!("cannot make the container's /{name}"), source }
             })?;
-            private.push(Private { source: container.sandbox.join(path), target });
+            private.entry(target).or_insert(container.sandbox.join(path));
         }
-        file_system.private = Some(private);
+        file_system.seal(&container.sandbox, private);
         // They are its user's, and setuid programs trust that they are root's.
         spec.no_new_privileges |= !spec.is_root();
         Ok(())

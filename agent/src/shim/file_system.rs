@@ -3,7 +3,7 @@
 
 mod mount;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::image_root::{Backend, ImageRoot, make_terminals, mount_terminals};
 use super::mounts::{self, attach};
 use super::program::say;
-use super::seal::{Private, seal};
+use super::seal::seal;
 use super::spec::{Credentials, Spec};
 use super::streams::Ends;
 use crate::kernel::make_mount_read_only;
@@ -43,7 +43,7 @@ pub(crate) struct FileSystem {
     pub(crate) has_read_only_image: bool,
     /// The same of the machine's files, if set: it has these directories to write to instead of those that everybody has.
     #[serde(default)]
-    pub(crate) private: Option<Vec<Private>>,
+    private: Option<Vec<Mount>>,
     /// Files outside of its sandbox that it may fill.
     #[serde(default)]
     pub(crate) own_files: Vec<PathBuf>,
@@ -153,17 +153,27 @@ impl FileSystem {
 
     /// Where on the machine something is that the container calls so, if it is on a disk.
     pub(crate) fn outside(&self, inside: &Path) -> Option<PathBuf> {
-        let below = |top: &Path, source: &Path| Some(source.join(inside.strip_prefix(top).ok()?));
-        let Some(mount) = self.mounts.iter().rfind(|it| inside.starts_with(&it.target)) else {
-            let private =
-                self.private.iter().flatten().find_map(|it| below(&it.target, &it.source));
-            return private.or_else(|| Some(self.image.as_ref()?.changes.clone()));
+        let mut mounts = self.private.iter().flatten().chain(&self.mounts);
+        let Some(mount) = mounts.rfind(|it| inside.starts_with(&it.target)) else {
+            return Some(self.image.as_ref()?.changes.clone());
         };
         match &mount.source {
-            Source::Path(source) => below(&mount.target, source),
+            Source::Path(source) => Some(source.join(inside.strip_prefix(&mount.target).ok()?)),
             Source::Image(image) => Some(image.changes.clone()),
             _ => None,
         }
+    }
+
+    /// Has the machine's files be read-only, and directories in its sandbox be at these targets.
+    pub(crate) fn seal(&mut self, sandbox: &Path, private: BTreeMap<PathBuf, PathBuf>) {
+        let mount = |(target, source)| Mount {
+            source: Source::Path(source),
+            target,
+            is_read_only: false,
+            reached_from: Some(sandbox.to_owned()),
+            is_hidden: true,
+        };
+        self.private = Some(private.into_iter().map(mount).collect());
     }
 
     /// Has one of [`Self::own_files`] be at `target`.
@@ -315,6 +325,12 @@ impl FileSystem {
             })?;
             return Ok(places);
         }
+        // Before any volume can be on the way to them.
+        let private = self.private.iter().flatten().filter_map(|it| {
+            let taken = it.open(spec.user.as_ref(), &mut None).transpose()?;
+            Some(taken.map(|taken| (it.target.as_path(), taken)))
+        });
+        let private = private.collect::<Result<Vec<_>, _>>()?;
         let hidden = self.hidden.iter().map(|directory| hide(directory, &spec.directory));
         let hidden = hidden.collect::<Result<Vec<_>, _>>()?;
         if let Ok(place) = open(Path::new("/dev/pts")) {
@@ -332,9 +348,9 @@ impl FileSystem {
             mount.make(source)?;
         }
         hidden.iter().try_for_each(close)?;
-        if let Some(private) = &self.private {
+        if self.private.is_some() {
             let kept = self.hidden.iter().chain(self.mounts.iter().map(|it| &it.target));
-            seal(kept, private, spec.user.as_ref())?;
+            seal(kept, &private, spec.user.as_ref())?;
         }
         to_share.iter().map(|mount| open(&mount.target)).collect()
     }

@@ -23,7 +23,7 @@ mod peer;
 pub(crate) mod process;
 mod program;
 pub(crate) mod runtime_directory;
-pub(crate) mod seal;
+mod seal;
 pub(crate) mod seccomp;
 pub(crate) mod spec;
 mod streams;

@@ -5,7 +5,6 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, umount2};
-use serde::{Deserialize, Serialize};
 
 use super::file_system::open;
 use super::mounts::{again, attach};
@@ -18,20 +17,15 @@ use crate::root::{Root, is_directory};
 /// What is on no disk, and of no use unless it can be written to.
 const KERNELS: [&str; 2] = ["/dev", "/proc"];
 
-/// A directory of the container's own, in the place of one that everybody writes to.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Private {
-    pub(crate) source: PathBuf,
-    /// Free of links.
-    pub(crate) target: PathBuf,
-}
+/// What is mounted nowhere yet, and where it is to be.
+type Tree<'a> = (&'a Path, OwnedFd);
 
 /// Closes all but `kept`, which stay as they are, also if they lie where a `private` directory comes.
 ///
 /// The kernel closes whole trees (`mount_setattr(2)`), so these are taken off before and put back after.
 pub(super) fn seal<'a>(
     kept: impl Iterator<Item = &'a PathBuf>,
-    private: &[Private],
+    private: &[Tree<'_>],
     user: Option<&Credentials>,
 ) -> Result<(), String> {
     let mut kept: Vec<&Path> = kept.map(PathBuf::as_path).chain(KERNELS.map(Path::new)).collect();
@@ -40,15 +34,13 @@ pub(super) fn seal<'a>(
     // A directory of the agent's that is not there had not to be hidden.
     let kept = kept.into_iter().filter_map(|path| Some(take(path, open(path).ok()?)));
     let kept = kept.collect::<Result<Vec<_>, _>>()?;
-    let own = private.iter().map(|it| take(&it.target, open(&it.source)?));
-    let own = own.collect::<Result<Vec<_>, _>>()?;
     for (path, _) in kept.iter().filter(|(path, _)| !KERNELS.map(Path::new).contains(path)) {
         // It would keep a volume in use that was taken away. Where nothing is mounted yet nothing has to go.
         let _ = umount2(*path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
     }
     let root = Root::open(Path::new("/")).map_err(say("cannot open the machine's files"))?;
     make_mount_read_only(&root, true).map_err(say("cannot close the machine's files"))?;
-    for (path, tree) in own.iter().chain(&kept) {
+    for (path, tree) in private.iter().chain(&kept) {
         let made = make_place(path, tree, private, user);
         made.map_err(say(&format!("cannot make {}", path.display())))?;
         attach(tree, open(path)?).map_err(say(&format!("cannot mount {}", path.display())))?;
@@ -56,7 +48,7 @@ pub(super) fn seal<'a>(
     Ok(())
 }
 
-fn take(target: &Path, source: OwnedFd) -> Result<(&Path, OwnedFd), String> {
+fn take(target: &Path, source: OwnedFd) -> Result<Tree<'_>, String> {
     let tree = again(source, true).map_err(say(&format!("cannot take {}", target.display())))?;
     Ok((target, tree))
 }
@@ -65,11 +57,11 @@ fn take(target: &Path, source: OwnedFd) -> Result<(&Path, OwnedFd), String> {
 fn make_place(
     path: &Path,
     tree: &OwnedFd,
-    private: &[Private],
+    private: &[Tree<'_>],
     user: Option<&Credentials>,
 ) -> io::Result<()> {
-    let mut all = private.iter().filter(|it| it.target != path);
-    let found = all.find_map(|it| Some((&it.target, path.strip_prefix(&it.target).ok()?)));
+    let mut all = private.iter().map(|(top, _)| *top).filter(|top| *top != path);
+    let found = all.find_map(|top| Some((top, path.strip_prefix(top).ok()?)));
     let Some((top, rest)) = found else { return Ok(()) };
     let root = Root::open_straight(top)?;
     let make = if is_directory(tree)? { Root::make_directory } else { Root::make_file };
