@@ -158,6 +158,25 @@ async fn volumes_come_and_go_in_an_image() {
     }
 }
 
+/// The work directory is in `/tmp`, so the way to it is the container's own, to be changed.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_place_for_a_volume_is_made_on_the_machine() {
+    if !busybox::can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let flags = ["--isolation=filesystem/linux,filesystem/strict"];
+    let executor = Executor::start(&flags, &json!({}), "root").await;
+    let victim = tempfile::tempdir_in("/run").expect("a temporary directory");
+    let (work, there) = (executor.work.path().display(), victim.path().display());
+    let script = format!(
+        "busybox umount -l {work} && mkdir -p {work}/volumes/roles && ln -s {there} {work}/volumes/roles/r && echo ok"
+    );
+    assert_eq!(executor.run(&script), "ok\n");
+    let said = refusal(&executor.master, executor.task("t", volume("v", "data", "RW"))).await;
+    assert!(said.contains("nothing can be made in"), "{said}");
+    assert_eq!(fs::read_dir(&victim).expect("listed").count(), 0);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_cannot_come_fails_its_task_alone() {
     if !can_make_namespaces() {

@@ -8,11 +8,14 @@ use std::path::Path;
 use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::stat::{fstat, major, minor};
+use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use nix::sys::statvfs::{FsFlags, fstatvfs};
 use nix::unistd::fchdir;
 
 use super::inside::open_below;
 use crate::kernel::{self, MountChange};
+use crate::mountinfo::{self, Mount};
 use crate::root::{Root, mount_of};
 use crate::shim::file_system::FileSystem;
 use crate::shim::mounts;
@@ -33,12 +36,13 @@ pub(super) fn mount(
     if is_read_only {
         kernel::make_mount_read_only(&tree, true)?;
     }
+    let machine = mountinfo::all()?;
     in_mounts(first, |root| {
         let is_closed = |it: &OwnedFd| Ok(fstatvfs(it)?.flags().contains(FsFlags::ST_RDONLY));
         match inode(directory).and_then(|it| found(root, path, it)) {
             Some(there) if is_closed(&there) == nix::Result::Ok(is_read_only) => Ok(()),
             Some(there) => mounts::attach(&tree, there),
-            None => mounts::attach(&tree, make_place(root, file_system, path)?),
+            None => mounts::attach(&tree, make_place(root, file_system, path, &machine)?),
         }
     })
 }
@@ -60,13 +64,19 @@ fn found(root: &Root, path: &Path, directory: Inode) -> Option<OwnedFd> {
 }
 
 /// Makes a directory in what hides the agent's, or in the container's own copy of its image. Either may be read-only to it.
-fn make_place(root: &Root, file_system: &FileSystem, path: &Path) -> io::Result<OwnedFd> {
+fn make_place(
+    root: &Root,
+    file_system: &FileSystem,
+    path: &Path,
+    machine: &[Mount],
+) -> io::Result<OwnedFd> {
     let mut ways = path.ancestors().map(|above| Some((above, root.find(above, DIRECTORY).ok()?)));
     let (above, opened) = ways.find_map(|way| way).ok_or(io::ErrorKind::NotFound)?;
     let is_own = if file_system.is_image() {
         file_system.has_own_image() && mount_of(&opened)? == mount_of(root)?
     } else {
-        file_system.is_blank(path)
+        // The way there may be the container's own, in its `/tmp`, and lead anywhere by now.
+        file_system.is_blank(path) && is_own_memory(&opened, machine)?
     };
     if !is_own {
         return Err(io::Error::other(format!("nothing can be made in {}", above.display())));
@@ -80,6 +90,14 @@ fn make_place(root: &Root, file_system: &FileSystem, path: &Path) -> io::Result<
         return Err(io::Error::other("something else was put in its place"));
     }
     Ok(place)
+}
+
+/// Whether a directory is in memory that the machine has not mounted.
+fn is_own_memory(directory: &OwnedFd, machine: &[Mount]) -> io::Result<bool> {
+    let device = fstat(directory)?.st_dev;
+    let device = format!("{}:{}", major(device), minor(device));
+    let is_memory = fstatfs(directory)?.filesystem_type() == TMPFS_MAGIC;
+    Ok(is_memory && machine.iter().all(|mount| mount.device != device))
 }
 
 /// Does something among the mounts of a container, on a thread that ends there.
