@@ -92,6 +92,10 @@ async fn directories_of_the_machine_are_as_open_as_was_said() {
         assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
         assert!(status.message().contains(why), "{}", status.message());
     }
+    let over_all = json!({ "volumes": [host_path(Path::new("/usr"), "/usr/..", "RO")] });
+    let why =
+        support::outcome::refusal(&master, in_container(task("all", "true"), &over_all)).await;
+    assert!(why.contains("no volume can be at '/'"), "{why}");
 }
 
 /// The same for both: what either mounts in there the other finds, too.

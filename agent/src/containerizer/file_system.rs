@@ -223,9 +223,6 @@ impl<'a> Place<'a> {
             return Err(self.refused("can only be mounted"));
         };
         let is_absolute = Path::new(self.inside).is_absolute();
-        if is_absolute && Path::new(self.inside).components().count() == 1 {
-            return Err(IsolateError::Refused("no volume can be at '/'".to_owned()));
-        }
         if is_absolute || file_system.is_image() {
             // Who chooses what lies at `/etc` would be root by the next setuid program. In an image links may lead
             // there, too.
@@ -249,6 +246,9 @@ impl<'a> Place<'a> {
             self.make(user.as_ref(), |above, name| make_like(source, above, name))?;
             if file_system.is_image() { Path::new(SANDBOX).join(self.inside) } else { target }
         };
+        if target.parent().is_none() {
+            return Err(IsolateError::Refused("no volume can be at '/'".to_owned()));
+        }
         Ok((file_system, target))
     }
 
