@@ -12,11 +12,12 @@ import sys
 
 # What the tests' tasks run.
 PROGRAMS = "sh cat cp dd echo head kill ls mkdir mount mv rm setsid sleep tail touch tr true wc ip".split()
-PROGRAMS += ["busybox", "fallocate", "find", "grep", "ln", "mkfs.xfs", "pkill", "taskset", "unshare", "xfs_io"]
+PROGRAMS += ["busybox", "chmod", "fallocate", "find", "grep", "ln", "mkfs.xfs", "mktemp", "pkill", "taskset", "unshare", "xfs_io"]
 # What the tests' file systems need of the kernel, in the order in which they need each other.
 MODULES = ["lib/libcrc32c.ko", "fs/xfs/xfs.ko", "drivers/block/loop.ko", "fs/overlayfs/overlay.ko"]
-DIRECTORIES = ["/dev", "/proc", "/root", "/run", "/sys", "/tmp", "/var/tmp"]
-FILES = ["/etc/passwd", "/etc/group", "/etc/nsswitch.conf"] + glob.glob("/lib/*/libnss_files.so.2")
+DIRECTORIES = ["/dev", "/proc", "/root", "/run", "/sys", "/tmp", "/var/lib", "/var/tmp"]
+FILES = ["/etc/passwd", "/etc/group", "/etc/nsswitch.conf", "/etc/hosts", "/etc/hostname", "/usr/lib/cni/loopback"]
+FILES += glob.glob("/lib/*/libnss_files.so.2")
 
 INIT = """#!/bin/sh
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
