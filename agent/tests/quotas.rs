@@ -115,7 +115,9 @@ async fn temporary_files_count_and_are_nobody_elses() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
-    let (master, _agent) = connected(work.path(), STRICT, &[]).await;
+    let elsewhere = tempfile::tempdir().expect("a temporary directory");
+    let runtime_dir = format!("--runtime_dir={}", elsewhere.path().display());
+    let (master, _agent) = connected(work.path(), STRICT, &[&runtime_dir]).await;
     let (name, nothing) = (uuid::Uuid::new_v4(), json!({}));
     for (id, script) in [
         ("tmp", format!("head -c 12M /dev/zero > /tmp/{name}")),
@@ -124,9 +126,15 @@ async fn temporary_files_count_and_are_nobody_elses() {
     ] {
         check(&master, sized(id, &script, &nothing), 4).await;
     }
-    assert!(sandbox(work.path(), "tmp").join(format!(".private/tmp/{name}")).exists());
-    let looks = format!("! ls /tmp/{name} && ! ls /var/tmp/{name}");
-    let mut neighbour = task("neighbour", &format!("{looks} && chmod -R u+rwX ."));
+    let left = || fs::read_dir(work.path().join("run")).expect("listed").count();
+    poll("their end with their containers", || (left() == 0).then_some(()));
+    master
+        .launch(sized("first", &format!("touch /tmp/{name} /var/tmp/{name} done"), &nothing))
+        .await;
+    poll("its files", || sandbox(work.path(), "first").join("done").exists().then_some(()));
+    let looks =
+        format!("! ls /tmp/{name} && ! ls /var/tmp/{name} && ! chmod 777 /tmp && chmod -R u+rwX .");
+    let mut neighbour = task("neighbour", &looks);
     neighbour.command.as_mut().expect("a command").user = Some("nobody".to_owned());
     said(&master, work.path(), neighbour).await;
     assert!(["/tmp", "/var/tmp"].iter().all(|it| !Path::new(it).join(name.to_string()).exists()));
@@ -164,20 +172,4 @@ async fn nothing_of_the_machine_is_written_to_but_volumes() {
             "{user}"
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_volume_leads_its_temporary_files_into_what_is_closed() {
-    if !can_make_namespaces() {
-        return;
-    }
-    let [work, closed] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    fs::set_permissions(closed.path(), Permissions::from_mode(0o700)).expect("closed");
-    fs::create_dir_all(closed.path().join("tmp/secret")).expect("made");
-    let (master, _agent) = connected(work.path(), STRICT, &[]).await;
-    let volume =
-        json!({ "container_path": ".private/var", "mode": "RW", "host_path": closed.path() });
-    let mut thief = in_container(task("thief", "ls /var/tmp"), &json!({ "volumes": [volume] }));
-    thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
-    assert_eq!(said(&master, work.path(), thief).await, "");
 }

@@ -69,8 +69,8 @@ impl Isolator for ImageChanges {
         }
     }
 
-    fn prepare(&self, container: &Container, _: &mut Spec) -> Result<(), IsolateError> {
-        if !container.has_images() || self.is_containers(&container.id) {
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if !(container.has_images() || spec.is_sealed()) || self.is_containers(&container.id) {
             return Ok(());
         }
         let own = self.run.join(&container.id);

@@ -200,7 +200,7 @@ fn make(
         Optional::Strict if !others.contains(&Optional::FileSystem) => {
             return Err("it needs the isolator filesystem/linux".to_owned());
         }
-        Optional::Strict => Box::new(Strict),
+        Optional::Strict => Box::new(Strict { work_dir: config.work_dir.clone() }),
         Optional::OwnIpc => Box::new(OwnIpc::new(
             &config.linux,
             &config.work_dir,

@@ -384,7 +384,7 @@ pub(crate) trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Its URIs have been fetched, and nothing runs yet.
+    /// All have prepared, its URIs have been fetched, and nothing runs yet. Left out if it has neither URIs nor mounts of its own.
     fn fetched(&self, _container: &Container, _spec: &Spec) -> Result<(), IsolateError> {
         Ok(())
     }

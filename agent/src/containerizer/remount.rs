@@ -75,7 +75,7 @@ fn make_place(
     let is_own = if file_system.is_image() {
         file_system.has_own_image() && mount_of(&opened)? == mount_of(root)?
     } else {
-        // The way there may be the container's own, in its `/tmp`, and lead anywhere by now.
+        // The way there may be in the container's own `/tmp`, where its root can have it lead anywhere.
         file_system.is_blank(path) && is_own_memory(&opened, machine)?
     };
     if !is_own {

@@ -1,25 +1,24 @@
 //! Isolator `filesystem/strict`: a container without an image writes to nothing of the machine but its volumes. Its `/tmp` and
-//! `/var/tmp` are in its sandbox, where they count for its disk and no neighbour finds them.
+//! `/var/tmp` lie where others have what they change of their images: they count for its disk, and go with it.
 
 use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
 
-use nix::sys::stat::{FchmodatFlags, Mode, fchmodat};
-
-use super::inside::open_below;
+use super::image_changes::changes;
 use super::{Container, IsolateError, Isolator};
-use crate::root::Root;
-use crate::shim::spec::{Credentials, Spec};
+use crate::shim::spec::Spec;
 
-/// Where programs write without asking.
-const TEMPORARY: [&str; 2] = ["tmp", "var/tmp"];
-/// What holds a container's own, in its sandbox.
-const PRIVATE: &str = ".private";
+/// Where programs write without asking, and what a container's own are called among its changes.
+const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Strict;
+pub(super) struct Strict {
+    pub(super) work_dir: PathBuf,
+}
 
 impl Isolator for Strict {
     fn name(&self) -> &'static str {
@@ -30,26 +29,26 @@ impl Isolator for Strict {
         let Some(file_system) = spec.file_system.as_mut().filter(|it| !it.is_image()) else {
             return Ok(());
         };
-        let mut private = BTreeMap::new();
-        for name in TEMPORARY {
-            // One may be missing, or a link to the other.
-            let Ok(target) = Path::new("/").join(name).canonicalize() else { continue };
-            let path = Path::new(PRIVATE).join(name);
-            make(&container.sandbox, &path, spec.user.as_ref()).map_err(|source| {
-                IsolateError::Io { doing: format!("cannot make the container's /{name}"), source }
-            })?;
-            private.entry(target).or_insert(container.sandbox.join(path));
-        }
-        file_system.seal(&container.sandbox, private);
-        // They are its user's, and setuid programs trust that they are root's.
-        spec.no_new_privileges |= !spec.is_root();
+        let changes = changes(&self.work_dir, &container.id);
+        // One may be missing, or a link to the other.
+        let own = |(path, name)| Some((fs::canonicalize(path).ok()?, changes.join(name)));
+        file_system.seal(TEMPORARY.into_iter().filter_map(own).collect::<BTreeMap<_, _>>());
         Ok(())
+    }
+
+    /// Only now is it sure that the place is the container's, and that `disk/xfs` counts what is made there.
+    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+        let changes = changes(&self.work_dir, &container.id);
+        let mut all = TEMPORARY.iter().filter(|_| spec.is_sealed());
+        all.try_for_each(|(path, name)| {
+            let doing = format!("cannot make the container's {path}");
+            make(&changes.join(name)).map_err(|source| IsolateError::Io { doing, source })
+        })
     }
 }
 
-/// It is its user's, as all in a sandbox: he may want to `chmod -R` that.
-fn make(sandbox: &Path, path: &Path, user: Option<&Credentials>) -> io::Result<()> {
-    let directory = open_below(Root::open_straight(sandbox)?, path, user, false)?;
-    let for_everybody = Mode::from_bits_truncate(0o1777);
-    Ok(fchmodat(directory, ".", for_everybody, FchmodatFlags::FollowSymlink)?)
+/// It is root's, as programs take for granted: its owner could replace what others have in there.
+fn make(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    fs::set_permissions(directory, Permissions::from_mode(0o1777))
 }

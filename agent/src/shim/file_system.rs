@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::image_root::{Backend, ImageRoot, make_terminals, mount_terminals};
 use super::mounts::{self, attach};
 use super::program::say;
-use super::seal::seal;
+use super::seal::{seal, take};
 use super::spec::{Credentials, Spec};
 use super::streams::Ends;
 use crate::kernel::make_mount_read_only;
@@ -41,9 +41,9 @@ pub(crate) struct FileSystem {
     /// Whether nothing of these can be changed, but what is mounted among them.
     #[serde(default)]
     pub(crate) has_read_only_image: bool,
-    /// The same of the machine's files, if set: it has these directories to write to instead of those that everybody has.
+    /// The same of the machine's files, if set: in the places of those that everybody writes to it has these directories.
     #[serde(default)]
-    private: Option<Vec<Mount>>,
+    private: Option<BTreeMap<PathBuf, PathBuf>>,
     /// Files outside of its sandbox that it may fill.
     #[serde(default)]
     pub(crate) own_files: Vec<PathBuf>,
@@ -153,27 +153,26 @@ impl FileSystem {
 
     /// Where on the machine something is that the container calls so, if it is on a disk.
     pub(crate) fn outside(&self, inside: &Path) -> Option<PathBuf> {
-        let mut mounts = self.private.iter().flatten().chain(&self.mounts);
-        let Some(mount) = mounts.rfind(|it| inside.starts_with(&it.target)) else {
-            return Some(self.image.as_ref()?.changes.clone());
+        let below = |top: &Path, source: &Path| Some(source.join(inside.strip_prefix(top).ok()?));
+        let Some(mount) = self.mounts.iter().rfind(|it| inside.starts_with(&it.target)) else {
+            let private =
+                self.private.iter().flatten().find_map(|(top, source)| below(top, source));
+            return private.or_else(|| Some(self.image.as_ref()?.changes.clone()));
         };
         match &mount.source {
-            Source::Path(source) => Some(source.join(inside.strip_prefix(&mount.target).ok()?)),
+            Source::Path(source) => below(&mount.target, source),
             Source::Image(image) => Some(image.changes.clone()),
             _ => None,
         }
     }
 
-    /// Has the machine's files be read-only, and directories in its sandbox be at these targets.
-    pub(crate) fn seal(&mut self, sandbox: &Path, private: BTreeMap<PathBuf, PathBuf>) {
-        let mount = |(target, source)| Mount {
-            source: Source::Path(source),
-            target,
-            is_read_only: false,
-            reached_from: Some(sandbox.to_owned()),
-            is_hidden: true,
-        };
-        self.private = Some(private.into_iter().map(mount).collect());
+    /// Has the machine's files be read-only, and directories of the container's own be at these targets.
+    pub(crate) fn seal(&mut self, private: BTreeMap<PathBuf, PathBuf>) {
+        self.private = Some(private);
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.private.is_some()
     }
 
     /// Has one of [`Self::own_files`] be at `target`.
@@ -325,11 +324,8 @@ impl FileSystem {
             })?;
             return Ok(places);
         }
-        // Before any volume can be on the way to them.
-        let private = self.private.iter().flatten().filter_map(|it| {
-            let taken = it.open(spec.user.as_ref(), &mut None).transpose()?;
-            Some(taken.map(|taken| (it.target.as_path(), taken)))
-        });
+        let private =
+            self.private.iter().flatten().map(|(target, source)| take(target, open(source)?));
         let private = private.collect::<Result<Vec<_>, _>>()?;
         let hidden = self.hidden.iter().map(|directory| hide(directory, &spec.directory));
         let hidden = hidden.collect::<Result<Vec<_>, _>>()?;
@@ -348,9 +344,9 @@ impl FileSystem {
             mount.make(source)?;
         }
         hidden.iter().try_for_each(close)?;
-        if self.private.is_some() {
+        if self.is_sealed() {
             let kept = self.hidden.iter().chain(self.mounts.iter().map(|it| &it.target));
-            seal(kept, &private, spec.user.as_ref())?;
+            seal(kept, &private)?;
         }
         to_share.iter().map(|mount| open(&mount.target)).collect()
     }

@@ -9,16 +9,14 @@ use nix::mount::{MntFlags, umount2};
 use super::file_system::open;
 use super::mounts::{again, attach};
 use super::program::say;
-use super::spec::Credentials;
 use crate::kernel::make_mount_read_only;
-use crate::rights::with_rights_here;
 use crate::root::{Root, is_directory};
 
 /// What is on no disk, and of no use unless it can be written to.
 const KERNELS: [&str; 2] = ["/dev", "/proc"];
 
 /// What is mounted nowhere yet, and where it is to be.
-type Tree<'a> = (&'a Path, OwnedFd);
+pub(super) type Tree<'a> = (&'a Path, OwnedFd);
 
 /// Closes all but `kept`, which stay as they are, also if they lie where a `private` directory comes.
 ///
@@ -26,7 +24,6 @@ type Tree<'a> = (&'a Path, OwnedFd);
 pub(super) fn seal<'a>(
     kept: impl Iterator<Item = &'a PathBuf>,
     private: &[Tree<'_>],
-    user: Option<&Credentials>,
 ) -> Result<(), String> {
     let mut kept: Vec<&Path> = kept.map(PathBuf::as_path).chain(KERNELS.map(Path::new)).collect();
     kept.sort();
@@ -41,29 +38,24 @@ pub(super) fn seal<'a>(
     let root = Root::open(Path::new("/")).map_err(say("cannot open the machine's files"))?;
     make_mount_read_only(&root, true).map_err(say("cannot close the machine's files"))?;
     for (path, tree) in private.iter().chain(&kept) {
-        let made = make_place(path, tree, private, user);
+        let made = make_place(path, tree, private);
         made.map_err(say(&format!("cannot make {}", path.display())))?;
         attach(tree, open(path)?).map_err(say(&format!("cannot mount {}", path.display())))?;
     }
     Ok(())
 }
 
-fn take(target: &Path, source: OwnedFd) -> Result<Tree<'_>, String> {
+pub(super) fn take(target: &Path, source: OwnedFd) -> Result<Tree<'_>, String> {
     let tree = again(source, true).map_err(say(&format!("cannot take {}", target.display())))?;
     Ok((target, tree))
 }
 
-/// Makes what a tree can be mounted on, if that lies in a private directory. What was fetched may have put links there.
-fn make_place(
-    path: &Path,
-    tree: &OwnedFd,
-    private: &[Tree<'_>],
-    user: Option<&Credentials>,
-) -> io::Result<()> {
+/// Makes what a tree can be mounted on, if that lies in a private directory.
+fn make_place(path: &Path, tree: &OwnedFd, private: &[Tree<'_>]) -> io::Result<()> {
     let mut all = private.iter().map(|(top, _)| *top).filter(|top| *top != path);
     let found = all.find_map(|top| Some((top, path.strip_prefix(top).ok()?)));
     let Some((top, rest)) = found else { return Ok(()) };
     let root = Root::open_straight(top)?;
     let make = if is_directory(tree)? { Root::make_directory } else { Root::make_file };
-    with_rights_here(user, || make(&root, rest)).map(drop)
+    make(&root, rest).map(drop)
 }

@@ -114,6 +114,11 @@ pub(crate) struct Spec {
 }
 
 impl Spec {
+    /// Whether the machine's files are read-only to it, and it has directories of its own for temporary ones.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.file_system.as_ref().is_some_and(FileSystem::is_sealed)
+    }
+
     /// Where the container finds its sandbox.
     pub(crate) fn sandbox(&self) -> &Path {
         let is_image = self.file_system.as_ref().is_some_and(FileSystem::is_image);

@@ -85,7 +85,7 @@ impl Parts {
     }
 
     pub(super) fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), LaunchError> {
-        if container.command.uris.is_empty() {
+        if container.command.uris.is_empty() && spec.file_system.is_none() {
             return Ok(());
         }
         block_in_place(|| self.each(|isolator| isolator.fetched(container, spec)))

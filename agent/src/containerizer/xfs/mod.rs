@@ -137,9 +137,6 @@ impl Xfs {
 
     /// What a container changes of its images counts, too, if it is on the same file system.
     fn count_changes(&self, container: &Container) -> io::Result<()> {
-        if !container.has_images() {
-            return Ok(());
-        }
         let Some(project) = self.known(host(container)).project else { return Ok(()) };
         let changes = image_changes::changes(&self.work_dir, &container.id);
         DirBuilder::new().recursive(true).mode(0o700).create(&changes)?;
@@ -216,13 +213,18 @@ impl Isolator for Xfs {
 
     fn prepare(&self, container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
         self.count_sandbox(container).map_err(failed(&container.sandbox))?;
-        self.count_changes(container).map_err(failed(&self.work_dir))?;
+        if container.has_images() {
+            self.count_changes(container).map_err(failed(&self.work_dir))?;
+        }
         let above = container.parent.iter().flat_map(|parent| &parent.resources);
         let resources = container.share.resources.iter().chain(above);
         self.count_volumes(&resources.cloned().collect::<Vec<_>>())
     }
 
     fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+        if spec.is_sealed() {
+            self.count_changes(container).map_err(failed(&self.work_dir))?;
+        }
         self.count_files(container, spec).map_err(failed(Path::new("/etc")))
     }
 
