@@ -15,7 +15,7 @@ use crate::support::busybox::{self, BUSYBOX, image, save};
 use crate::support::containers::{can_make_namespaces, in_container, output, sandbox, statistics};
 use crate::support::networks::{self, Bridge, network};
 use crate::support::outcome::{end, said};
-use crate::support::{self, AgentProcess, FakeMaster, poll, task};
+use crate::support::{self, AgentProcess, FakeMaster, default_executor, poll, task};
 
 const STRICT: &str = "filesystem/linux,filesystem/strict,namespaces/pid";
 
@@ -172,4 +172,22 @@ async fn nothing_of_the_machine_is_written_to_but_volumes() {
             "{user}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_files_count_for_all_that_a_group_has() {
+    if !can_make_namespaces() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), STRICT, &[]).await;
+    let mut executor = default_executor("pod");
+    executor.resources = vec![v1::Resource::scalar("disk", 1.0)];
+    let source =
+        json!({ "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "s" } });
+    let shared = json!({ "volumes": [{ "container_path": "s", "mode": "RW", "source": source }] });
+    let script = "head -c 3M /dev/zero > /tmp/file; head -c 3M /dev/zero > s/file";
+    master.launch_group_on(executor, vec![sized("t", script, &shared)]).await;
+    let status = end(&master, "t").await;
+    assert!(status.message().ends_with("exceeds quota (5MB)"), "{}", status.message());
 }

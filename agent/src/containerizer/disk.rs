@@ -23,6 +23,7 @@ use super::{
     image_changes, sandbox, unlinked,
 };
 use crate::reach::{Queue, in_turn};
+use crate::shim::process::Process;
 use crate::shim::runtime_directory::RuntimeDirectory;
 use crate::shim::spec::Spec;
 
@@ -117,6 +118,12 @@ impl Disk {
             [changes(&format!("{container_id}{rest}")), guest]
         });
         std::iter::once(changes(container_id)).chain(guests).collect()
+    }
+
+    /// The changes of a container that runs. One that has ended has taken what it asked for with it, and they are about to go.
+    fn changes(&self, container: &RuntimeDirectory) -> Option<PathBuf> {
+        container.claimant().ok()?.filter(Process::is_alive)?;
+        Some(image_changes::changes(&self.work_dir, container.0.file_name()?.to_str()?))
     }
 
     /// Bytes in the sandboxes of the tasks beside this one that have ended: what they asked for has gone with them.
@@ -242,10 +249,14 @@ impl Disk {
         let (is_own, is_executors) = (place.as_os_str().is_empty(), place == Path::new(EXECUTOR));
         let above = sandbox.ancestors().nth(2).filter(|_| is_executors);
         let top = above.map_or_else(|| sandbox.join(place), Path::to_owned);
-        let beside = if is_own { self.beside(container_id, sandbox) } else { Vec::new() };
-        let directories = [slice::from_ref(&top), &beside].concat();
         let writer = if is_own { container_id } else { container_id::outermost(container_id) };
         let writers = descriptors::with_guests(&self.runtime_dir, writer);
+        let beside = match () {
+            () if is_own => self.beside(container_id, sandbox),
+            () if is_executors => writers.iter().filter_map(|it| self.changes(it)).collect(),
+            () => Vec::new(),
+        };
+        let directories = [slice::from_ref(&top), &beside].concat();
         let mut unlinked = unlinked::find(&writers, &directories);
         // Before the walk: what is removed meanwhile must not be counted without being taken off.
         let ended = if is_executors { self.ended(container_id, sandbox) } else { 0 };
