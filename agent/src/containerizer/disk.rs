@@ -54,6 +54,8 @@ struct Known {
     /// Of a default executor: bytes that tasks have left which have ended, by their containers' own names. It never grows: what
     /// is written there later is written by the others.
     left: BTreeMap<String, u64>,
+    /// Bytes by which the quota of its sandbox has grown, all added up. It never shrinks.
+    gained: u64,
 }
 
 /// What was asked for of the disk in one place.
@@ -105,7 +107,19 @@ impl Disk {
     }
 
     fn set_share(&self, container_id: &str, share: &Share) {
-        self.containers().entry(container_id.to_owned()).or_default().share.clone_from(share);
+        let bytes = |share: &Share| {
+            quotas(&share.resources, &self.work_dir).get(Path::new("")).map_or(0, |it| it.bytes)
+        };
+        let mut containers = self.containers();
+        let known = containers.entry(container_id.to_owned()).or_default();
+        known.gained =
+            known.gained.saturating_add(bytes(share).saturating_sub(bytes(&known.share)));
+        known.share.clone_from(share);
+    }
+
+    /// See [`Known::gained`]; of the outermost container, to which tasks come.
+    fn gained(&self, container_id: &str) -> u64 {
+        self.containers().get(container_id::outermost(container_id)).map_or(0, |it| it.gained)
     }
 
     /// What takes room beside a sandbox: the changes of the container to its image, if it has one, and the same of those
@@ -211,6 +225,7 @@ impl Disk {
         sandbox: &Path,
         is_elsewhere: bool,
     ) -> Option<Limitation> {
+        let gained = self.gained(id);
         let mut quotas = self.quotas(id);
         quotas.retain(|_, quota| quota.other_disk().is_some() == is_elsewhere);
         if is_elsewhere && quotas.is_empty() {
@@ -221,15 +236,18 @@ impl Disk {
         let volumes = quotas.into_iter().map(|(place, quota)| (place, Some(quota)));
         let places = of_sandbox.into_iter().chain(volumes).collect();
         let (this, id, sandbox) = (self.clone(), id.to_owned(), sandbox.to_owned());
-        in_turn(turns, move || this.look(&id, &sandbox, places)).await?
+        in_turn(turns, move || this.look(&id, &sandbox, places, gained)).await?
     }
 
     /// Measures these places of a container once. What there is too much of, if that is to end it.
+    ///
+    /// Tasks that have come since it had `gained` so much have written, too, and are not in these quotas.
     fn look(
         &self,
         container_id: &str,
         sandbox: &Path,
         places: Vec<(PathBuf, Option<Quota>)>,
+        gained: u64,
     ) -> Option<Limitation> {
         places.into_iter().find_map(|(place, quota)| {
             let measured = self.measure(container_id, sandbox, &place);
@@ -240,7 +258,12 @@ impl Disk {
                 known.used.insert(place, measured.bytes);
             }
             let quota = quota.filter(|quota| self.is_enforced && !quota.is_whole_disk())?;
-            exceeded(quota.bytes, &measured)
+            let more = if quota.disk.is_none() {
+                self.gained(container_id).saturating_sub(gained)
+            } else {
+                0
+            };
+            exceeded(quota.bytes.saturating_add(more), &measured)
         })
     }
 
@@ -435,6 +458,26 @@ mod tests {
             (id, it.used_bytes.unwrap_or_default() / 100_000)
         });
         assert_eq!(told.collect::<Vec<_>>(), [(None, 0), (Some("executor"), 2), (Some("task"), 1)]);
+    }
+
+    /// It has even gone again by the end of the look.
+    #[test]
+    fn what_a_task_writes_that_comes_during_a_look_is_not_too_much() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let disk = Disk::new(work.path().into(), work.path().into(), Duration::ZERO, true);
+        let give = |megabytes| {
+            let resources = vec![v1::Resource::scalar("disk", megabytes)];
+            disk.set_share("e", &Share { resources, ..Share::default() });
+        };
+        give(1.0);
+        let (gained, quota) = (disk.gained("e"), disk.quotas("e").remove(Path::new("")));
+        let look =
+            |gained| disk.look("e", work.path(), vec![(PathBuf::new(), quota.clone())], gained);
+        give(4.0);
+        std::fs::write(work.path().join("file"), vec![1; 2 << 20]).expect("written");
+        give(1.0);
+        assert_eq!(look(gained), None);
+        assert!(look(disk.gained("e")).is_some(), "the next look has no such reason");
     }
 
     #[test]
