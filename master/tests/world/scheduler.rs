@@ -111,15 +111,21 @@ impl Scheduler {
         self.read().await
     }
 
+    /// A chunk comes in pieces if it straddles two reads of the socket, but no piece is of two chunks.
     async fn read(&mut self) -> Option<Value> {
-        let frame = tokio::time::timeout(DEADLINE, self.body.frame()).await;
-        let chunk = frame.expect("an event in time")?.ok()?.into_data().expect("data");
-        let end = chunk.iter().position(|byte| *byte == b'\n').expect("a length");
-        let length: usize =
-            std::str::from_utf8(&chunk[..end]).expect("text").parse().expect("digits");
-        let record = &chunk[end + 1..];
-        assert_eq!(record.len(), length, "a chunk is a record");
-        Some(serde_json::from_slice(record).expect("JSON"))
+        let mut chunk = Vec::new();
+        loop {
+            let frame = tokio::time::timeout(DEADLINE, self.body.frame()).await;
+            chunk.extend(frame.expect("an event in time")?.ok()?.into_data().expect("data"));
+            let Some(end) = chunk.iter().position(|byte| *byte == b'\n') else { continue };
+            let length: usize =
+                std::str::from_utf8(&chunk[..end]).expect("text").parse().expect("digits");
+            let record = &chunk[end + 1..];
+            if record.len() >= length {
+                assert_eq!(record.len(), length, "a chunk is a record");
+                return Some(serde_json::from_slice(record).expect("JSON"));
+            }
+        }
     }
 
     /// The next event of this type; others are kept for later.
