@@ -147,7 +147,8 @@ def follow(cluster, command, execute, client):
     cluster.kill("agent-1")
     time.sleep(0.5)  # long enough for it to find nobody there
     cluster.start("agent-1")
-    persist(execute, "talker-1", "touch go")
+    persist(execute, "talker-1", "true")
+    execute("talker-1", "touch go")  # the task may end by it, and take the session along
     terminal.expect("second")
     assert terminal.wait() == 0
 
