@@ -63,6 +63,24 @@ struct Gained {
     unlimited: u64,
 }
 
+/// What a place of [`Disk::quotas`] is.
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Sandbox,
+    Group,
+    Volume,
+}
+
+impl Kind {
+    fn of(place: &Path) -> Self {
+        match place.to_str() {
+            Some("") => Self::Sandbox,
+            Some(EXECUTOR) => Self::Group,
+            _ => Self::Volume,
+        }
+    }
+}
+
 /// What was asked for of the disk in one place.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(super) struct Quota {
@@ -120,9 +138,7 @@ impl Disk {
         let more = new.unwrap_or(0).saturating_sub(bytes(&known.share).unwrap_or(0));
         known.gained.bytes = known.gained.bytes.saturating_add(more);
         known.share.clone_from(share);
-        if let Some(parent) =
-            container_id::parent(container_id).and_then(|id| containers.get_mut(id))
-        {
+        if let Some(parent) = parent_of(&mut containers, container_id) {
             parent.gained.unlimited += u64::from(new.is_none());
         }
     }
@@ -137,13 +153,13 @@ impl Disk {
     /// Tasks that have come since have written, too, if the place is theirs.
     fn limit(&self, container_id: &str, place: &Path, quota: &Quota, then: Gained) -> Option<u64> {
         let now = self.gained(container_id);
-        let is_groups = place == Path::new(EXECUTOR);
-        if !self.is_enforced || quota.is_whole_disk() || is_groups && now.unlimited > then.unlimited
-        {
-            return None;
-        }
-        let is_executors = place == Path::new("") && container_id::parent(container_id).is_none();
-        let more = if is_groups || is_executors { now.bytes.saturating_sub(then.bytes) } else { 0 };
+        let more = match Kind::of(place) {
+            _ if !self.is_enforced || quota.is_whole_disk() => return None,
+            Kind::Group if now.unlimited > then.unlimited => return None,
+            Kind::Sandbox if container_id::parent(container_id).is_some() => 0,
+            Kind::Sandbox | Kind::Group => now.bytes.saturating_sub(then.bytes),
+            Kind::Volume => 0,
+        };
         Some(quota.bytes.saturating_add(more))
     }
 
@@ -298,12 +314,14 @@ impl Isolator for Disk {
         let mut containers = self.containers();
         containers.remove(container_id);
         // An agent that takes over may have looked before it was told of all tasks.
-        if let Some(parent) =
-            container_id::parent(container_id).and_then(|id| containers.get_mut(id))
-        {
+        if let Some(parent) = parent_of(&mut containers, container_id) {
             parent.left.remove(container_id::own(container_id));
         }
     }
+}
+
+fn parent_of<'a>(containers: &'a mut HashMap<String, Known>, id: &str) -> Option<&'a mut Known> {
+    containers.get_mut(container_id::parent(id)?)
 }
 
 /// What was asked for: in the sandbox, under the empty path, and in each persistent volume.

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::unlinked::{self, Deleted, Unlinked};
-use super::{Disk, EXECUTOR, Known};
+use super::{Disk, Kind, Known};
 use crate::containerizer::du::{self, Measured};
 use crate::containerizer::{container_id, descriptors, image_changes, sandbox};
 use crate::shim::file_system::FileSystem;
@@ -40,12 +40,6 @@ pub(super) struct Counted<'a> {
     deleted: Unlinked,
 }
 
-enum Kind {
-    Sandbox,
-    Group,
-    Volume,
-}
-
 impl Writer {
     fn read(directory: RuntimeDirectory) -> Option<Self> {
         let id = directory.0.file_name()?.to_str()?.to_owned();
@@ -72,15 +66,16 @@ impl<'a> Look<'a> {
     /// One of the places of [`Disk::quotas`].
     pub(super) fn at(&self, place: &Path) -> Counted<'_> {
         let mut writers: Vec<&Writer> = self.writers.iter().collect();
-        let (kind, top, beside) = if place.as_os_str().is_empty() {
-            writers.retain(|it| container_id::belongs(&it.id, self.container_id));
-            (Kind::Sandbox, self.sandbox.to_owned(), self.beside())
-        } else if let Some(top) = self.sandbox.ancestors().nth(2)
-            && place == Path::new(EXECUTOR)
-        {
-            (Kind::Group, top.to_owned(), writers.iter().map(|it| self.changes(&it.id)).collect())
-        } else {
-            (Kind::Volume, self.sandbox.join(place), Vec::new())
+        let kind = Kind::of(place);
+        let (top, beside) = match (kind, self.sandbox.ancestors().nth(2)) {
+            (Kind::Sandbox, _) => {
+                writers.retain(|it| container_id::belongs(&it.id, self.container_id));
+                (self.sandbox.to_owned(), self.beside())
+            }
+            (Kind::Group, Some(top)) => {
+                (top.to_owned(), writers.iter().map(|it| self.changes(&it.id)).collect())
+            }
+            _ => (self.sandbox.join(place), Vec::new()),
         };
         let directories = [vec![top], beside].concat();
         let deleted = unlinked::within(writers.iter().flat_map(|it| &it.deleted), &directories);
