@@ -135,11 +135,11 @@ fn start(
 fn hear(failures: &mut File, program: Pid) -> Result<(), String> {
     let (started, mut failure) = (Instant::now(), Vec::new());
     loop {
+        // Before the pipe is asked: one that runs and then stops has closed it by then.
+        let is_held = is_stopped(program) || started.elapsed() > START_LIMIT;
         let mut ready = [PollFd::new(failures.as_fd(), PollFlags::POLLIN)];
         match poll(&mut ready, LOOK_EVERY_MS) {
-            Ok(0) if is_stopped(program) || started.elapsed() > START_LIMIT => {
-                return Err("something kept the program from starting".to_owned());
-            }
+            Ok(0) if is_held => return Err("something kept the program from starting".to_owned()),
             Ok(0) | Err(nix::Error::EINTR) => continue,
             Ok(_) => {}
             Err(error) => return Err(say("cannot hear how the program started")(error)),
