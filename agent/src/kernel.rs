@@ -66,6 +66,12 @@ impl Spawned {
     }
 }
 
+/// Whether this process has a thread with this id, be it one that is ending (tgkill(2)).
+pub(crate) fn has_thread(id: Pid) -> bool {
+    // SAFETY: it takes numbers only, and sends no signal.
+    unsafe { libc::syscall(libc::SYS_tgkill, Pid::this().as_raw(), id.as_raw(), 0) == 0 }
+}
+
 fn check_single_threaded() -> io::Result<()> {
     // There are two links beside those of threads.
     match std::fs::metadata("/proc/self/task")?.nlink() {

@@ -3,11 +3,12 @@
 use std::io;
 use std::thread;
 
-use nix::unistd::{Gid, Uid, geteuid, setfsgid, setfsuid};
+use nix::unistd::{Gid, Uid, geteuid, gettid, setfsgid, setfsuid};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_thread_groups,
 };
 
+use crate::kernel;
 use crate::shim::spec::Credentials;
 
 /// Has somebody else's rights decide what `work` may open, change and make, and new files belong to that one. Nor can it do
@@ -19,10 +20,15 @@ pub(crate) fn with_rights_of<T: Send>(
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return work() };
-    let work = || take(user).and_then(|()| work());
+    let work = || (gettid(), take(user).and_then(|()| work()));
     thread::scope(|scope| {
-        let thread = thread::Builder::new().spawn_scoped(scope, work)?;
-        thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread did not end well")))
+        let joined = thread::Builder::new().spawn_scoped(scope, work)?.join();
+        let (id, done) = joined.map_err(|_| io::Error::other("the thread did not end well"))?;
+        // A thread can be joined before the kernel is done with it. Until then a shim has two, and must not fork.
+        while kernel::has_thread(id) {
+            thread::yield_now();
+        }
+        done
     })
 }
 
@@ -64,4 +70,21 @@ pub(crate) fn is_root() -> bool {
         crate::skip::skip("it needs root");
     }
     is_root
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_thread_is_gone_when_its_work_returns() {
+        if !is_root() {
+            return;
+        }
+        let nobody = Credentials { user: 65534, group: 65534, groups: Vec::new() };
+        for _ in 0..10_000 {
+            let thread = with_rights_of(Some(&nobody), || Ok(gettid())).expect("done");
+            assert!(std::fs::metadata(format!("/proc/self/task/{thread}")).is_err());
+        }
+    }
 }
