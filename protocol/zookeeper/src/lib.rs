@@ -1,0 +1,1 @@
+//! Leader discovery through `zk://` URLs.
