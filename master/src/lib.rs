@@ -4,42 +4,26 @@
 //! the leader's loop around the core, the journal's machine, the HTTP and gRPC APIs, and the views
 //! that operators read.
 //!
-//! ```text
-//!  HTTP, gRPC ──▶ api, agents ──Command──▶ leader ──Batch──▶ journal ──▶ replica (committed State)
-//!      ▲                                     │                              │
-//!      └────────── effects ◀──released after commit             views ◀─────┘
-//! ```
+//! The modules are layers, lowest first: `config`, `auth`, `telemetry`, `wire`, `views`, `quorum`,
+//! `leader`, `sessions`, `service`, `frontends`, `run`.
 
+mod auth;
+mod compat;
 pub mod config;
+mod frontends;
 pub mod leader;
-pub mod replica;
+mod quorum;
+mod run;
+mod service;
+mod sessions;
+mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
-
-mod run;
-
-mod access;
-mod admission;
-mod agents;
-mod api;
-mod clock;
-mod confirmed;
-mod convert;
-mod desk;
-mod effects;
-mod form;
-mod master;
-mod metrics;
-mod outbox;
-mod quorum;
-mod server;
-mod standing;
-mod streams;
-mod threads;
-mod transport;
-mod validate;
 mod views;
+mod wire;
 
+pub use compat::*;
 pub use config::Config;
+pub use quorum::replica::{CommittedState, Reader, Replica};
 pub use run::{RunError, run, run_on};
 pub use views::response::state as get_state;

@@ -7,10 +7,10 @@ use protocol::rpc::Way;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::quorum::{Place, QuorumService};
-use crate::server::{Doors, serve};
-use crate::threads::Threads;
-use crate::transport::Grpc;
+use crate::quorum::rpc::{Place, QuorumService};
+use crate::quorum::threads::Threads;
+use crate::quorum::transport::Grpc;
+use crate::run::server::{Services, serve};
 
 /// Opens a journal that folds into `machine`, and answers its peers on `listener` from now on.
 ///
@@ -30,7 +30,7 @@ pub async fn open_journal(
     let (place, _) = watch::channel(Place::Open(Box::new(journal.clone())));
     let service = QuorumService { address, dir, place, way: Way::default(), may_join: false };
     tokio::spawn(async move {
-        serve(listener, None, Doors::new(service)).await;
+        serve(listener, None, Services::new(service)).await;
         drop(threads);
     });
     Ok(journal)

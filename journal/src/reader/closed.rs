@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::error::OpenError;
-use crate::history::{self, Segment};
+use crate::storage::history::{self, Segment};
+use crate::types::error::OpenError;
 
 /// How many files a reader keeps open of one directory: fewer than most systems allow a process.
 const OPEN_MAX: usize = 500;

@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use super::MAX_TRIES;
-use crate::error::OpenError;
-use crate::raft::term_of;
-use crate::store::{READERS, TAIL, Tail, TailState};
+use crate::storage::store::{READERS, TAIL, Tail, TailState};
+use crate::types::error::OpenError;
+use crate::types::raft::term_of;
 
 /// How long a reader waits for a pause between two writes of a live master, and in which steps.
 const PAUSE_POLLS: u32 = 1000;

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::Reader;
-use crate::chain::Hash;
-use crate::entry::{Entry, EntryError};
-use crate::error::{OpenError, ReadError};
+use crate::types::chain::Hash;
+use crate::types::entry::{Entry, EntryError};
+use crate::types::error::{OpenError, ReadError};
 
 /// How many entries are read at a time.
 const READ_AHEAD: u64 = 4096;

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use super::{Closed, Find, Reader, copy_tail};
-use crate::chain::Hash;
-use crate::error::OpenError;
-use crate::history::{self, Segment};
-use crate::identity::Identity;
-use crate::snapshot::{self, SnapshotFile};
-use crate::store::{TAIL, Tail, TailState, check_same, hash_in};
+use crate::storage::history::{self, Segment};
+use crate::storage::identity::Identity;
+use crate::storage::snapshot::{self, SnapshotFile};
+use crate::storage::store::{TAIL, Tail, TailState, check_same, hash_in};
+use crate::types::chain::Hash;
+use crate::types::error::OpenError;
 
 impl Reader {
     /// Opens what is left in `dir` and `archives`, as one, of a journal that lacks closed segments, or whose newest

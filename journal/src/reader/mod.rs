@@ -1,6 +1,7 @@
 //! Reads a journal from its files: those of a stopped master, a copy of them, or those of a master
 //! that runs. Never writes.
 
+pub(crate) mod archive;
 mod closed;
 mod copy;
 mod entries;
@@ -13,15 +14,15 @@ use std::ops::{Bound, Range, RangeBounds, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::chain::Hash;
-use crate::entry::Entry;
-use crate::error::{OpenError, ReadError};
-use crate::format::Mark;
-use crate::history::{self, Segment};
-use crate::identity::Identity;
-use crate::snapshot::{self, Named, SnapshotFile, SnapshotReader};
-use crate::store::{TAIL, Tail, TailState};
-use crate::subject::{Subject, Subjects};
+use crate::storage::history::{self, Segment};
+use crate::storage::identity::Identity;
+use crate::storage::snapshot::{self, Named, SnapshotFile, SnapshotReader};
+use crate::storage::store::{TAIL, Tail, TailState};
+use crate::types::chain::Hash;
+use crate::types::entry::Entry;
+use crate::types::error::{OpenError, ReadError};
+use crate::types::format::Mark;
+use crate::types::subject::{Subject, Subjects};
 
 use closed::Closed;
 use copy::confirm;

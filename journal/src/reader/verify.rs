@@ -4,13 +4,13 @@ use std::ops::RangeBounds;
 use std::path::Path;
 
 use super::{Bounds, Reader, copy_tail};
-use crate::chain::Hash;
-use crate::error::{OpenError, ReadError};
-use crate::format::Mark;
-use crate::history::Segment;
-use crate::raft::term_of;
-use crate::snapshot::{self, Named, SnapshotFile};
-use crate::store::{check_age, check_member, noted_beside};
+use crate::storage::history::Segment;
+use crate::storage::snapshot::{self, Named, SnapshotFile};
+use crate::storage::store::{check_age, check_member, noted_beside};
+use crate::types::chain::Hash;
+use crate::types::error::{OpenError, ReadError};
+use crate::types::format::Mark;
+use crate::types::raft::term_of;
 
 /// What [`Reader::verify`] went through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

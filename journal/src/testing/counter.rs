@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::machine::{ApplyError, Committed, Machine, SnapshotSource};
+use crate::types::machine::{ApplyError, Committed, Machine, SnapshotSource};
 
 /// What a [`Counter`] has applied; clones share it.
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use futures::StreamExt;
 
-use crate::transport::{BoxFuture, Frames, Peer, Transport, TransportError};
+use crate::types::transport::{BoxFuture, Frames, Peer, Transport, TransportError};
 use crate::{Identity, Journal};
 
 /// A network in memory; clones share it.
@@ -46,7 +46,7 @@ impl MemoryNetwork {
     /// What a node answers whose journal is not open.
     fn lent(&self, node: u64, request: &[u8]) -> Option<Bytes> {
         let dir = self.lock().closed.get(&node)?.clone();
-        crate::lend(&dir, &Identity::load(&dir).ok()??, request)
+        crate::storage::lend(&dir, &Identity::load(&dir).ok()??, request)
     }
 
     /// Cuts `node` off from all others.

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::files::{numbers, small};
-use crate::entry::{Entry, Kind};
+use crate::reader::archive;
 use crate::reader::copy_tail;
-use crate::store::{RealDisk, Tail};
+use crate::storage::store::{RealDisk, Tail};
 use crate::testing::{Quorum, damage, eventually, files};
-use crate::{OpenError, Reader, archive};
+use crate::types::entry::{Entry, Kind};
+use crate::{OpenError, Reader};
 
 /// A directory with copies of these files.
 fn copied(files: &[PathBuf]) -> TempDir {

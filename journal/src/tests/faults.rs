@@ -9,11 +9,11 @@ use openraft::type_config::TypeConfigExt;
 use proptest::prelude::*;
 
 use crate::Leadership;
-use crate::fault::Fault;
-use crate::gate::Gate;
-use crate::raft::{Payload, RaftEntry, TypeConfig, log_id};
-use crate::store::{LogStore, Tail};
+use crate::storage::store::{LogStore, Tail};
 use crate::testing::{FailingDisk, Quorum, answered, eventually, propose};
+use crate::types::fault::Fault;
+use crate::types::gate::Gate;
+use crate::types::raft::{Payload, RaftEntry, TypeConfig, log_id};
 
 /// semantics 247
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

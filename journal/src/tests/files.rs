@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use crate::Leadership::Leader;
-use crate::history::{self, Segment};
+use crate::storage::history::{self, Segment};
 use crate::testing::{Quorum, answered, damage, eventually, files, propose};
 use crate::{Config, Hash, Kind, Outcome, ReadError, Reader, Retention, Subject, Subjects};
 

@@ -7,10 +7,10 @@ use std::sync::OnceLock;
 use proptest::prelude::*;
 
 use super::files::{count, numbers, small};
-use crate::fault::Fault;
-use crate::gate::Gate;
-use crate::store::{LogStore, TAIL};
+use crate::storage::store::{LogStore, TAIL};
 use crate::testing::{Quorum, eventually};
+use crate::types::fault::Fault;
+use crate::types::gate::Gate;
 use crate::{Reader, RealDisk};
 
 /// A journal that was stopped, with segments, a tail and a snapshot.

@@ -5,7 +5,7 @@ use futures::StreamExt;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 
-use crate::network::{Answer, decode, encode, seal};
+use crate::raft::network::{Answer, decode, encode, seal};
 use crate::testing::Quorum;
 use crate::{Frames, Journal, TransportError};
 
@@ -49,7 +49,7 @@ async fn nonsense_is_refused_and_the_journal_goes_on() {
 async fn a_snapshot_that_breaks_off_leaves_nothing_behind() {
     let quorum = Quorum::form(1, |_| {}).await;
     let journal = &quorum.nodes[&1].journal;
-    let start = crate::network::SnapshotStart { vote: openraft::Vote::new(9, 9) };
+    let start = crate::raft::network::SnapshotStart { vote: openraft::Vote::new(9, 9) };
     let start = encode(&start).expect("encoded");
     let start = seal(&journal.identity(), start.to_vec()).expect("sealed");
     let broken: Frames = Box::pin(futures::stream::iter([

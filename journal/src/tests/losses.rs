@@ -4,11 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::files::{numbers, small};
-use crate::history::{Segment, range_in_name};
 use crate::reader::copy_tail;
-use crate::store::TAIL;
+use crate::storage::history;
+use crate::storage::history::{Segment, range_in_name};
+use crate::storage::store::TAIL;
 use crate::testing::{Quorum, damage, eventually, files};
-use crate::{OpenError, Reader, history};
+use crate::{OpenError, Reader};
 
 /// Commits 0 to 300, the last of which is so large that everything is closed, and takes snapshots of all of it.
 async fn close_all(quorum: &Quorum) {

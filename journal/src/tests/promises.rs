@@ -8,12 +8,12 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 
-use crate::fault::Fault;
-use crate::gate::Gate;
-use crate::network::{Answer, Ask, decode, encode, seal_append};
-use crate::raft::{Payload, RaftEntry, TypeConfig, log_id};
-use crate::store::{LogStore, RealDisk, TAIL, Tail};
+use crate::raft::network::{Answer, Ask, decode, encode, seal_append};
+use crate::storage::store::{LogStore, RealDisk, TAIL, Tail};
 use crate::testing::{Quorum, eventually};
+use crate::types::fault::Fault;
+use crate::types::gate::Gate;
+use crate::types::raft::{Payload, RaftEntry, TypeConfig, log_id};
 use crate::{Identity, Journal, OpenError, Reader};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -193,7 +193,7 @@ async fn check(terms: &[u64], committed: (u64, u64), expected: Result<(), &str>)
     match (verified, expected) {
         (Ok(_), Ok(())) => {}
         (Err(error), Err(expected)) => {
-            let text = crate::error::Report(&error).to_string();
+            let text = crate::types::error::Report(&error).to_string();
             assert!(text.contains(expected), "{text}");
         }
         (verified, _) => panic!("{terms:?}, {committed:?}: {verified:?}"),

@@ -14,17 +14,19 @@ use openraft::storage::{
 use openraft::testing::log::{StoreBuilder, Suite};
 use tokio::sync::watch;
 
-use crate::chain::Hash;
-use crate::fault::Fault;
-use crate::folded::FoldedThread;
-use crate::format::Mark;
-use crate::gate::Gate;
-use crate::machine::Machine;
-use crate::raft::{LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, Vote, term_of};
-use crate::replica::{Announce, Replica, Snapshot};
-use crate::snapshot::{Header, SnapshotFile, Snapshots};
-use crate::store::{LogStore, RealDisk, Tail};
+use crate::raft::applier::FoldedThread;
+use crate::raft::replica::{Announce, Replica, Snapshot};
+use crate::storage::snapshot::{Header, SnapshotFile, Snapshots};
+use crate::storage::store::{LogStore, RealDisk, Tail};
 use crate::testing::Counter;
+use crate::types::chain::Hash;
+use crate::types::fault::Fault;
+use crate::types::format::Mark;
+use crate::types::gate::Gate;
+use crate::types::machine::Machine;
+use crate::types::raft::{
+    LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, Vote, term_of,
+};
 
 struct Builder;
 

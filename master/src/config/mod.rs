@@ -1,5 +1,7 @@
 //! The master's flags, by Mesos's names where Mesos has them.
 
+pub(crate) mod clock;
+
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -12,7 +12,7 @@ pub(crate) const INBOX_REQUESTS_MAX: usize = 16_384;
 
 /// Who hears the answer.
 #[derive(Debug)]
-pub(crate) enum Ticket {
+pub(crate) enum ReplyTo {
     /// Nobody.
     Nobody,
     /// The one who waits at the other end.
@@ -36,7 +36,7 @@ pub(crate) struct Request {
     pub(crate) term: u64,
     pub(crate) command: Command,
     pub(crate) caller: Caller,
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: ReplyTo,
     /// About how large its events will be.
     pub(crate) bytes: usize,
     /// Room in the inbox; the ends of streams need none, since there are no more than streams.
@@ -68,7 +68,7 @@ impl Inbox {
         term: u64,
         (command, bytes): (Command, usize),
         caller: Caller,
-        ticket: Ticket,
+        ticket: ReplyTo,
     ) -> Result<(), SubmitError> {
         let permit = self.room.clone().acquire_owned().await.map_err(|_| SubmitError)?;
         let request = Request { term, command, caller, ticket, bytes, _permit: Some(permit) };
@@ -88,7 +88,7 @@ impl Inbox {
         caller: Caller,
     ) -> Result<Result<Reply, Rejection>, SubmitError> {
         let (sender, receiver) = oneshot::channel();
-        self.submit(term, command, caller, Ticket::Caller(sender)).await?;
+        self.submit(term, command, caller, ReplyTo::Caller(sender)).await?;
         receiver.await.map_err(|_| SubmitError)
     }
 
@@ -98,7 +98,7 @@ impl Inbox {
             term,
             command: command.into(),
             caller: Caller::default(),
-            ticket: Ticket::Nobody,
+            ticket: ReplyTo::Nobody,
             bytes: 0,
             _permit: None,
         };

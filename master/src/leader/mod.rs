@@ -10,5 +10,5 @@ mod notices;
 mod shell;
 
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
-pub(crate) use inbox::{Inbox, SubmitError, Ticket, inbox};
+pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use shell::{Outgoing, Shell, lead};

@@ -13,11 +13,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
-use super::inbox::{Request, Ticket};
-use crate::clock::Clock;
-use crate::metrics::Meter;
-use crate::replica::Reader;
-use crate::standing::Stand;
+use super::inbox::{ReplyTo, Request};
+use crate::config::clock::Clock;
+use crate::quorum::leadership::LeadershipWatch;
+use crate::quorum::replica::Reader;
+use crate::telemetry::counters::Meter;
 
 /// Requests that one turn takes at most.
 const TURN_REQUESTS_MAX: usize = 1024;
@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// May leave now.
-    Release(u64, Box<Release<Ticket>>),
+    Release(u64, Box<Release<ReplyTo>>),
     /// Leadership is gone: every stream ends.
     Lost,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Shell {
     pub(crate) journal: Journal,
     pub(crate) committed: Reader,
     pub(crate) settings: Arc<Settings>,
-    pub(crate) stand: Stand,
+    pub(crate) stand: LeadershipWatch,
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
@@ -105,7 +105,7 @@ impl Shell {
         tracing::info!(term, events = %state.cluster.events, "this master leads");
         let lead = self.first_command(term);
         let (done, mut outcomes) = mpsc::channel(WINDOW_BATCHES + 1);
-        let mut reign = Reign {
+        let mut reign = LeaderTerm {
             term,
             clock,
             core: Core::new(state, self.settings.clone()).measured(self.meter.clone()),
@@ -169,25 +169,25 @@ impl Shell {
         matches!(receiver.await, Ok(Outcome::Committed { .. }))
     }
 
-    fn first_command(&self, term: u64) -> Input<Ticket> {
+    fn first_command(&self, term: u64) -> Input<ReplyTo> {
         let identity = self.journal.identity();
         let (leader, cluster) = (identity.node, identity.cluster_id.into());
         let lead = Lead { term, leader, cluster, public: self.public.clone() };
-        Input { command: lead.into(), caller: Caller::default(), ticket: Ticket::Leader(term) }
+        Input { command: lead.into(), caller: Caller::default(), ticket: ReplyTo::Leader(term) }
     }
 }
 
 impl Request {
-    fn into_input(self) -> Input<Ticket> {
+    fn into_input(self) -> Input<ReplyTo> {
         Input { command: self.command, caller: self.caller, ticket: self.ticket }
     }
 }
 
 /// One term of leading.
-struct Reign {
+struct LeaderTerm {
     term: u64,
     clock: Clock,
-    core: Core<Ticket>,
+    core: Core<ReplyTo>,
     meter: Arc<Meter>,
     committed: Reader,
     journal: Journal,
@@ -195,16 +195,17 @@ struct Reign {
     done: mpsc::Sender<(u64, Outcome)>,
 }
 
-impl Reign {
+impl LeaderTerm {
     async fn turn(
         &mut self,
-        inputs: impl IntoIterator<Item = Input<Ticket>>,
+        inputs: impl IntoIterator<Item = Input<ReplyTo>>,
     ) -> Result<(), Closed> {
         let (proposal, release) = self.core.turn(self.clock.now(), rand::random(), inputs);
         if let Some(proposal) = proposal {
             let (done, sequence) = (self.done.clone(), proposal.sequence);
             let (meter, began) = (self.meter.clone(), Instant::now());
-            self.committed.foresee(proposal.payload.clone(), self.core.state().clone());
+            self.committed
+                .cache_proposed_state(proposal.payload.clone(), self.core.state().clone());
             self.journal.propose(self.term, proposal.payload, move |outcome| {
                 meter.store.record(began.elapsed());
                 // there is room for the whole window; a leader that is gone does not listen
@@ -224,7 +225,7 @@ impl Reign {
         Ok(())
     }
 
-    async fn release(&self, release: Release<Ticket>) -> Result<(), Closed> {
+    async fn release(&self, release: Release<ReplyTo>) -> Result<(), Closed> {
         self.meter.unsent.rise();
         self.outgoing
             .send(Outgoing::Release(self.term, Box::new(release)))

@@ -4,6 +4,7 @@
 pub(crate) mod classic;
 pub(crate) mod json;
 pub(crate) mod operator;
+pub(crate) mod redaction;
 pub(crate) mod response;
 pub(crate) mod roles;
 #[cfg(test)]

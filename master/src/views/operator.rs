@@ -9,7 +9,7 @@ use statemachine::framework::Framework;
 use statemachine::{FrameworkId, OperatorMessage, State};
 
 use super::response;
-use crate::convert::{framework, status, task};
+use crate::wire::convert::{framework, status, task};
 
 /// The event for a message; none if what it is about is gone already, of which another event tells.
 pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {

@@ -18,7 +18,7 @@ use super::{
     active_executors, active_tasks, is_active, offered, unreachable_tasks, used_by_framework,
     used_on_agent,
 };
-use crate::convert::{
+use crate::wire::convert::{
     agent, constraints, framework, maintenance, offer, operation, resources, task, time_info,
 };
 

@@ -8,7 +8,7 @@ use statemachine::resources::Quantities;
 use statemachine::{FrameworkId, Role, State, quota};
 
 use super::{active_executors, offered, used};
-use crate::access::Rights;
+use crate::auth::Rights;
 
 /// One role. What is held in it is held in those below it, too (surface 8).
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use journal::testing::MemoryNetwork;
 use journal::{Config, Journal, Leadership, Member, Outcome};
-use master::replica::Replica;
+use master::Replica;
 use statemachine::Batch;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;

@@ -12,8 +12,8 @@ use statemachine::{Connection, State};
 
 use super::resources::{Flat, flat};
 use super::{List, list};
-use crate::convert::{self, agent, seconds};
 use crate::views::{offered, total, used_on_agent};
+use crate::wire::convert::{self, agent, seconds};
 
 #[derive(Serialize)]
 struct Slaves<A: Serialize, R: Serialize> {

@@ -8,7 +8,7 @@ use statemachine::framework::Framework;
 use statemachine::task::Executor;
 
 use super::resources::flat;
-use crate::convert::task;
+use crate::wire::convert::task;
 
 /// One executor.
 #[derive(Serialize)]

@@ -16,10 +16,10 @@ use super::executors::ExecutorView;
 use super::resources::flat;
 use super::tasks::TaskView;
 use super::{List, list};
-use crate::convert::{constraints, framework, seconds};
 use crate::views::{
     active_executors, active_tasks, is_active, offered, total, unreachable_tasks, used_by_framework,
 };
+use crate::wire::convert::{constraints, framework, seconds};
 
 #[derive(Serialize)]
 #[expect(clippy::struct_field_names, reason = "they are the keys that clients know")]

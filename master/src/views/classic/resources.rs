@@ -82,7 +82,7 @@ mod tests {
             resource.revocable = Some(protocol::v1::resource::RevocableInfo {});
             parsed.push(resource);
         }
-        let resources = crate::convert::resources::read(&parsed).expect("valid");
+        let resources = crate::wire::convert::resources::read(&parsed).expect("valid");
         let written = serde_json::to_value(flat(&resources)).expect("an object");
         let expected: serde_json::Value = serde_json::from_str(expected).expect("JSON");
         assert_eq!(written, expected);

@@ -7,7 +7,7 @@ use statemachine::resources::{Name, Quantities, Scalar};
 use statemachine::{Role, State};
 
 use super::list;
-use crate::access::Rights;
+use crate::auth::Rights;
 use crate::views::roles::RoleView;
 
 /// Scalar resources by name: clients read these as numbers.

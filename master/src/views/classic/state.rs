@@ -9,7 +9,7 @@ use statemachine::State;
 
 use super::agents::{self, Known};
 use super::{frameworks, list};
-use crate::convert::seconds;
+use crate::wire::convert::seconds;
 
 /// What the master that answers says of itself.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use statemachine::task::Task;
 
 use super::list;
 use super::resources::flat;
-use crate::convert::task;
+use crate::wire::convert::task;
 
 /// One task.
 #[derive(Serialize)]

@@ -1,0 +1,14 @@
+//! Replication with openraft: peer messages, leadership, membership and proposals.
+
+pub(crate) mod applier;
+pub(crate) mod leader_contact;
+pub(crate) mod leadership;
+pub(crate) mod membership;
+pub(crate) mod network;
+pub(crate) mod propose;
+pub(crate) mod repair;
+pub(crate) mod replica;
+pub(crate) mod role;
+pub(crate) mod run;
+pub(crate) mod status;
+pub(crate) mod succession;

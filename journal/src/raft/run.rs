@@ -1,0 +1,193 @@
+//! One run of openraft over the files of a journal. A journal that recovers from a full disk ends
+//! one run and starts another; the machine lives on.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use openraft::storage::RaftLogReader;
+use tokio::sync::watch;
+
+use crate::raft::applier::FoldedThread;
+use crate::raft::leader_contact::Heard;
+use crate::raft::network::{Network, Server, Split};
+use crate::raft::repair::{Mender, PATIENCE};
+use crate::raft::replica::Replica;
+use crate::storage::history::range_in_name;
+use crate::storage::identity::Identity;
+use crate::storage::snapshot::{SnapshotFile, Snapshots};
+use crate::storage::store::{Disk, LogStore, TAIL};
+use crate::types::config::Config;
+use crate::types::error::{OpenError, Report};
+use crate::types::fault::Fault;
+use crate::types::format::Mark;
+use crate::types::gate::Gate;
+use crate::types::raft::Raft;
+
+/// What all runs of one journal share.
+pub(crate) struct Core {
+    pub(crate) config: Config,
+    pub(crate) raft_config: Arc<openraft::Config>,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) network: Network,
+    pub(crate) identity: Arc<RwLock<Identity>>,
+    pub(crate) folded: FoldedThread,
+    pub(crate) applied: Arc<watch::Sender<u64>>,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) fault: Fault,
+    pub(crate) gate: Gate,
+    pub(crate) heard: Heard,
+}
+
+/// One run.
+#[derive(Clone)]
+pub(crate) struct Run {
+    pub(crate) raft: Raft,
+    pub(crate) replica: Replica,
+    pub(crate) server: Server,
+}
+
+impl Core {
+    pub(crate) fn dir(&self) -> &Path {
+        &self.config.dir
+    }
+
+    /// Opens the log. If it is damaged where it is older than the newest snapshot, and nobody has what is missing, it
+    /// goes on without: to lose the past is no reason to stop.
+    pub(crate) async fn open_store(&self) -> Result<LogStore, OpenError> {
+        let error = match self.open_since(None).await {
+            Ok(store) => match is_readable(&store).await {
+                Ok(()) => return Ok(store),
+                Err(error) => {
+                    let open = store.when_closed();
+                    drop(store);
+                    LogStore::wait_closed(open).await;
+                    let (dir, what) = (self.config.dir.clone(), Report(&error).to_string());
+                    OpenError::Raft { dir, what }
+                }
+            },
+            Err(error) => error,
+        };
+        let Some(newest) = self.snapshots.newest().filter(|_| is_of_segments(&error)) else {
+            return Err(error);
+        };
+        let since = newest.header.mark;
+        let Ok(store) = self.open_since(Some(since)).await else { return Err(error) };
+        tracing::error!(
+            error = %Report(&error),
+            since = since.index,
+            "a part of the history is lost: the journal goes on from its newest snapshot, and keeps what is left"
+        );
+        Ok(store)
+    }
+
+    /// Opens the log, for openraft from a snapshot on. Damaged entries are fetched from peers first.
+    async fn open_since(&self, since: Option<Mark>) -> Result<LogStore, OpenError> {
+        let mut seen = BTreeSet::new();
+        loop {
+            let (fault, mender) = (self.fault.clone(), self.mender());
+            let cache_bytes = self.config.cache_bytes;
+            let (dir, disk, gate) = (self.dir(), &*self.disk, self.gate.clone());
+            // whoever reads while the journal serves does not wait for peers that are away
+            let hasty = Some(Mender { patience: Duration::ZERO, ..mender.clone() });
+            let opened = LogStore::open(dir, cache_bytes, disk, (fault, gate), hasty, since);
+            match opened {
+                Err(OpenError::Damaged { path, what }) if seen.insert(path.clone()) => {
+                    tracing::error!(path = %path.display(), what, "the journal is damaged");
+                    if range_in_name(&path).is_some() {
+                        mender.segment(&path).await?;
+                    } else {
+                        mender.tail(&*self.disk).await?;
+                    }
+                }
+                Err(OpenError::Lost(path)) if seen.insert(path.clone()) => {
+                    tracing::error!(path = %path.display(), "a part of the journal is missing");
+                    mender.missing(&path).await?;
+                }
+                Ok(store) => return self.check_snapshot(&store).map(|()| store),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// That the newest snapshot is of the history in the log, and holds what is gone from that.
+    fn check_snapshot(&self, store: &LogStore) -> Result<(), OpenError> {
+        let Some(SnapshotFile { header, path: one, .. }) = self.snapshots.newest() else {
+            return Ok(());
+        };
+        // a newer one came from a peer, and was being installed
+        let is_newer = store.last().is_none_or(|last| last.index < header.mark.index);
+        match store.mark(header.mark.index) {
+            Ok(Some(here)) if here != header.mark => {
+                Err(OpenError::Apart { one, other: self.dir().join(TAIL) })
+            }
+            _ if is_newer && !header.is_of_several(self.config.node) => {
+                let what = format!("it is older than {}, which no peer has sent", one.display());
+                Err(OpenError::damaged(&self.dir().join(TAIL), what))
+            }
+            _ if store.first() > header.mark.index + 1 => {
+                let what = format!("entries up to {} are gone, and", store.first() - 1);
+                let what = format!("{what} no good snapshot holds what they did");
+                Err(OpenError::damaged(&self.dir().join(TAIL), what))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn mender(&self) -> Mender {
+        let (dir, network) = (self.config.dir.clone(), self.network.clone());
+        let (node, subjects) = (self.config.node, self.config.subjects);
+        Mender { dir, node, network, subjects, patience: PATIENCE }
+    }
+
+    /// Starts openraft on an open log: the newest snapshot is restored and the entries after it are
+    /// applied, unless the machine is that far already.
+    pub(crate) async fn start(&self, store: LogStore) -> Result<Run, OpenError> {
+        let replica = Replica {
+            folded: self.folded.clone(),
+            applied: self.applied.clone(),
+            snapshots: self.snapshots.clone(),
+            store: store.clone(),
+            segment_bytes: self.config.segment_bytes,
+            fault: self.fault.clone(),
+        };
+        let network = Network { log: store.downgrade(), ..self.network.clone() };
+        let config = self.raft_config.clone();
+        let raft = Raft::new(self.config.node, config, network, store, replica.clone()).await;
+        let raft = raft.map_err(|error| {
+            let reported = self.fault.get().map(|reason| reason.to_string());
+            let what = reported.unwrap_or_else(|| Report(&error).to_string());
+            OpenError::Raft { dir: self.config.dir.clone(), what }
+        })?;
+        let identity = self.identity.clone();
+        let server = Server {
+            raft: raft.clone(),
+            replica: replica.clone(),
+            identity,
+            split: Split::default(),
+            heard: self.heard.clone(),
+            hung_up: Arc::default(),
+        };
+        Ok(Run { raft, replica, server })
+    }
+}
+
+/// Reads of a log what openraft reads when it starts: where terms begin.
+async fn is_readable(store: &LogStore) -> io::Result<()> {
+    let (mut log, first) = (store.clone(), store.first());
+    let Some(last) = store.last().filter(|last| last.index >= first) else { return Ok(()) };
+    let entries = log.try_get_log_entries(first..=first).await?;
+    let Some(first) = entries.first() else { return Ok(()) };
+    log.get_key_log_ids(first.log_id..=last.log_id()).await.map(drop)
+}
+
+/// Whether it is closed entries that cannot be read.
+fn is_of_segments(error: &OpenError) -> bool {
+    match error {
+        OpenError::Irreplaceable { .. } | OpenError::Raft { .. } => true,
+        OpenError::Damaged { path, .. } => range_in_name(path).is_some(),
+        _ => false,
+    }
+}

@@ -1,0 +1,59 @@
+//! The history is read again and again, so that what is damaged is found while a peer still has it, and not
+//! only when it is needed.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::raft::run::{Core, Run};
+use crate::storage::history::{self, range_in_name};
+use crate::types::error::{OpenError, Report};
+
+/// So many times as long as a file took to read nothing is read.
+const PAUSE_SHARE: u32 = 20;
+/// Between the end of one round and the next.
+const ROUND_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Reads all closed files, one after another, until it is aborted.
+pub(crate) async fn scrub(core: &Core, run: &Run) {
+    loop {
+        for path in closed(run).unwrap_or_default() {
+            let began = Instant::now();
+            mend_all(run, [path]).await;
+            tokio::time::sleep(PAUSE_SHARE * began.elapsed()).await;
+        }
+        let snapshots = core.snapshots.clone();
+        let checked = tokio::task::spawn_blocking(move || snapshots.set_damaged_aside()).await;
+        if let Err(error) = checked.map_err(io::Error::other).flatten() {
+            tracing::warn!(%error, "the snapshots cannot be checked");
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+}
+
+/// The files that the history lies in, whether or not they are there, and those beside them whose entries others have, too.
+pub(crate) fn closed(run: &Run) -> Result<BTreeSet<PathBuf>, OpenError> {
+    let segments = run.replica.store.history().segments();
+    let Some(first) = segments.first().map(|segment| segment.first) else {
+        return Ok(BTreeSet::new());
+    };
+    let mut paths = history::paths(run.replica.store.dir())?;
+    paths.retain(|path| range_in_name(path).is_some_and(|(_, last)| last >= first));
+    Ok(segments.iter().map(|segment| segment.path.clone()).chain(paths).collect())
+}
+
+/// Mends as many of these as can be.
+pub(crate) async fn mend_all(run: &Run, paths: impl IntoIterator<Item = PathBuf>) {
+    for path in paths {
+        if let Err(error) = mend(run, &path).await {
+            tracing::error!(error = %Report(&error), "a damaged segment cannot be mended");
+        }
+    }
+}
+
+/// Reads a closed file whole, and writes it anew with entries of a peer if it is lost or damaged; whether it was.
+pub(crate) async fn mend(run: &Run, path: &Path) -> Result<bool, OpenError> {
+    // the retention policy may let it go meanwhile
+    run.replica.store.mend(path, || Ok(closed(run)?.contains(path))).await
+}

@@ -1,0 +1,34 @@
+//! What the closed files in a directory have, also those that its journal does without, and while it is not open.
+
+use std::ops::Range;
+use std::path::Path;
+
+use super::{Segment, paths, range_in_name};
+use crate::types::chain::Hash;
+use crate::types::entry::Entry;
+use crate::types::error::OpenError;
+
+/// The first entries of `range`, as many as one file has; none if no file has the first whole.
+pub(crate) fn held(dir: &Path, range: Range<u64>) -> Result<Vec<Entry>, OpenError> {
+    let segments = with(dir, range.start)?;
+    let mut read = segments.iter().filter_map(|segment| segment.read(range.clone()).ok());
+    Ok(read.next().unwrap_or_default())
+}
+
+/// The chain at an entry.
+pub(crate) fn hash_at(dir: &Path, index: u64) -> Result<Option<Hash>, OpenError> {
+    let hash = |segment: &Segment| match segment.last {
+        last if last.index == index => Some(last.hash),
+        _ => segment.read(index..index + 1).ok()?.first().map(|entry| entry.hash),
+    };
+    Ok(with(dir, index)?.iter().find_map(hash))
+}
+
+/// The files that can be opened and have this entry.
+fn with(dir: &Path, index: u64) -> Result<Vec<Segment>, OpenError> {
+    let mut paths = paths(dir)?;
+    paths.retain(|path| {
+        range_in_name(path).is_some_and(|(first, last)| (first..=last).contains(&index))
+    });
+    Ok(paths.iter().filter_map(|path| Segment::open(path).ok()).collect())
+}

@@ -1,0 +1,284 @@
+//! One closed segment: written in one transaction under a temporary name, synced, then renamed. A
+//! file under the final name is complete and never changes, so a reader may open it beside a live
+//! master.
+
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use redb::{Database, ReadTransaction, ReadableDatabase};
+
+use super::block::{self, BLOCKS};
+use super::subjects::{self, Index};
+
+use crate::storage::corruption::{check_pages, guard, open_copy};
+use crate::storage::identity::{private, rename_durably};
+use crate::storage::store::{check_format, format_of, read_entries};
+use crate::types::chain::Hash;
+use crate::types::entry::{Entry, EntryError};
+use crate::types::error::{OpenError, ReadError};
+use crate::types::format::{FORMAT, META, Mark, PACKED_FORMAT, check, key};
+use crate::types::subject::{Subject, Subjects};
+
+/// How many entries are read at a time.
+const READ_AHEAD: u64 = 4096;
+/// Of pages of one file; the system keeps them, too.
+const CACHE_BYTES: usize = 1 << 20;
+
+/// What is known of a segment without reading its entries.
+#[derive(Clone, Debug)]
+pub(crate) struct Segment {
+    pub(crate) path: PathBuf,
+    pub(crate) first: u64,
+    pub(crate) last: Mark,
+    /// The hash its first entry is chained to.
+    pub(crate) base: Hash,
+    /// When it was closed, since 1970.
+    pub(crate) closed_at: Duration,
+    pub(crate) bytes: u64,
+    /// Its subjects, if they are kept at hand.
+    pub(crate) index: Option<Index>,
+    /// Where a copy of the file may lie once its master has let go of it.
+    pub(crate) archives: Arc<[PathBuf]>,
+}
+
+impl Segment {
+    /// Reads the marks of the segment at `path`.
+    pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
+        guard(path, || Self::open_unguarded(path, false))
+    }
+
+    /// The same, and keeps its file open for questions about subjects.
+    pub(crate) fn open_indexed(path: &Path) -> Result<Self, OpenError> {
+        guard(path, || Self::open_unguarded(path, true))
+    }
+
+    fn open_unguarded(path: &Path, is_indexed: bool) -> Result<Self, OpenError> {
+        let (first, last) = range_in_name(path)
+            .ok_or_else(|| OpenError::damaged(path, "its name has no range of indexes"))?;
+        let bytes = fs::metadata(path).map_err(OpenError::io(path))?.len();
+        let transaction = Arc::new(begin_read(path)?);
+        check_format(&transaction, path, &[PACKED_FORMAT, FORMAT])?;
+        let read = || -> Result<_, redb::Error> {
+            let meta = transaction.open_table(META)?;
+            let get = |name| -> Result<Vec<u8>, redb::Error> {
+                Ok(meta.get(name)?.map(|value| value.value().to_vec()).unwrap_or_default())
+            };
+            let marks = (get(key::BASE)?, get(key::LAST)?, get(key::CLOSED_AT_MS)?);
+            Ok((marks, get(key::CHECK)?))
+        };
+        let ((base, mark, closed_at_ms), found) = read().map_err(OpenError::redb(path))?;
+        if !found.is_empty() && found != check([&base, &mark, &closed_at_ms]) {
+            return Err(OpenError::damaged(path, "its marks do not fit their check"));
+        }
+        // one that is damaged is found to be so when somebody asks
+        let index = is_indexed.then(|| Index::open(transaction, first).ok()).flatten().flatten();
+        let parse = || {
+            let closed_at_ms = u64::from_le_bytes(closed_at_ms.as_slice().try_into().ok()?);
+            let mark = Mark::decode(&mark).filter(|mark| mark.index == last)?;
+            Some(Self {
+                path: path.to_path_buf(),
+                first,
+                last: mark,
+                base: Hash(base.as_slice().try_into().ok()?),
+                closed_at: Duration::from_millis(closed_at_ms),
+                bytes,
+                index,
+                archives: Arc::default(),
+            })
+        };
+        parse().ok_or_else(|| OpenError::damaged(path, "its marks are malformed"))
+    }
+
+    /// Writes `entries`, which are chained to `base`, durably.
+    pub(crate) fn create(
+        dir: &Path,
+        base: Hash,
+        entries: &[Entry],
+        subjects: Subjects,
+    ) -> Result<Self, OpenError> {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+            return Err(OpenError::damaged(dir, "an empty segment was asked for"));
+        };
+        let path = super::path(dir, first.index, last.index);
+        let temporary = path.with_extension("tmp");
+        remove_if_there(&temporary).map_err(OpenError::io(&temporary))?;
+        let written = write(&temporary, base, entries, last, subjects);
+        // redb does not say whether what it writes at the end has reached the file
+        let is_whole = |()| match begin_read(&temporary) {
+            Ok(_) => Ok(()),
+            Err(_) => Err(OpenError::damaged(&temporary, "the disk has not taken all of it")),
+        };
+        written.map_err(OpenError::redb(&temporary)).and_then(is_whole).inspect_err(|_| {
+            // a disk that is full needs the room; what cannot be removed now is overwritten later
+            let _ = fs::remove_file(&temporary);
+        })?;
+        File::open(&temporary)
+            .and_then(|file| file.sync_all())
+            .and_then(|()| rename_durably(&temporary, &path))
+            .map_err(OpenError::io(&path))?;
+        Self::open(&path)
+    }
+
+    pub(crate) fn contains(&self, index: u64) -> bool {
+        (self.first..=self.last.index).contains(&index)
+    }
+
+    /// Entries of `range` that lie here, checked against the chain from both sides.
+    pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
+        let range = range.start.max(self.first)..range.end.min(self.last.index + 1);
+        let read = || {
+            let transaction = self.begin_read()?;
+            match format_of(&transaction, &self.path)? {
+                PACKED_FORMAT => block::read(&transaction, &self.path, range.clone()),
+                _ => read_entries(&transaction, &self.path, range.clone()),
+            }
+        };
+        let entries = guard(&self.path, read)?;
+        let starts = entries.first().is_some_and(|entry| entry.index == range.start);
+        let next = entries.last().filter(|_| starts).map_or(range.start, |last| last.index + 1);
+        if next < range.end {
+            return Err(ReadError::Missing { index: next, path: self.path.clone() });
+        }
+        self.check_ends(&entries)?;
+        Ok(entries)
+    }
+
+    /// The entries about `subject`; none if it has no index that was made by these rules. An index that is damaged is
+    /// an error.
+    pub(crate) fn about(
+        &self,
+        subject: Subject,
+        rules: u32,
+    ) -> Result<Option<Vec<u64>>, OpenError> {
+        let read = || -> Result<_, OpenError> {
+            let index = match &self.index {
+                Some(index) => Some(index.clone()),
+                None => self.open_index()?,
+            };
+            let found = index.map(|index| index.about(subject, rules)).transpose();
+            Ok(found.map_err(OpenError::redb(&self.path))?.flatten())
+        };
+        guard(&self.path, read)
+    }
+
+    fn open_index(&self) -> Result<Option<Index>, OpenError> {
+        Index::open(self.begin_read()?, self.first).map_err(OpenError::redb(&self.path))
+    }
+
+    /// A live master may have let go of the file since it was found.
+    fn begin_read(&self) -> Result<Arc<ReadTransaction>, OpenError> {
+        let gone = match begin_read(&self.path) {
+            Err(error) if error.is_absence() => error,
+            opened => return opened.map(Arc::new),
+        };
+        if let Some(index) = &self.index {
+            return Ok(index.file.clone());
+        }
+        self.places().find_map(|place| begin_read(&place).ok()).map(Arc::new).ok_or(gone)
+    }
+
+    /// Where the file lies, or a copy of it.
+    fn places(&self) -> impl Iterator<Item = PathBuf> + '_ {
+        let name = self.path.file_name().unwrap_or_default();
+        let copies = self.archives.iter().map(move |archive| archive.join(name));
+        std::iter::once(self.path.clone()).chain(copies)
+    }
+
+    /// Whether the file is as it was written. Names a damaged entry if that is why it is not.
+    pub(crate) fn verify_file(&self) -> Result<(), ReadError> {
+        self.check_file().or_else(|error| self.verify_entries().and(Err(error.into())))
+    }
+
+    fn check_file(&self) -> Result<(), OpenError> {
+        // one that cannot be read at all is named by whoever opens it
+        if let Some(bytes) = self.places().find_map(|place| fs::read(place).ok()) {
+            check_pages(&self.path, open_copy(&self.path, &bytes)?)?;
+        }
+        guard(&self.path, || match self.open_index()? {
+            Some(index) => index.verify().map_err(OpenError::redb(&self.path)),
+            None => Ok(()),
+        })
+    }
+
+    /// Reads everything once.
+    pub(crate) fn verify(&self) -> Result<(), ReadError> {
+        self.verify_file()?;
+        self.verify_entries()
+    }
+
+    fn verify_entries(&self) -> Result<(), ReadError> {
+        let mut next = self.first;
+        while next <= self.last.index {
+            let entries = self.read(next..next.saturating_add(READ_AHEAD))?;
+            next = entries.last().map_or(u64::MAX, |last| last.index + 1);
+        }
+        Ok(())
+    }
+
+    fn check_ends(&self, entries: &[Entry]) -> Result<(), ReadError> {
+        let damaged = |source| ReadError::Entry { path: self.path.clone(), source };
+        for entry in entries {
+            if entry.index == self.first {
+                entry.check(&self.base).map_err(damaged)?;
+            }
+            if entry.index == self.last.index && entry.hash != self.last.hash {
+                return Err(damaged(EntryError::Chain(entry.index)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// First and last index, from `history-<first>-<last>.redb`.
+pub(crate) fn range_in_name(path: &Path) -> Option<(u64, u64)> {
+    let name = path.file_name()?.to_str()?;
+    let (first, last) = name.strip_prefix("history-")?.strip_suffix(".redb")?.split_once('-')?;
+    Some((first.parse().ok()?, last.parse().ok()?))
+}
+
+fn begin_read(path: &Path) -> Result<ReadTransaction, OpenError> {
+    let database = Database::builder().set_cache_size(CACHE_BYTES).open_read_only(path);
+    let database = database.map_err(OpenError::redb(path))?;
+    database.begin_read().map_err(OpenError::redb(path))
+}
+
+fn write(
+    path: &Path,
+    base: Hash,
+    entries: &[Entry],
+    last: &Entry,
+    subjects: Subjects,
+) -> Result<(), redb::Error> {
+    let file = private().truncate(false).open(path)?;
+    let database = Database::builder().create_file(file)?;
+    let transaction = database.begin_write()?;
+    {
+        let mut table = transaction.open_table(BLOCKS)?;
+        for (first, block) in block::pack(base, entries)? {
+            table.insert(first, block.as_slice())?;
+        }
+        subjects::write(&transaction, entries, subjects)?;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX).to_le_bytes();
+        let last = last.mark().encode();
+        let mut meta = transaction.open_table(META)?;
+        meta.insert(key::FORMAT, PACKED_FORMAT.to_le_bytes().as_slice())?;
+        meta.insert(key::BASE, base.0.as_slice())?;
+        meta.insert(key::LAST, last.as_slice())?;
+        meta.insert(key::CLOSED_AT_MS, now_ms.as_slice())?;
+        meta.insert(key::CHECK, check([&base.0, &last, &now_ms]).as_slice())?;
+    }
+    transaction.commit()?;
+    Ok(())
+}
+
+fn remove_if_there(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}

@@ -1,0 +1,149 @@
+//! The checks that a tail goes through when it is opened, before anything is changed.
+
+use std::borrow::Borrow;
+
+use super::tail::{Tail, TailState};
+use crate::storage::history::{self, History, Segment};
+use crate::types::chain::Hash;
+use crate::types::entry::Entry;
+use crate::types::error::{OpenError, ReadError, Report};
+use crate::types::format::Mark;
+
+/// How many entries are read at a time.
+const READ_AHEAD: u64 = 1024;
+
+/// That the tail goes on from the closed files beside it, or from `start` if there are none, and that nothing is missing of
+/// what was committed.
+pub(super) fn check_fit(
+    tail: &Tail,
+    state: &TailState,
+    history: &History,
+    start: Option<Mark>,
+) -> Result<(), OpenError> {
+    let segments = history.segments();
+    check_same(tail, state, &segments)?;
+    check_age(tail, state, &segments)?;
+    let after = |mark: Mark| mark.index + 1;
+    let closed = history.last().or(start).map_or(0, after);
+    let end = state.entries.map_or(0, |(_, last)| after(last));
+    // not up to a snapshot that a peer sent and that was being installed
+    let committed = state.committed.map_or(0, |id| id.index + 1);
+    let next = match state.entries {
+        Some((first, _)) if first > closed => first,
+        _ if committed > closed.max(end) => committed,
+        _ => return Ok(()),
+    };
+    Err(history::lost(tail.path(), closed, next - 1))
+}
+
+/// That the log still has the entry at which a snapshot was taken, or goes on right behind it: all that is newer is there
+/// then.
+pub(super) fn check_held(
+    tail: &Tail,
+    state: &TailState,
+    history: &History,
+    at: Mark,
+) -> Result<(), OpenError> {
+    let segments = history.segments();
+    let before = match segments.first() {
+        Some(first) => first.first.checked_sub(1).map(|index| (index, first.base)),
+        None => state.base().map(|mark| (mark.index, mark.hash)),
+    };
+    let mut ends = segments.iter().map(|it| (it.last.index, it.last.hash)).chain(before);
+    let end = ends.find(|(index, _)| *index == at.index).map(|(_, hash)| hash);
+    let closed = || history.read(at.index..at.index + 1).ok()?.first().map(|entry| entry.hash);
+    let hash = match end.or_else(closed) {
+        Some(hash) => Some(hash),
+        None => hash_in(tail, at.index)?,
+    };
+    if hash == Some(at.hash) {
+        return Ok(());
+    }
+    let what = format!("it does not go on from the snapshot at entry {}", at.index);
+    Err(OpenError::damaged(tail.path(), what))
+}
+
+/// That the tail knows of all segments: what left it is noted there to be committed.
+pub(crate) fn check_age(
+    tail: &Tail,
+    state: &TailState,
+    own: &[impl Borrow<Segment>],
+) -> Result<(), OpenError> {
+    let last = state.entries.map(|(_, last)| last.index);
+    let purged = state.purged.map(|mark| mark.index);
+    let known = state.committed.map(|id| id.index).max(last).max(purged);
+    let mut own = own.iter().map(Borrow::borrow);
+    let Some(newer) = own.find(|it| Some(it.last.index) > known) else { return Ok(()) };
+    let what = format!("it is older than {}, or of another journal", newer.path.display());
+    Err(OpenError::damaged(tail.path(), what))
+}
+
+/// Reads the whole tail once, so that damage is found before anything is built on it. Gives the
+/// bytes of its entries.
+pub(super) fn check_tail(
+    tail: &Tail,
+    state: &TailState,
+    history: &History,
+) -> Result<u64, ReadError> {
+    let Some((first, last)) = state.entries else {
+        return Ok(0);
+    };
+    let (mut next, mut bytes) = (first, 0);
+    while next <= last.index {
+        let entries = tail.read(next..next.saturating_add(READ_AHEAD))?;
+        if let Some(entry) = entries.first().filter(|entry| entry.index == first)
+            && let Some(base) = base_of(first, state, history)?
+        {
+            let damaged = |source| ReadError::Entry { path: tail.path().to_path_buf(), source };
+            entry.check(&base).map_err(damaged)?;
+        }
+        let missing = || ReadError::Missing { index: next, path: tail.path().to_path_buf() };
+        next = entries.last().ok_or_else(missing)?.index + 1;
+        bytes += entries.iter().map(Entry::encoded_bytes).sum::<u64>();
+    }
+    Ok(bytes)
+}
+
+/// The hash that the first entry of the tail is chained to.
+fn base_of(first: u64, state: &TailState, history: &History) -> Result<Option<Hash>, ReadError> {
+    let Some(before) = first.checked_sub(1) else {
+        return Ok(Some(Hash::START));
+    };
+    let mut ends = [state.purged, state.closed, history.last()].into_iter().flatten();
+    if let Some(end) = ends.find(|mark| mark.index == before) {
+        return Ok(Some(end.hash));
+    }
+    Ok(history.read(before..first)?.first().map(|entry| entry.hash))
+}
+
+/// That a tail tells what the segments beside it tell, as far as it still has entries of theirs.
+pub(crate) fn check_same(
+    tail: &Tail,
+    state: &TailState,
+    own: &[impl Borrow<Segment>],
+) -> Result<(), OpenError> {
+    let (Some((first, _)), Some(committed)) = (state.entries, state.committed) else {
+        return Ok(());
+    };
+    let shared = own.iter().map(Borrow::borrow).rev().find_map(|segment| {
+        let index = segment.last.index.min(committed.index);
+        (index >= first && segment.contains(index)).then_some((segment, index))
+    });
+    let Some((segment, index)) = shared else { return Ok(()) };
+    match hash_in(tail, index)? {
+        Some(hash) if history::tells(segment, index, hash)? => Ok(()),
+        _ => {
+            let what = format!("it is of another history than {}", segment.path.display());
+            Err(OpenError::damaged(tail.path(), what))
+        }
+    }
+}
+
+/// The chain at an entry of a tail, if it is there.
+pub(crate) fn hash_in(tail: &Tail, index: u64) -> Result<Option<Hash>, OpenError> {
+    let entries = tail.read(index..index + 1).map_err(|error| match error {
+        ReadError::File(error) => error,
+        error => OpenError::damaged(tail.path(), Report(&error).to_string()),
+    })?;
+    Ok(entries.first().map(|entry| entry.hash))
+}

@@ -1,0 +1,70 @@
+//! Closing the oldest entries of the tail into a segment.
+
+use std::io;
+use std::ops::Range;
+use std::sync::PoisonError;
+
+use super::log::LogStore;
+use crate::types::entry::Entry;
+use crate::types::error::ReadError;
+use crate::types::format::Mark;
+use crate::types::raft::log_id;
+
+/// How many entries leave the tail in one transaction: 20 ms of the writer's time.
+const TRIM_ENTRIES: usize = 10_000;
+
+impl LogStore {
+    /// Closes the oldest entries of the tail, none after `end`, into a segment of about `limit` bytes. `false` when there
+    /// are less than `enough` bytes of them.
+    pub(crate) async fn close(&self, end: u64, limit: u64, enough: u64) -> io::Result<bool> {
+        let store = self.clone();
+        let close = tokio::task::spawn_blocking(move || store.close_some(end, limit, enough));
+        let Some((ends, bytes)) = close.await.map_err(io::Error::other)?? else {
+            return Ok(false);
+        };
+        for end in ends {
+            self.trim(end).await?;
+        }
+        self.left_tail(bytes);
+        Ok(true)
+    }
+
+    /// Up to where entries may leave the tail, one step after another, and how many bytes all of them take there.
+    fn close_some(
+        &self,
+        end: u64,
+        limit: u64,
+        enough: u64,
+    ) -> io::Result<Option<(Vec<Mark>, u64)>> {
+        // each closes what follows the segment of the one before
+        let _one = self.0.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some((base, first)) = self.tail_start() else { return Ok(None) };
+        let (entries, bytes) = take(first..end.saturating_add(1), limit, |it| self.read_disk(it))?;
+        let Some(last) = entries.last().filter(|_| bytes >= enough) else { return Ok(None) };
+        self.history().close(base, &entries).map_err(io::Error::other)?;
+        self.note_committed(log_id(last.term, last.index));
+        let steps = entries.chunks(TRIM_ENTRIES).filter_map(<[Entry]>::last);
+        Ok(Some((steps.map(Entry::mark).collect(), bytes)))
+    }
+}
+
+/// The first entries of `range`, until `limit` bytes are reached.
+fn take(
+    range: Range<u64>,
+    limit: u64,
+    read: impl Fn(Range<u64>) -> Result<Vec<Entry>, ReadError>,
+) -> Result<(Vec<Entry>, u64), ReadError> {
+    let (mut entries, mut bytes, mut next) = (Vec::new(), 0, range.start);
+    while next < range.end && bytes < limit {
+        let found = read(next..range.end)?;
+        let Some(last) = found.last() else { break };
+        next = last.index + 1;
+        for entry in found {
+            if bytes < limit {
+                bytes += entry.encoded_bytes();
+                entries.push(entry);
+            }
+        }
+    }
+    Ok((entries, bytes))
+}

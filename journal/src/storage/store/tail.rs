@@ -1,0 +1,338 @@
+//! The one file that changes while the journal runs: the newest entries, the vote, and how far the
+//! journal is committed and purged.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use redb::{
+    Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable, StorageError,
+    WriteTransaction,
+};
+
+use super::written::{self, noted_at, noted_in};
+use crate::storage::corruption::{check_pages, guard, open_copy};
+use crate::storage::identity::{private, rename_durably};
+use crate::types::chain::Hash;
+use crate::types::entry::Entry;
+use crate::types::error::{OpenError, ReadError};
+use crate::types::format::{ENTRIES, FORMAT, META, Mark, decode_log_id, key};
+use crate::types::raft::{LogId, Vote};
+
+/// Name of the file in the data directory.
+pub(crate) const TAIL: &str = "tail.redb";
+/// Whoever copies the tail of a live master holds the lock of this file meanwhile.
+pub(crate) const READERS: &str = "readers";
+/// redb's own page cache; the entries that matter are in [`Cache`](super::cache::Cache).
+const PAGE_CACHE_BYTES: usize = 16 << 20;
+
+/// Where the tail lies: a real disk, or one that fails on purpose.
+pub trait Disk: Send + Sync + 'static {
+    /// Opens the database at `path`, making it when it does not exist.
+    ///
+    /// # Errors
+    /// Those of redb.
+    fn open(&self, path: &Path) -> Result<Database, DatabaseError>;
+}
+
+/// The file system.
+#[derive(Clone, Copy, Debug)]
+pub struct RealDisk;
+
+impl Disk for RealDisk {
+    fn open(&self, path: &Path) -> Result<Database, DatabaseError> {
+        let file = private().truncate(false).open(path).map_err(StorageError::from)?;
+        Database::builder().set_cache_size(PAGE_CACHE_BYTES).create_file(file)
+    }
+}
+
+/// The open tail.
+#[derive(Clone, Debug)]
+pub(crate) struct Tail {
+    path: PathBuf,
+    database: Arc<Closing>,
+}
+
+/// Closes the database when it is dropped. That writes, and may panic when the file is damaged,
+/// which is no reason to end whoever happens to be the last to hold it.
+#[derive(Debug)]
+struct Closing {
+    database: Option<Database>,
+    is_copy: bool,
+}
+
+impl Closing {
+    fn get(&self) -> Result<&Database, redb::Error> {
+        self.database.as_ref().ok_or(redb::Error::DatabaseClosed)
+    }
+}
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        let database = self.database.take();
+        let is_closed = catch_unwind(AssertUnwindSafe(|| drop(database))).is_ok();
+        // of a copy nothing is lost
+        if !is_closed && !self.is_copy {
+            tracing::error!("the tail of the journal could not be closed: it is damaged");
+        }
+    }
+}
+
+/// What the tail says about the journal when it is opened.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TailState {
+    pub(crate) vote: Option<Vote>,
+    pub(crate) committed: Option<LogId>,
+    pub(crate) purged: Option<Mark>,
+    /// The last entry that left it for a segment; none in one that a version without this mark wrote last.
+    pub(crate) closed: Option<Mark>,
+    /// First entry in the file, and mark of the last.
+    pub(crate) entries: Option<(u64, Mark)>,
+    /// Incarnation of the member that it belongs to, if it says so.
+    pub(crate) incarnation: Option<String>,
+    /// Number of the write that it is as of.
+    pub(crate) write: u64,
+}
+
+/// What a master's operator can do about a tail that cannot be read.
+const REMEDY: &str = "It keeps the newest entries and the votes of this member: put back a copy made after this member \
+                      was stopped, or replace this member by one with an empty directory";
+
+impl TailState {
+    /// What its first entry is chained to, as far as it knows.
+    pub(crate) fn base(&self) -> Option<Mark> {
+        [self.purged, self.closed].into_iter().flatten().max_by_key(|mark| mark.index)
+    }
+}
+
+impl Tail {
+    /// Opens the tail in `dir`. It must be there: a member that goes on without the tail it had has
+    /// forgotten what it acknowledged and whom it voted for, and what was committed gets lost.
+    pub(crate) fn open(dir: &Path, disk: &dyn Disk) -> Result<(Self, TailState), OpenError> {
+        let path = dir.join(TAIL);
+        if !path.try_exists().map_err(OpenError::io(&path))? {
+            return Err(OpenError::TailLost(dir.to_path_buf()));
+        }
+        let noted = noted_at(&path).map_err(OpenError::io(&path))?;
+        let open = || {
+            let database = disk.open(&path).map_err(OpenError::redb(&path))?;
+            Self::opened(&path, Closing { database: Some(database), is_copy: false }, noted)
+        };
+        guard(&path, open).map_err(with_remedy)
+    }
+
+    /// Makes the tail in the directory of a member that has promised nothing yet, unless it is there.
+    /// It appears under its name only when it is complete.
+    pub(crate) fn make(dir: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
+        let path = dir.join(TAIL);
+        if path.try_exists().map_err(OpenError::io(&path))? {
+            return Ok(());
+        }
+        create(&path, disk)
+    }
+
+    /// Opens a copy of a tail in memory; `path` is where it was copied from.
+    pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<(Self, TailState), OpenError> {
+        let database = Closing { database: Some(open_copy(path, bytes)?), is_copy: true };
+        guard(path, || Self::opened(path, database, noted_in(bytes)))
+    }
+
+    /// `noted` is the newest write that is known to have been complete.
+    fn opened(
+        path: &Path,
+        database: Closing,
+        noted: Option<u64>,
+    ) -> Result<(Self, TailState), OpenError> {
+        let tail = Self { path: path.to_path_buf(), database: Arc::new(database) };
+        let state = tail.state()?;
+        if noted.is_some_and(|noted| noted > state.write) {
+            let after = state.entries.map(|(_, last)| format!(" after entry {},", last.index));
+            let after = after.unwrap_or_default();
+            let what =
+                format!("what was written last,{after} had reached the disk and cannot be read");
+            return Err(OpenError::damaged(&tail.path, what));
+        }
+        Ok((tail, state))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn begin_write(&self) -> Result<WriteTransaction, redb::Error> {
+        Ok(self.database.get()?.begin_write()?)
+    }
+
+    pub(crate) fn begin_read(&self) -> Result<ReadTransaction, OpenError> {
+        let begin = || -> Result<_, redb::Error> { Ok(self.database.get()?.begin_read()?) };
+        begin().map_err(OpenError::redb(&self.path))
+    }
+
+    /// Entries of `range`, checked against the chain. Stops at the first that is not there.
+    pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
+        guard(&self.path, || {
+            let transaction = self.begin_read()?;
+            read_entries(&transaction, &self.path, range)
+        })
+    }
+
+    /// Ends a copy that nobody else holds, and says whether all of it is as it was written: what entries do not need may be
+    /// damaged, too, and its master needs that.
+    pub(crate) fn check(self) -> Result<(), OpenError> {
+        let copy = Arc::into_inner(self.database).and_then(|mut it| it.database.take());
+        copy.map_or(Ok(()), |copy| check_pages(&self.path, copy))
+    }
+
+    /// Writes one entry anew, durably.
+    pub(crate) fn replace(&self, entry: &Entry) -> Result<(), OpenError> {
+        let write = || -> Result<(), redb::Error> {
+            let transaction = self.begin_write()?;
+            transaction.open_table(ENTRIES)?.insert(entry.index, entry.encode().as_slice())?;
+            transaction.commit()?;
+            Ok(())
+        };
+        write().map_err(OpenError::redb(&self.path))
+    }
+
+    fn state(&self) -> Result<TailState, OpenError> {
+        let transaction = self.begin_read()?;
+        read_state(&transaction, &self.path)
+    }
+}
+
+/// Says beside what is wrong with the tail what its operator can do.
+pub(super) fn with_remedy(error: OpenError) -> OpenError {
+    match error {
+        OpenError::Damaged { path, what } if path.ends_with(TAIL) => {
+            OpenError::Damaged { path, what: format!("{what}. {REMEDY}") }
+        }
+        error => error,
+    }
+}
+
+fn create(path: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
+    let temporary = path.with_extension("tmp");
+    match fs::remove_file(&temporary) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(OpenError::io(&temporary)(error));
+        }
+        _ => {}
+    }
+    written::forget(path).map_err(OpenError::io(path))?;
+    let database = disk.open(&temporary).map_err(OpenError::redb(&temporary))?;
+    let write = || -> Result<(), redb::Error> {
+        let transaction = database.begin_write()?;
+        transaction.open_table(ENTRIES)?;
+        transaction.open_table(META)?.insert(key::FORMAT, FORMAT.to_le_bytes().as_slice())?;
+        transaction.commit()?;
+        Ok(())
+    };
+    write().map_err(OpenError::redb(&temporary))?;
+    drop(database);
+    rename_durably(&temporary, path).map_err(OpenError::io(path))
+}
+
+/// Reads the marks of a tail; also used on a copy of a live one.
+pub(crate) fn read_state(
+    transaction: &ReadTransaction,
+    path: &Path,
+) -> Result<TailState, OpenError> {
+    check_format(transaction, path, &[FORMAT])?;
+    let read = || -> Result<_, redb::Error> {
+        let mut meta = BTreeMap::new();
+        for mark in transaction.open_table(META)?.iter()? {
+            let (name, value) = mark?;
+            meta.insert(name.value().to_owned(), value.value().to_vec());
+        }
+        let entries = transaction.open_table(ENTRIES)?;
+        let first = entries.first()?.map(|(first, _)| first.value());
+        let last = entries.last()?.map(|(last, record)| (last.value(), record.value().to_vec()));
+        Ok((meta, first.zip(last)))
+    };
+    let (meta, ends) = read().map_err(OpenError::redb(path))?;
+    let entries = ends.map(|(first, (last, record))| {
+        let last = Entry::decode(last, &record.into());
+        last.map(|last| (first, last.mark()))
+    });
+    let malformed = |name| OpenError::damaged(path, format!("its mark '{name}' is malformed"));
+    let mark = |name| {
+        let bytes = meta.get(name);
+        bytes.map(|it| Mark::decode(it).ok_or_else(|| malformed(name))).transpose()
+    };
+    let vote = meta.get(key::VOTE).map(|it| rmp_serde::from_slice(it)).transpose();
+    let committed = meta.get(key::COMMITTED);
+    let committed = committed.map(|it| decode_log_id(it).ok_or_else(|| malformed(key::COMMITTED)));
+    let member = meta.get(key::MEMBER).map(|it| String::from_utf8_lossy(it).into_owned());
+    // there is none in a tail that was just made, or by a version without such numbers
+    let write = meta.get(key::WRITE).and_then(|it| it.as_slice().try_into().ok());
+    Ok(TailState {
+        vote: vote.map_err(|_| malformed(key::VOTE))?,
+        committed: committed.transpose()?,
+        purged: mark(key::PURGED)?,
+        closed: mark(key::CLOSED)?,
+        entries: entries
+            .transpose()
+            .map_err(|error| OpenError::damaged(path, error.to_string()))?,
+        incarnation: member,
+        write: write.map_or(0, u64::from_le_bytes),
+    })
+}
+
+/// Refuses a file of a format that is none of `readable`, newest first, by name.
+pub(crate) fn check_format(
+    transaction: &ReadTransaction,
+    path: &Path,
+    readable: &[u32],
+) -> Result<(), OpenError> {
+    let found = format_of(transaction, path)?;
+    let expected = readable.first().copied().unwrap_or_default();
+    if readable.contains(&found) {
+        return Ok(());
+    }
+    Err(OpenError::Format { path: path.to_path_buf(), found, expected })
+}
+
+/// The format that a file says it has.
+pub(crate) fn format_of(transaction: &ReadTransaction, path: &Path) -> Result<u32, OpenError> {
+    let read = || -> Result<Option<Vec<u8>>, redb::Error> {
+        let meta = transaction.open_table(META)?;
+        Ok(meta.get(key::FORMAT)?.map(|value| value.value().to_vec()))
+    };
+    let format = read().map_err(OpenError::redb(path))?;
+    let format = format.and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);
+    format.ok_or_else(|| OpenError::damaged(path, "it has no format number"))
+}
+
+/// Entries of `range` from any file with an entries table, checked against one another and against
+/// the entry before, when that lies in the same file.
+pub(crate) fn read_entries(
+    transaction: &ReadTransaction,
+    path: &Path,
+    range: Range<u64>,
+) -> Result<Vec<Entry>, ReadError> {
+    let damaged = |source| ReadError::Entry { path: path.to_path_buf(), source };
+    let redb = |error: redb::StorageError| ReadError::File(OpenError::redb(path)(error));
+    let table = transaction.open_table(ENTRIES).map_err(|error| OpenError::redb(path)(error))?;
+    let mut previous: Option<(u64, Hash)> = None;
+    let mut entries = Vec::new();
+    for item in table.range(range.start.saturating_sub(1)..range.end).map_err(redb)? {
+        let (index, record) = item.map_err(redb)?;
+        let record = Bytes::copy_from_slice(record.value());
+        let entry = Entry::decode(index.value(), &record).map_err(damaged)?;
+        if let Some((index, hash)) = previous {
+            if index + 1 != entry.index {
+                return Err(ReadError::Missing { index: index + 1, path: path.to_path_buf() });
+            }
+            entry.check(&hash).map_err(damaged)?;
+        }
+        previous = Some((entry.index, entry.hash));
+        if entry.index >= range.start {
+            entries.push(entry);
+        }
+    }
+    Ok(entries)
+}

@@ -1,0 +1,120 @@
+//! How openraft is configured here: the types it is built from, and short names for its own.
+
+use std::fmt;
+
+use bytes::Bytes;
+use openraft::alias;
+use openraft::impls::leader_id_std::LeaderId;
+use openraft::raft::responder::Responder;
+use openraft::vote::RaftLeaderId;
+use serde::{Deserialize, Serialize};
+
+use crate::raft::replica::Replica;
+use crate::types::gate::Ticket;
+use crate::types::member::Member;
+
+/// The type configuration of openraft.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TypeConfig;
+
+impl openraft::RaftTypeConfig for TypeConfig {
+    type D = Payload;
+    type R = Applied;
+    type NodeId = u64;
+    type Node = Member;
+    type Term = u64;
+    // standard Raft: one leader per term, so that a term alone names a leader
+    type LeaderId = LeaderId<u64, u64>;
+    type Vote = openraft::impls::Vote<Self::LeaderId>;
+    type Payload = openraft::EntryPayload<Self::D, Self::NodeId, Self::Node>;
+    type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
+    type AsyncRuntime = openraft::impls::TokioRuntime;
+    type Responder<T>
+        = Responding<T>
+    where
+        T: Send + 'static;
+    type Batch<T>
+        = openraft::impls::InlineBatch<T>
+    where
+        T: Send + 'static;
+    type ErrorSource = openraft::impls::BoxedErrorSource;
+}
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, Replica>;
+pub(crate) type RaftEntry = alias::EntryOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
+pub(crate) type RaftMembership = openraft::Membership<u64, Member>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+
+/// What one entry carries.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Bytes", into = "Bytes")]
+pub(crate) struct Payload {
+    pub(crate) bytes: Bytes,
+    /// Only at the leader, and only until the entry is in its log.
+    pub(crate) ticket: Option<Ticket>,
+}
+
+impl From<Bytes> for Payload {
+    fn from(bytes: Bytes) -> Self {
+        Self { bytes, ticket: None }
+    }
+}
+
+impl From<Payload> for Bytes {
+    fn from(payload: Payload) -> Self {
+        payload.bytes
+    }
+}
+
+impl fmt::Debug for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.bytes.len())
+    }
+}
+
+impl fmt::Display for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+/// The answer to an applied entry. Effects come from the machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Applied {
+    /// The entry was left blank, because one before it was refused.
+    pub(crate) blank: bool,
+}
+
+impl fmt::Display for Applied {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.blank { "left blank" } else { "applied" })
+    }
+}
+
+/// Gives the result of a write to a closure instead of a channel of its own.
+pub(crate) struct Responding<T>(Box<dyn FnOnce(T) + Send>);
+
+impl<T> Responding<T> {
+    pub(crate) fn new(done: impl FnOnce(T) + Send + 'static) -> Self {
+        Self(Box::new(done))
+    }
+}
+
+impl<T: Send + 'static> Responder<TypeConfig, T> for Responding<T> {
+    fn on_complete(self, result: T) {
+        (self.0)(result);
+    }
+}
+
+/// The log id of `index` in `term`.
+pub(crate) fn log_id(term: u64, index: u64) -> LogId {
+    LogId::new_term_index(term, index)
+}
+
+/// The term of a log id.
+pub(crate) fn term_of(log_id: &LogId) -> u64 {
+    **log_id.committed_leader_id()
+}

@@ -1,0 +1,51 @@
+//! `/explain`: why a framework is offered what it is (gaps 31). Ours; Mesos has nothing like it.
+
+use std::sync::Arc;
+
+use http::Response;
+use http::request::Parts;
+use replay::WhyNot;
+use statemachine::Context;
+
+use crate::config::clock;
+use crate::config::quantities;
+use crate::frontends::http::body::{ApiError, Body, json};
+use crate::frontends::http::route::parameter;
+use crate::frontends::http::{caller, read};
+use crate::service::master::Master;
+use crate::views::json::to_vec;
+
+/// Answers `framework_id`, and `role`, `agent_id` and `needs` (`cpus:4;mem:1024`) if they are given.
+pub(crate) async fn answer(
+    master: &Arc<Master>,
+    parts: &Parts,
+) -> Result<Response<Body>, ApiError> {
+    let seen = read::seen(master, parts).await?;
+    // others' shares decide who is offered what
+    caller::rights(master, parts).check_all().map_err(ApiError::Forbidden)?;
+    let asked = seen.clone();
+    let query = parts.uri.query().unwrap_or_default();
+    let why_not = asked_in(query).map_err(ApiError::BadRequest)?;
+    let question = why_not.question(seen.state(), &format!("at index {}", seen.index()));
+    let question = question.map_err(|unknown| ApiError::BadRequest(unknown.to_string()))?;
+    let settings = Arc::new(master.config.settings());
+    // a cycle over the whole cluster takes a while
+    let subject = format!("/explain?{query} at {}", seen.index());
+    let write = move || {
+        let context = Context { now: clock::wall(), seed: 0, principal: None, settings };
+        to_vec(&replay::explain(asked.state(), &context, &question))
+    };
+    Ok(seen.mark(json(read::text(master, subject, write).await?)))
+}
+
+fn asked_in(query: &str) -> Result<WhyNot, String> {
+    let framework = parameter(query, "framework_id")
+        .ok_or("explaining needs 'framework_id', as in /explain?framework_id=…")?;
+    let needs = quantities(parameter(query, "needs").as_deref().unwrap_or_default());
+    Ok(WhyNot {
+        framework,
+        role: parameter(query, "role"),
+        agent: parameter(query, "agent_id"),
+        needs: needs.map_err(|error| format!("needs: {error}"))?,
+    })
+}

@@ -1,0 +1,29 @@
+//! `/metrics` for Prometheus: the same numbers under names that it can hold.
+
+use std::sync::Arc;
+
+use http::Response;
+use http::request::Parts;
+use protocol::access::Action;
+
+use statemachine::State;
+
+use crate::auth::Rights;
+use crate::frontends::http::body::{ApiError, Body, whole};
+use crate::frontends::http::{caller, read};
+use crate::service::master::Master;
+use crate::service::metrics;
+
+/// Answers with the metrics of this master, leader or not.
+pub(crate) async fn answer(
+    master: &Arc<Master>,
+    parts: &Parts,
+) -> Result<Response<Body>, ApiError> {
+    let rights = caller::rights(master, parts);
+    rights.check(Action::GetEndpoints, Some("/metrics")).map_err(ApiError::Forbidden)?;
+    let write = |master: &Master, _: &State, rights: &Rights| {
+        Some(metrics::snapshot(master, rights).prometheus().into())
+    };
+    let (_, text) = read::view(master, rights, "metrics for Prometheus", write).await?;
+    Ok(whole("text/plain; version=0.0.4; charset=utf-8", text.unwrap_or_default()))
+}

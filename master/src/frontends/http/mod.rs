@@ -1,0 +1,105 @@
+//! The HTTP API: wire to command, and nothing else.
+
+pub(crate) mod body;
+pub(crate) mod caller;
+pub(crate) mod change;
+mod compress;
+pub(crate) mod leader;
+pub(crate) mod outcome;
+pub(crate) mod read;
+pub(crate) mod route;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
+use http::request::Parts;
+use http::{Method, Request, Response};
+use hyper::body::{Body as _, Incoming};
+
+use body::{ApiError, BodyError, collect};
+pub(crate) use body::{Body, boxed};
+pub(crate) use caller::Peer;
+use caller::Proven;
+use route::Route;
+
+use crate::frontends::classic;
+use crate::frontends::classic::files;
+use crate::frontends::extensions::events;
+use crate::frontends::extensions::explain;
+use crate::frontends::extensions::held;
+use crate::frontends::extensions::prometheus;
+use crate::frontends::v1::operator;
+use crate::frontends::v1::scheduler;
+use crate::service::master::Master;
+
+/// Answers one HTTP request.
+pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> Response<Body> {
+    let (mut parts, incoming) = request.into_parts();
+    let is_head = parts.method == Method::HEAD;
+    let body = match collect(incoming, &parts.headers).await {
+        Ok(body) => body,
+        Err(error) => return error.into_response(),
+    };
+    master.counters.count("http_requests");
+    let _answering = master.counters.requests.enter();
+    let mut answered =
+        dispatch(&master, &mut parts, body).await.unwrap_or_else(ApiError::into_response);
+    read::mark_now(&master, &mut answered);
+    let mut answered = compress::compress(&master, &parts.headers, answered).await;
+    if is_head {
+        behead(&mut answered);
+    }
+    answered
+}
+
+/// Leaves the head of an answer, which says how long the body would be.
+fn behead(answer: &mut Response<Body>) {
+    if let Some(length) = answer.body().size_hint().exact() {
+        answer.headers_mut().insert(CONTENT_LENGTH, length.into());
+    }
+    *answer.body_mut() = body::empty();
+}
+
+async fn dispatch(
+    master: &Arc<Master>,
+    parts: &mut Parts,
+    body: Bytes,
+) -> Result<Response<Body>, ApiError> {
+    let Some(route) = Route::find(parts.uri.path()) else {
+        return Err(ApiError::NotFound);
+    };
+    if let Some(realm) = route.realm(&parts.method)
+        && let Some(principal) = master.access.authenticate(realm, &parts.headers)?
+    {
+        parts.extensions.insert(Proven(principal));
+    }
+    let parts = &*parts;
+    match route {
+        Route::Scheduler => scheduler::answer(master, parts, body).await,
+        // schedulers call most often: they do not pay for the room that others need
+        Route::Operator => Box::pin(operator::answer(master, parts, body)).await,
+        Route::Held => Box::pin(held::answer(master, parts, &body)).await,
+        Route::Explain => explain::answer(master, parts).await,
+        Route::Prometheus => prometheus::answer(master, parts).await,
+        Route::Events => events::answer(master, parts).await,
+        Route::Files(endpoint) => files::answer(master, endpoint, parts).await,
+        Route::Classic(endpoint) => Box::pin(classic::answer(master, endpoint, parts, &body)).await,
+    }
+}
+
+impl From<BodyError> for ApiError {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::TooLarge => Self::TooLarge,
+            BodyError::TooSlow => Self::TooSlow,
+            BodyError::Broken(what) => Self::BadRequest(what),
+        }
+    }
+}
+
+impl BodyError {
+    fn into_response(self) -> Response<Body> {
+        ApiError::from(self).into_response()
+    }
+}

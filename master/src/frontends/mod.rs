@@ -1,0 +1,9 @@
+//! Network front ends, which translate requests into service calls.
+
+pub(crate) mod agents;
+pub(crate) mod classic;
+pub(crate) mod extensions;
+pub(crate) mod http;
+#[cfg(test)]
+mod tests;
+pub(crate) mod v1;

@@ -1,0 +1,266 @@
+//! Quotas of roles: `GET_QUOTA`, `UPDATE_QUOTA`, the older `SET_QUOTA` and `REMOVE_QUOTA`, and `/quota`
+//! (semantics 185 to 188, 293).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::request::Parts;
+use http::{Method, Response, StatusCode};
+use protocol::access::Action;
+use protocol::v1::master::Call;
+use protocol::v1::master::call::{Type, UpdateQuota};
+use protocol::v1::quota::{QuotaConfig, QuotaInfo, QuotaRequest, QuotaStatus};
+use protocol::v1::{Resource, value};
+use protocol::{resource, role};
+use statemachine::quota::{Amounts, Before, Quota, SetQuotas};
+use statemachine::resources::{Name, Scalar};
+use statemachine::{Rejection, Role, State};
+
+use crate::auth::Rights;
+use crate::frontends::http::body::{ApiError, Body, json, status};
+use crate::frontends::http::change::{Change, tagged};
+use crate::frontends::http::route::decode;
+use crate::frontends::http::{caller, read};
+use crate::service::master::Master;
+
+/// The most that can be named of what is not counted in MB (semantics 186).
+const AMOUNT_MAX: f64 = 1e12;
+
+/// The quotas that operators have set: `infos` with the guarantees, for older clients.
+pub(crate) fn status_of(state: &State, rights: &Rights) -> QuotaStatus {
+    let quotas = || {
+        let all = state.quotas.iter();
+        all.filter(|(role, _)| rights.may(Action::GetQuotas, Some(role)))
+    };
+    let guarantees = |quota: &Quota| quota.guarantees.iter().map(write_resource).collect();
+    let infos = quotas().map(|(role, quota)| QuotaInfo {
+        role: Some(role.to_string()),
+        principal: None,
+        guarantee: guarantees(quota),
+    });
+    let configs = quotas().map(|(role, quota)| QuotaConfig {
+        role: role.to_string(),
+        guarantees: write_amounts(&quota.guarantees),
+        limits: write_amounts(&quota.limits),
+    });
+    QuotaStatus { infos: infos.collect(), configs: configs.collect() }
+}
+
+/// Carries out a call that changes quotas.
+pub(crate) async fn answer(
+    master: &Master,
+    change: &Change,
+    call: Call,
+) -> Result<Response<Body>, ApiError> {
+    if call.r#type == Some(Type::SetQuota as i32) {
+        return set(master, change, &call.set_quota.unwrap_or_default().quota_request).await;
+    }
+    if call.r#type == Some(Type::RemoveQuota as i32) {
+        return remove(master, change, &call.remove_quota.unwrap_or_default().role).await;
+    }
+    let command = command(&call.update_quota.unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    match ask(master, change, command).await? {
+        Err(Rejection::Conflict(text)) => Err(ApiError::BadRequest(text.to_string())),
+        answered => answered.map(|()| status(StatusCode::OK)).map_err(ApiError::from),
+    }
+}
+
+/// What an `UPDATE_QUOTA` asks for, or what is wrong with it.
+pub(crate) fn command(update: &UpdateQuota) -> Result<SetQuotas, String> {
+    let quotas: Vec<(Role, Quota)> =
+        update.quota_configs.iter().map(read_config).collect::<Result<_, _>>()?;
+    let mut roles = BTreeSet::new();
+    if let Some((role, _)) = quotas.iter().find(|(role, _)| !roles.insert(role)) {
+        return Err(format!("UPDATE_QUOTA names role '{role}' twice"));
+    }
+    Ok(SetQuotas { quotas, force: update.force.unwrap_or(false), before: Before::Any })
+}
+
+async fn ask(
+    master: &Master,
+    change: &Change,
+    command: SetQuotas,
+) -> Result<Result<(), Rejection>, ApiError> {
+    for (role, _) in &command.quotas {
+        change.check(Action::UpdateQuotas, Some(role))?;
+    }
+    Ok(change.ask(master, command).await?.map(|_| ()))
+}
+
+/// What is guaranteed is the limit as well (semantics 188).
+async fn set(
+    master: &Master,
+    change: &Change,
+    request: &QuotaRequest,
+) -> Result<Response<Body>, ApiError> {
+    let quota = read_request(request).map_err(ApiError::BadRequest)?;
+    let force = request.force.unwrap_or(false);
+    ask(master, change, SetQuotas { quotas: vec![quota], force, before: Before::None }).await??;
+    Ok(status(StatusCode::OK))
+}
+
+async fn remove(master: &Master, change: &Change, role: &str) -> Result<Response<Body>, ApiError> {
+    let role = read_role(role).map_err(ApiError::BadRequest)?;
+    let quotas = vec![(role, Quota::default())];
+    ask(master, change, SetQuotas { quotas, force: true, before: Before::Some }).await??;
+    Ok(status(StatusCode::OK))
+}
+
+/// `GET /quota`, `POST /quota` with a `QuotaRequest` and `DELETE /quota/ROLE`.
+pub(crate) async fn classic(
+    master: &Master,
+    parts: &Parts,
+    body: &[u8],
+) -> Result<Response<Body>, ApiError> {
+    match parts.method {
+        Method::GET => {
+            let seen = read::seen(master, parts).await?;
+            let rights = caller::rights(master, parts);
+            let answer = json(protocol::json::to_vec(&status_of(seen.state(), &rights)));
+            Ok(tagged(seen.mark(answer), &seen.state().quotas_tag()))
+        }
+        Method::POST => {
+            let change = Change::read(master, parts, body)?;
+            let request: QuotaRequest = protocol::json::from_slice(body).map_err(|error| {
+                ApiError::BadRequest(format!("Failed to parse the quota request: {error}"))
+            })?;
+            set(master, &change, &request).await
+        }
+        Method::DELETE => {
+            let change = Change::read(master, parts, body)?;
+            let path = decode(parts.uri.path()).unwrap_or_default();
+            let role = path.split_once("quota/").map_or("", |(_, role)| role);
+            remove(master, &change, role).await
+        }
+        _ => Err(ApiError::MethodNotAllowed("GET, POST, DELETE", parts.method.to_string())),
+    }
+}
+
+fn write_amounts(amounts: &Amounts) -> BTreeMap<String, value::Scalar> {
+    let write = |(name, amount): (&Name, &Scalar)| {
+        (name.to_string(), value::Scalar { value: amount.to_f64() })
+    };
+    amounts.iter().map(write).collect()
+}
+
+fn write_resource((name, amount): (&Name, &Scalar)) -> Resource {
+    Resource {
+        name: name.to_string(),
+        r#type: value::Type::Scalar as i32,
+        scalar: Some(value::Scalar { value: amount.to_f64() }),
+        ..Resource::default()
+    }
+}
+
+fn read_config(config: &QuotaConfig) -> Result<(Role, Quota), String> {
+    let role = read_role(&config.role)?;
+    let fault = |fault: String| format!("Invalid QuotaConfig for role '{role}': {fault}");
+    let read = |amounts: &BTreeMap<String, value::Scalar>| -> Result<Amounts, String> {
+        amounts.iter().map(|(name, amount)| read_amount(name, amount.value)).collect()
+    };
+    let mut guarantees = read(&config.guarantees).map_err(fault)?;
+    guarantees.retain(|_, amount| *amount > Scalar(0));
+    let limits = read(&config.limits).map_err(fault)?;
+    Ok((role, Quota { guarantees, limits }))
+}
+
+fn read_request(request: &QuotaRequest) -> Result<(Role, Quota), String> {
+    let role = read_role(request.role())?;
+    let mut guarantees = Amounts::new();
+    for resource in &request.guarantee {
+        let name = &resource.name;
+        let fault = |what: &str| format!("Invalid guarantee of {name} for role '{role}': {what}");
+        let mut resource = resource.clone();
+        resource::upgrade(&mut resource);
+        let is_plain = resource.reservations.is_empty()
+            && resource.allocation_info.is_none()
+            && resource.disk.is_none()
+            && resource.revocable.is_none()
+            && resource.shared.is_none();
+        let scalar = resource.scalar.as_ref().filter(|_| is_plain);
+        let scalar = scalar.ok_or_else(|| fault("only plain scalar resources are guaranteed"))?;
+        let (name, amount) = read_amount(name, scalar.value).map_err(|what| fault(&what))?;
+        if guarantees.insert(name, amount).is_some() {
+            return Err(fault("it is named twice"));
+        }
+    }
+    if guarantees.is_empty() {
+        return Err(format!("A quota request for role '{role}' has to guarantee something"));
+    }
+    let limits = guarantees.clone();
+    guarantees.retain(|_, amount| *amount > Scalar(0));
+    Ok((role, Quota { guarantees, limits }))
+}
+
+fn read_role(name: &str) -> Result<Role, String> {
+    let name = name.trim();
+    role::validate(name).map_err(|error| format!("Invalid role '{name}': {error}"))?;
+    if name == role::DEFAULT {
+        return Err(format!("Invalid role '{name}': the default role has no quota"));
+    }
+    Ok(name.into())
+}
+
+/// semantics 186
+fn read_amount(name: &str, value: f64) -> Result<(Name, Scalar), String> {
+    let name = Name::from(name);
+    let most = match name {
+        Name::Mem | Name::Disk => Scalar::MAX.to_f64(),
+        Name::Ports => return Err("ports are ranges, and quotas hold for amounts".to_owned()),
+        Name::Cpus | Name::Gpus | Name::Other(_) => AMOUNT_MAX,
+    };
+    if name.as_str().is_empty() {
+        return Err("a resource without a name".to_owned());
+    }
+    if !(0.0..=most).contains(&value) {
+        return Err(format!("{name}:{value} does not lie between 0 and {most}"));
+    }
+    Ok((name, Scalar::from_f64(value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(role: &str, limits: &[(&str, f64)], expected: Option<&[(&str, i64)]>) {
+        let scalar =
+            |(name, value): &(&str, f64)| ((*name).to_owned(), value::Scalar { value: *value });
+        let limits: BTreeMap<_, _> = limits.iter().map(scalar).collect();
+        let config = QuotaConfig { role: role.to_owned(), limits, ..QuotaConfig::default() };
+        let amount = |(name, thousandths): &(&str, i64)| (Name::from(*name), Scalar(*thousandths));
+        let expected = expected.map(|limits| limits.iter().map(amount).collect::<Amounts>());
+        let found = read_config(&config);
+        assert_eq!(found.clone().ok().map(|(_, quota)| quota.limits), expected, "{found:?}");
+    }
+
+    #[test]
+    fn a_guarantee_names_nobody_else() {
+        let check = |more: &str, is_fine: bool| {
+            let cpus = format!(r#"{{"name":"cpus","type":"SCALAR","scalar":{{"value":1}}{more}}}"#);
+            let request = format!(r#"{{"role":"a","guarantee":[{cpus}]}}"#);
+            let request = protocol::json::from_slice(request.as_bytes()).expect("a request");
+            let found = read_request(&request);
+            assert_eq!(found.is_ok(), is_fine, "{more}: {found:?}");
+        };
+        check("", true);
+        check(r#","role":"*""#, true);
+        check(r#","role":"x""#, false);
+        check(r#","role":"a""#, false);
+        check(r#","reservations":[{"type":"STATIC","role":"a"}]"#, false);
+        check(r#","allocation_info":{"role":"a"}"#, false);
+    }
+
+    /// semantics 186
+    #[test]
+    fn quotas_have_bounds() {
+        check("a", &[("cpus", 1.5), ("mem", 0.0)], Some(&[("cpus", 1500), ("mem", 0)]));
+        check(" a/b ", &[("disk", 1_099_511_627_776.0)], Some(&[("disk", 1_099_511_627_776_000)]));
+        check("a", &[("disk", 1_099_511_627_777.0)], None);
+        check("a", &[("cpus", -1.0)], None);
+        check("a", &[("cpus", f64::NAN)], None);
+        check("a", &[("gpus", 1e13)], None);
+        check("a", &[("", 1.0)], None);
+        check("a", &[("ports", 3.0)], None);
+        check("*", &[("cpus", 1.0)], None);
+        check("", &[("cpus", 1.0)], None);
+    }
+}

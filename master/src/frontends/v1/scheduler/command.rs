@@ -1,0 +1,176 @@
+//! What the calls of a scheduler come to.
+
+use prost::Message;
+use protocol::v1::scheduler::Call;
+use protocol::v1::scheduler::call::Type;
+use statemachine::{Command, FrameworkId, State, framework, maintenance, offer, operation, task};
+
+use super::ApiError;
+use crate::auth::Rights;
+use crate::wire::convert;
+use crate::wire::validate::ValidationContext;
+
+/// The command that a call comes to; none for calls that mean nothing to this version, which Mesos
+/// takes without an answer as well.
+pub(crate) fn command(
+    state: &State,
+    (framework, rights): (FrameworkId, &Rights),
+    r#type: Type,
+    call: Call,
+) -> Result<Option<Command>, ApiError> {
+    let roles = |roles: Vec<String>| roles.into_iter().map(Into::into).collect();
+    let command = match r#type {
+        Type::Teardown => framework::Teardown { framework }.into(),
+        Type::Revive => {
+            let roles = roles(call.revive.unwrap_or_default().roles);
+            framework::Revive { framework, roles }.into()
+        }
+        Type::Suppress => {
+            let roles = roles(call.suppress.unwrap_or_default().roles);
+            framework::Suppress { framework, roles }.into()
+        }
+        Type::Accept => accept(state, (framework, rights), call).into(),
+        Type::Decline => decline(state, framework, call).into(),
+        Type::Kill | Type::Shutdown | Type::Acknowledge | Type::Reconcile | Type::Message => {
+            return Ok(task_command(state, framework, r#type, call));
+        }
+        Type::AcceptInverseOffers => {
+            let accept = call.accept_inverse_offers.unwrap_or_default();
+            let offers = (accept.inverse_offer_ids, accept.filters);
+            answer_inverse_offers(state, framework, offers, true).into()
+        }
+        Type::DeclineInverseOffers => {
+            let decline = call.decline_inverse_offers.unwrap_or_default();
+            let offers = (decline.inverse_offer_ids, decline.filters);
+            answer_inverse_offers(state, framework, offers, false).into()
+        }
+        Type::Request => return Ok(None),
+        Type::AcknowledgeOperationStatus => {
+            let acknowledge = call.acknowledge_operation_status.unwrap_or_default();
+            let Some(update) = convert::status::update_id(&acknowledge.uuid) else {
+                return Ok(None);
+            };
+            let operation = acknowledge.operation_id.value.into();
+            operation::Acknowledge { framework, operation, update }.into()
+        }
+        Type::ReconcileOperations => {
+            let asked = call.reconcile_operations.unwrap_or_default().operations;
+            let question = |it: protocol::v1::scheduler::call::reconcile_operations::Operation| {
+                let agent = it.agent_id.and_then(|id| state.parse_agent(&id.value));
+                operation::Question { operation: it.operation_id.value.into(), agent }
+            };
+            let operations = asked.into_iter().map(question).collect();
+            operation::Reconcile { framework, operations }.into()
+        }
+        Type::Subscribe | Type::UpdateFramework | Type::Unknown => {
+            let name = r#type.as_str_name();
+            return Err(ApiError::NotImplemented(format!(
+                "{name} is not supported by this version"
+            )));
+        }
+    };
+    Ok(Some(command))
+}
+
+fn accept(state: &State, (framework, rights): (FrameworkId, &Rights), call: Call) -> offer::Accept {
+    let mut accept = call.accept.unwrap_or_default();
+    let reference = |id: protocol::v1::OfferId| offer::OfferReference {
+        id: state.parse_offer(&id.value),
+        text: id.value.into(),
+    };
+    let offers: Vec<_> = accept.offer_ids.into_iter().map(reference).collect();
+    let first = offers.iter().find_map(|offer| state.offers.get(&offer.id?));
+    // none of a framework that is over meanwhile
+    let known = state.frameworks.get(&framework);
+    let terms =
+        known.map(|known| ValidationContext::of(state, (known, rights), first.map(AsRef::as_ref)));
+    let operations = terms.into_iter().flat_map(|terms| {
+        let operations = std::mem::take(&mut accept.operations).into_iter();
+        operations.filter_map(move |operation| convert::operation::read(state, terms, operation))
+    });
+    offer::Accept {
+        framework,
+        operations: operations.collect(),
+        offers,
+        refuse_seconds: accept.filters.as_ref().map(protocol::v1::Filters::refuse_seconds),
+    }
+}
+
+fn decline(state: &State, framework: FrameworkId, call: Call) -> offer::Decline {
+    let decline = call.decline.unwrap_or_default();
+    offer::Decline {
+        framework,
+        offers: decline.offer_ids.iter().filter_map(|id| state.parse_offer(&id.value)).collect(),
+        refuse_seconds: decline.filters.as_ref().map(protocol::v1::Filters::refuse_seconds),
+    }
+}
+
+fn answer_inverse_offers(
+    state: &State,
+    framework: FrameworkId,
+    (ids, filters): (Vec<protocol::v1::OfferId>, Option<protocol::v1::Filters>),
+    accepts: bool,
+) -> maintenance::AnswerInverseOffers {
+    maintenance::AnswerInverseOffers {
+        framework,
+        offers: ids.iter().filter_map(|id| state.parse_offer(&id.value)).collect(),
+        accepts,
+        refuse_seconds: filters.as_ref().map(protocol::v1::Filters::refuse_seconds),
+    }
+}
+
+fn task_command(
+    state: &State,
+    framework: FrameworkId,
+    r#type: Type,
+    call: Call,
+) -> Option<Command> {
+    let agent = |id: &protocol::v1::AgentId| state.parse_agent(&id.value);
+    Some(match r#type {
+        Type::Kill => {
+            let kill = call.kill?;
+            task::Kill {
+                framework,
+                task: kill.task_id.value.into(),
+                agent: kill.agent_id.map(|id| state.named_agent(&id.value)),
+                policy: kill.kill_policy.map(|it| it.encode_to_vec()).unwrap_or_default().into(),
+            }
+            .into()
+        }
+        Type::Shutdown => {
+            let shutdown = call.shutdown?;
+            let executor = shutdown.executor_id.value.into();
+            let agent = agent(&shutdown.agent_id);
+            task::ShutdownExecutor { framework, agent, executor }.into()
+        }
+        Type::Acknowledge => {
+            let acknowledge = call.acknowledge?;
+            task::Acknowledge {
+                framework,
+                agent: agent(&acknowledge.agent_id),
+                task: acknowledge.task_id.value.into(),
+                update: convert::status::update_id(&acknowledge.uuid)?,
+            }
+            .into()
+        }
+        Type::Reconcile => {
+            let question = |it: protocol::v1::scheduler::call::reconcile::Task| task::Question {
+                task: it.task_id.value.into(),
+                agent: it.agent_id.map(|id| state.named_agent(&id.value)),
+            };
+            let tasks = call.reconcile?.tasks.into_iter().map(question).collect();
+            task::Reconcile { framework, tasks }.into()
+        }
+        Type::Message => {
+            let message = call.message?;
+            task::MessageExecutor {
+                framework,
+                agent: agent(&message.agent_id),
+                executor: message.executor_id.value.into(),
+                data: message.data.into(),
+            }
+            .into()
+        }
+        _ => return None,
+    })
+}

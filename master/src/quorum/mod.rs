@@ -1,0 +1,8 @@
+//! Connects the master to its journal: bootstrap, peer RPC, leadership and the committed state.
+
+pub(crate) mod bootstrap;
+pub(crate) mod leadership;
+pub(crate) mod replica;
+pub(crate) mod rpc;
+pub(crate) mod threads;
+pub(crate) mod transport;

@@ -1,0 +1,203 @@
+//! A master from its start to its end.
+
+pub(crate) mod server;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use journal::{Identity, Journal, OpenError};
+use protocol::access::Credential;
+use protocol::rpc::Way;
+use protocol::tls::{Tls, TlsError};
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use crate::auth::rate_limit::Admission;
+use crate::auth::{Access, AccessError};
+use crate::config::clock;
+use crate::config::{Config, QuorumError};
+use crate::leader::{Shell, WINDOW_BATCHES, inbox, lead};
+use crate::quorum::bootstrap::{self, FormError};
+use crate::quorum::leadership::LeadershipWatch;
+use crate::quorum::replica::{Reader, Replica};
+use crate::quorum::rpc::{Place, QuorumService};
+use crate::quorum::threads::Threads;
+use crate::quorum::transport::Grpc;
+use crate::run::server::{Services, serve};
+use crate::service::effects;
+use crate::service::master::Master;
+use crate::sessions::confirmed::Confirmed;
+use crate::sessions::render_pool::RenderPool;
+use crate::sessions::streams::Streams;
+use crate::telemetry::counters::Counters;
+
+/// Connections that the system may hold before they are accepted.
+const BACKLOG: u32 = 1024;
+
+/// Why a master could not run.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The list of founders makes no sense.
+    #[error(transparent)]
+    Quorum(#[from] QuorumError),
+    /// The port cannot be had.
+    #[error("cannot listen on {address}")]
+    Listen {
+        /// Where.
+        address: SocketAddr,
+        /// What the system said.
+        #[source]
+        source: io::Error,
+    },
+    /// TLS cannot be spoken as the flags say.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// Nobody could prove who he is.
+    #[error(transparent)]
+    Access(#[from] AccessError),
+    /// The system gives no threads.
+    #[error("cannot start the journal's threads")]
+    Threads(#[source] io::Error),
+    /// The data directory cannot be used.
+    #[error("cannot open the journal")]
+    Journal(#[source] OpenError),
+    /// No place in a quorum can be taken.
+    #[error(transparent)]
+    Form(#[from] FormError),
+}
+
+/// Runs a master until `shutdown` is done.
+///
+/// # Errors
+/// When the flags make no sense, the port or the directory cannot be used, or the master cannot
+/// take its place in the quorum.
+pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+    let listener = listen(&config)?;
+    run_on(listener, config, shutdown).await
+}
+
+/// The same on a port that is open already, which is then what `config.port` says.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_on(
+    listener: TcpListener,
+    mut config: Config,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), RunError> {
+    if let Ok(address) = listener.local_addr() {
+        config.port = address.port();
+    }
+    if !config.join {
+        config.founders()?;
+    }
+    let (config, threads) = (Arc::new(config), Threads::start().map_err(RunError::Threads)?);
+    let (tls, access) = (Tls::load(&config.tls)?, Access::load(&config.access)?);
+    let credential = config.access.credential.as_deref().map(Credential::load).transpose();
+    let way = Way { tls: tls.clone(), credential: credential.map_err(AccessError::from)? };
+    let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
+    let (place, seen) = watch::channel(Place::Waiting(identity.clone()));
+    let doors = Services::new(QuorumService {
+        address: config.address(),
+        dir: config.work_dir.clone(),
+        place: place.clone(),
+        way: way.clone(),
+        may_join: config.join,
+    });
+    tracing::info!(address = %config.address(), "this master listens");
+    let served = tokio::spawn(serve(listener, tls, doors.clone()));
+    let ran = tokio::select! {
+        () = shutdown => Ok(()),
+        failed = work((&config, &threads), (&way, access), identity, (place, seen), &doors) => failed,
+    };
+    served.abort();
+    // its end is that it was aborted; the port is free only then
+    let _ = served.await;
+    doors.close().await;
+    ran
+}
+
+fn listen(config: &Config) -> Result<TcpListener, RunError> {
+    let address = SocketAddr::new(config.ip, config.port);
+    let listen = || {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    };
+    listen().map_err(|source| RunError::Listen { address, source })
+}
+
+/// Takes a place in the quorum, opens the doors, and leads when it is this master's turn.
+async fn work(
+    (config, threads): (&Arc<Config>, &Threads),
+    (way, access): (&Way, Access),
+    mut identity: Identity,
+    (place, mut seen): (watch::Sender<Place>, watch::Receiver<Place>),
+    doors: &Services,
+) -> Result<(), RunError> {
+    let taken = bootstrap::take_place((config, way), &mut identity, &mut seen).await?;
+    let (replica, committed) = Replica::new();
+    let settings = config.journal.settings(&config.work_dir, taken.node);
+    let (counters, began) = (Counters::default(), Instant::now());
+    let opening = Journal::open(settings, Box::new(replica), Arc::new(Grpc(way.clone())));
+    let journal = threads.host(opening).await.map_err(RunError::Journal)?;
+    counters.fetch.record(began.elapsed());
+    // a journal that has stopped already says so by itself
+    let members = journal.members().await.unwrap_or_default();
+    if let Err(error) = bootstrap::check_address(config, taken.node, &members) {
+        journal.shutdown().await;
+        return Err(error.into());
+    }
+    place.send_replace(Place::Open(Box::new(journal.clone())));
+    let tasks = start((config, access), journal.clone(), (committed, counters), doors);
+    bootstrap::form((config, way), &journal, taken).await?;
+    tasks.await;
+    Ok(())
+}
+
+/// Starts what leads and what sends; the future ends with them.
+fn start(
+    (config, access): (&Arc<Config>, Access),
+    journal: Journal,
+    (committed, counters): (Reader, Counters),
+    doors: &Services,
+) -> impl Future<Output = ()> + use<> {
+    let (inbox, requests) = inbox();
+    let (outgoing_sender, outgoing) = mpsc::channel(2 * WINDOW_BATCHES);
+    let stand = LeadershipWatch::new(journal.leadership(), journal.lease(), journal.heard());
+    let shell = Shell {
+        journal: journal.clone(),
+        committed: committed.clone(),
+        settings: Arc::new(config.settings()),
+        stand: stand.clone(),
+        requests,
+        outgoing: outgoing_sender,
+        meter: counters.meter.clone(),
+        led: None,
+        public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
+    };
+    let master = Arc::new(Master {
+        config: config.clone(),
+        journal,
+        stand,
+        committed,
+        streams: Streams::new(inbox.clone()),
+        inbox,
+        counters,
+        access,
+        admission: Admission::new(config.rate_limits.as_ref()),
+        confirmed: Confirmed::default(),
+        desk: RenderPool::of_this_machine(),
+        listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
+        started: clock::wall(),
+    });
+    doors.open(master.clone());
+    let leading = lead(shell);
+    let sending = effects::send(master, outgoing);
+    async {
+        tokio::join!(leading, sending);
+    }
+}

@@ -1,0 +1,5 @@
+//! Handles calls and delivers effects, independently of the transport.
+
+pub(crate) mod effects;
+pub(crate) mod master;
+pub(crate) mod metrics;

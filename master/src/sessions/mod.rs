@@ -1,0 +1,6 @@
+//! Per-client state: open streams, their send queues, and response rendering.
+
+pub(crate) mod confirmed;
+pub(crate) mod outbox;
+pub(crate) mod render_pool;
+pub(crate) mod streams;

@@ -1,0 +1,4 @@
+//! Validates v1 messages and converts between them and state machine types.
+
+pub(crate) mod convert;
+pub(crate) mod validate;
