@@ -46,7 +46,7 @@ impl MemoryNetwork {
     /// What a node answers whose journal is not open.
     fn lent(&self, node: u64, request: &[u8]) -> Option<Bytes> {
         let dir = self.lock().closed.get(&node)?.clone();
-        crate::storage::lend(&dir, &Identity::load(&dir).ok()??, request)
+        crate::lend(&dir, &Identity::load(&dir).ok()??, request)
     }
 
     /// Cuts `node` off from all others.

@@ -9,7 +9,7 @@ use statemachine::resources::{Resource, Resources};
 
 /// What one principal may do at a master.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rights(pub(super) access::Rights);
+pub(crate) struct Rights(pub(crate) access::Rights);
 
 impl Deref for Rights {
     type Target = access::Rights;

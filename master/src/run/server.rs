@@ -22,7 +22,7 @@ use tower::ServiceExt;
 
 use crate::auth::is_master;
 use crate::frontends::agents::AgentsService;
-use crate::frontends::http::{self, Body, Peer, boxed};
+use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 
@@ -90,7 +90,7 @@ impl Services {
         let is_agents = path.starts_with("/mesolith.agents.");
         match self.master.get().cloned() {
             Some(open) if is_agents => grpc(open.agents.oneshot(request).await),
-            Some(open) => http::answer(open.master, request).await,
+            Some(open) => api::answer(open.master, request).await,
             None if is_agents => {
                 let status = Status::unavailable("this master has no place in a quorum yet");
                 status.into_http::<tonic::body::Body>().map(boxed)
