@@ -1,7 +1,6 @@
-//! Habits that no other tool checks: sizes of files, words that do not belong, paths in documents.
+//! File hygiene: file and line lengths, module headers, leftover markers, and paths in documents.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use crate::tree::{check, documents, files, lines, root, shown};
 
 /// Lines of a source file above which it must be split.
 const FILE_LINES_MAX: usize = 800;
@@ -10,45 +9,6 @@ const FILE_LINES_MAX: usize = 800;
 const LINE_COLUMNS_MAX: usize = 140;
 /// Work that is announced is work that is not done; it belongs into an issue.
 const FORBIDDEN: [&str; 3] = ["TO\u{44}O", "FIX\u{4d}E", "XX\u{58}"];
-/// Folders that hold what others wrote, or what was recorded or generated.
-const NOT_OURS: [&str; 6] = ["target", ".git", "golden", "generated", "wire", "node_modules"];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace above us").to_owned()
-}
-
-/// Files below `folder` that end with one of these, relative to the root.
-fn files(folder: &Path, endings: &[&str]) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).expect("a readable folder").flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if NOT_OURS.contains(&name.as_str()) {
-            continue;
-        }
-        if entry.path().is_dir() {
-            found.extend(files(&entry.path(), endings));
-        } else if endings.iter().any(|ending| name.ends_with(ending)) {
-            found.push(entry.path());
-        }
-    }
-    found.sort();
-    found
-}
-
-fn lines(path: &Path) -> Vec<String> {
-    let text = fs::read_to_string(path);
-    let text = text.unwrap_or_else(|error| panic!("reading {}: {error}", path.display()));
-    text.lines().map(str::to_owned).collect()
-}
-
-/// Fails with every place that breaks a habit, not only the first.
-fn check(habit: &str, broken: &[String]) {
-    assert!(broken.is_empty(), "{habit}:\n  {}", broken.join("\n  "));
-}
-
-fn shown(path: &Path) -> String {
-    path.strip_prefix(root()).unwrap_or(path).display().to_string()
-}
 
 #[test]
 fn files_are_small_enough_to_be_read() {
@@ -134,11 +94,10 @@ fn is_top(name: &str) -> bool {
 #[test]
 fn documents_name_only_what_exists() {
     let mut missing = Vec::new();
-    let mut documents = files(&root().join("docs"), &[".md"]);
-    documents.push(root().join("README.md"));
+    let mut documents = documents();
     // names of metrics look like paths, and a test of their own holds them to what is there
     documents.retain(|document| !document.ends_with("docs/METRICS.md"));
-    for document in documents.iter().filter(|document| document.exists()) {
+    for document in &documents {
         for (number, line) in lines(document).iter().enumerate() {
             for path in paths(line).into_iter().filter(|path| !root().join(path).exists()) {
                 missing.push(format!("{}:{}: {path}", shown(document), number + 1));
@@ -146,24 +105,4 @@ fn documents_name_only_what_exists() {
         }
     }
     check("paths in documents exist", &missing);
-}
-
-#[test]
-fn links_between_documents_lead_somewhere() {
-    let mut broken = Vec::new();
-    let mut documents = files(&root().join("docs"), &[".md"]);
-    documents.push(root().join("README.md"));
-    for document in documents.iter().filter(|document| document.exists()) {
-        let folder = document.parent().expect("a file lies in a folder");
-        for (number, line) in lines(document).iter().enumerate() {
-            for link in line.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-                let target = link.split('#').next().unwrap_or_default();
-                let inside = !target.is_empty() && !target.contains("://");
-                if inside && !folder.join(target).exists() {
-                    broken.push(format!("{}:{}: {link}", shown(document), number + 1));
-                }
-            }
-        }
-    }
-    check("links lead to files that exist", &broken);
 }

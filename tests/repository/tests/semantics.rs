@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+
+use crate::tree::root;
 
 /// The sections whose statements need a row, and the statements of each.
 const SECTIONS: [(char, RangeInclusive<u32>); 21] = [
@@ -67,10 +68,6 @@ struct Row {
     number: u32,
     verdict: String,
     tests: Vec<String>,
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace above us").to_owned()
 }
 
 fn read(path: &str) -> Option<String> {

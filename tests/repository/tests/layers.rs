@@ -1,0 +1,54 @@
+//! No module imports from a higher layer of its crate. `purity` checks the layers between crates.
+
+use std::path::Path;
+
+use crate::imports::{origin, root_names};
+use crate::tree::{check, files, lines, root, shown};
+
+/// The top-level modules of each layered crate, lowest first.
+const LAYERS: &[(&str, &str)] = &[
+    ("journal", "types storage reader raft service"),
+    ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),
+];
+
+/// Returns the module path of a production file, or `None` for test code and deprecated re-exports.
+fn module_path(relative: &Path) -> Option<Vec<String>> {
+    let path = relative.with_extension("");
+    let names = path.iter().map(|name| name.to_string_lossy().into_owned());
+    let names: Vec<_> = names.filter(|name| name != "mod").collect();
+    let is_exempt = |name: &String| ["lib", "compat", "tests", "testing"].contains(&name.as_str());
+    (!names.iter().any(is_exempt)).then_some(names)
+}
+
+fn violations(package: &str, layers: &str) -> Vec<String> {
+    let sources = root().join(package).join("src");
+    let crate_root = lines(&sources.join("lib.rs")).join("\n");
+    let rank = |module: &str| layers.split(' ').position(|layer| layer == module);
+    let mut found = Vec::new();
+    for file in files(&sources, &[".rs"]) {
+        let relative = file.strip_prefix(&sources).expect("a file below the sources");
+        let Some(path) = module_path(relative) else { continue };
+        let Some(own) = rank(&path[0]) else {
+            found.push(format!("{}: add {} to LAYERS", shown(&file), path[0]));
+            continue;
+        };
+        for name in root_names(&lines(&file).join("\n"), path.len()) {
+            if rank(&name).or_else(|| rank(&origin(&crate_root, &name)?)) > Some(own) {
+                found.push(format!("{}: imports {name}", shown(&file)));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn no_layer_imports_a_higher_one() {
+    let found = LAYERS.iter().flat_map(|(package, layers)| violations(package, layers));
+    check("lower layers never import higher ones", &found.collect::<Vec<_>>());
+}
+
+#[test]
+fn a_wrong_order_is_detected() {
+    let found = violations("journal", "storage types reader raft service");
+    assert!(found.iter().any(|violation| violation.ends_with("imports types")), "{found:?}");
+}

@@ -1,0 +1,51 @@
+//! Lists and reads the files of the repository.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Folders with third-party, recorded or generated files.
+const NOT_OURS: [&str; 5] = ["target", ".git", "golden", "generated", "node_modules"];
+
+pub(crate) fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace root").to_owned()
+}
+
+/// Lists the files below `folder` whose names have one of these endings.
+pub(crate) fn files(folder: &Path, endings: &[&str]) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).expect("a readable folder").flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if NOT_OURS.contains(&name.as_str()) {
+            continue;
+        }
+        if entry.path().is_dir() {
+            found.extend(files(&entry.path(), endings));
+        } else if endings.iter().any(|ending| name.ends_with(ending)) {
+            found.push(entry.path());
+        }
+    }
+    found.sort();
+    found
+}
+
+pub(crate) fn lines(path: &Path) -> Vec<String> {
+    let text = fs::read_to_string(path);
+    let text = text.unwrap_or_else(|error| panic!("reading {}: {error}", path.display()));
+    text.lines().map(str::to_owned).collect()
+}
+
+/// Fails with every place that breaks a rule, not only the first.
+pub(crate) fn check(rule: &str, broken: &[String]) {
+    assert!(broken.is_empty(), "{rule}:\n  {}", broken.join("\n  "));
+}
+
+pub(crate) fn shown(path: &Path) -> String {
+    path.strip_prefix(root()).unwrap_or(path).display().to_string()
+}
+
+/// Lists the README and the pages of the manual.
+pub(crate) fn documents() -> Vec<PathBuf> {
+    let mut documents = files(&root().join("docs"), &[".md"]);
+    documents.push(root().join("README.md"));
+    documents
+}
