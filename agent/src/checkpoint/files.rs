@@ -7,13 +7,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use agent_core::state::event::Event;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use redb::{Database, ReadableDatabase, StorageBackend, TableDefinition};
 
-use super::event::Event;
 use super::log::{CheckpointError, Size};
-use super::note::Note;
 use super::storage::Storage;
+use super::watermark::Watermark;
 
 pub(super) const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
 const META: TableDefinition<'_, &str, u64> = TableDefinition::new("meta");
@@ -36,9 +36,9 @@ fn of_state(bytes: u64) -> u64 {
 
 /// The room of both files: first that of the log.
 #[derive(Debug, Clone)]
-pub(super) struct Room(Arc<Mutex<[Storage; 2]>>);
+pub(super) struct Capacity(Arc<Mutex<[Storage; 2]>>);
 
-impl Room {
+impl Capacity {
     /// Takes room for `coming` bytes and those that are `owed`, and for a state that has both beside the `known`. False if the
     /// disk has none.
     pub(super) fn make(&self, known: u64, coming: u64, owed: u64) -> bool {
@@ -75,11 +75,11 @@ impl Room {
 pub(super) struct Files {
     path: PathBuf,
     database: Database,
-    note: Note,
+    note: Watermark,
     /// Key of the next event.
     next: u64,
     size: Arc<Size>,
-    pub(super) room: Room,
+    pub(super) room: Capacity,
 }
 
 impl Files {
@@ -90,8 +90,8 @@ impl Files {
         next: u64,
         size: Arc<Size>,
     ) -> io::Result<Self> {
-        let room = Room(Arc::new(Mutex::new([storage, Storage::spare(&spare(path))?])));
-        Ok(Self { path: path.to_owned(), database, note: Note::open(path)?, next, size, room })
+        let room = Capacity(Arc::new(Mutex::new([storage, Storage::spare(&spare(path))?])));
+        Ok(Self { path: path.to_owned(), database, note: Watermark::open(path)?, next, size, room })
     }
 
     /// Makes events durable.
@@ -102,7 +102,9 @@ impl Files {
         if newest.is_some() {
             match self.begin_anew(events) {
                 Ok(()) => return Ok(()),
-                Err(error) => tracing::warn!(%error, "the checkpoint stays in its old file"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot compact the checkpoint; continuing with the current file");
+                }
             }
         }
         write(&self.database, &mut self.next, events, &self.size)?;
@@ -120,7 +122,7 @@ impl Files {
         let database = database.map_err(|error| failed(error.into()))?;
         begin(&database).map_err(failed)?;
         write(&database, &mut next, events, &self.size)?;
-        let note = Note::open(&spare_path).map_err(|error| failed(error.into()))?;
+        let note = Watermark::open(&spare_path).map_err(|error| failed(error.into()))?;
         note.write(next);
         let exchange = RenameFlags::RENAME_EXCHANGE;
         let is_exchanged = renameat2(AT_FDCWD, &spare_path, AT_FDCWD, &path, exchange).is_ok();

@@ -10,14 +10,14 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use agent_core::state::State;
+use agent_core::state::apply::apply;
+use agent_core::state::event::Event;
 use redb::{Database, ReadableDatabase, ReadableTable};
 use tokio::sync::mpsc;
 
-use super::apply::apply;
-use super::check;
-use super::event::Event;
-use super::files::{EVENTS, FORMAT, Files, Room, format, make};
-use super::state::State;
+use super::files::{Capacity, EVENTS, FORMAT, Files, format, make};
+use super::verify;
 
 /// Batches that may wait for the disk. When as many do, the agent takes no new input until some are
 /// written, so that the next batch grows instead of the queue.
@@ -122,7 +122,7 @@ pub(crate) struct Log {
     events_since_compaction: u64,
     last_compaction: Option<Instant>,
     size: Arc<Size>,
-    room: Room,
+    room: Capacity,
     /// What others want remembered that is not written yet, in bytes by the number of its batch.
     coming: BTreeMap<u64, u64>,
     /// What the ends of all tasks may take, which are always told.
@@ -177,7 +177,7 @@ impl Log {
         if !path.exists() {
             make(path, &[])?;
         }
-        let (database, storage) = check::open(path).map_err(|error| match error {
+        let (database, storage) = verify::open(path).map_err(|error| match error {
             // the work directory, as the operator named it
             redb::Error::DatabaseAlreadyOpen => {
                 let work_dir = path.parent().and_then(Path::parent).unwrap_or(path);

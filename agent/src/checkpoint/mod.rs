@@ -9,17 +9,11 @@
 //! Nothing that the agent tells its master, a shim or an executor leaves before the events behind
 //! it are on disk.
 
-pub(crate) mod apply;
-mod check;
-pub(crate) mod event;
 mod files;
 pub(crate) mod log;
-mod note;
 pub(crate) mod salvage;
-pub(crate) mod state;
 mod storage;
-pub(crate) mod unacknowledged;
-pub(crate) mod wire;
-
 #[cfg(test)]
-mod golden;
+mod tests;
+mod verify;
+mod watermark;

@@ -8,15 +8,15 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use agent_containers::storage::volume_directories::forget;
+use agent_core::state::State;
+use agent_core::state::apply::apply;
+use agent_core::state::event::Event;
+use agent_model::error_text::error_chain;
 use redb::{Database, ReadableDatabase, ReadableTable};
 
-use super::apply::apply;
-use super::event::Event;
 use super::files::{EVENTS, make};
 use super::log::{CheckpointError, Log};
-use super::state::State;
-use crate::containerizer::in_words;
-use crate::volume_directories::forget;
 
 /// Opens or makes the checkpoint at `path`, or begins another one if what is in it cannot be read.
 pub(crate) fn open(path: &Path, is_strict: bool) -> Result<(Log, State), CheckpointError> {
@@ -44,7 +44,7 @@ fn begin_anew(path: &Path, error: &CheckpointError) -> Result<(), CheckpointErro
     // what lies in a damaged file may say anything
     let is_whole = matches!(error, CheckpointError::Decode { .. });
     let state = if is_whole { salvage(path).unwrap_or_default() } else { State::default() };
-    let (error, kept, resources) = (in_words(error), kept.display(), state.total.len());
+    let (error, kept, resources) = (error_chain(error), kept.display(), state.total.len());
     tracing::error!(
         error,
         %kept,
@@ -84,12 +84,12 @@ fn salvage(path: &Path) -> Result<State, redb::Error> {
 
 #[cfg(test)]
 mod tests {
+    use agent_core::state::wire::Wire;
     use protocol::v1;
 
-    use super::super::files::write;
-    use super::super::log::Size;
-    use super::super::wire::Wire;
     use super::*;
+    use crate::checkpoint::files::write;
+    use crate::checkpoint::log::Size;
 
     fn welcomed(term: u64) -> Event {
         Event::Welcomed { cluster_id: "c".to_owned(), agent_id: "a".to_owned(), term }

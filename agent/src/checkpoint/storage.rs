@@ -174,13 +174,13 @@ impl StorageBackend for Storage {
 
 #[cfg(test)]
 mod tests {
+    use agent_core::state::event::Event;
     use redb::{ReadableDatabase, ReadableTableMetadata};
 
-    use super::super::check;
-    use super::super::event::Event;
-    use super::super::files::{EVENTS, make, write};
-    use super::super::log::Size;
     use super::*;
+    use crate::checkpoint::files::{EVENTS, make, write};
+    use crate::checkpoint::log::Size;
+    use crate::checkpoint::verify;
 
     #[test]
     fn what_redb_cuts_off_stays_on_the_disk() {
@@ -210,7 +210,7 @@ mod tests {
         make(&path, &[]).expect("made");
         let mut next = 0;
         for term in 0..3 {
-            let (database, storage) = check::open(&path).expect("opened");
+            let (database, storage) = verify::open(&path).expect("opened");
             for (events, bytes) in [(40, 1 << 20), (1, 1), (1, 1), (3, 1), (term, 9)] {
                 let agent_id = "a".repeat(bytes);
                 let event = Event::Welcomed { cluster_id: "c".to_owned(), agent_id, term };

@@ -3,6 +3,12 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use agent_config::Config;
+use agent_containers::container::secrets::references;
+use agent_core::state::Task;
+use agent_model::container_id;
+use agent_model::keys::{ExecutorKey, TaskKey};
+use agent_model::tokens::{Claims, Tokens};
 use http::{HeaderMap, StatusCode};
 use protocol::access::{
     Acls, Action, Credentials, CredentialsError, Rights, authorization, runs_as, user_of,
@@ -14,15 +20,10 @@ use protocol::v1::{CommandInfo, FrameworkInfo};
 
 use super::Api;
 use super::reply::{self, Reply};
-use crate::checkpoint::state::{ExecutorKey, Task, TaskKey};
-use crate::config::Config;
-use crate::containerizer::container_id;
-use crate::containerizer::secrets::references;
-use crate::tokens::{Claims, Tokens};
-use crate::turns::Known;
+use crate::runtime::event_loop::AgentData;
 
-const OWN_CONTAINERS: &str =
-    "An executor's token is for the containers in its own, and to launch some as its own user";
+const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, \
+                              and launching them as the executor's user";
 
 /// What an agent knows of who somebody is and what he may do.
 #[derive(Debug, Default)]
@@ -45,7 +46,7 @@ pub(super) enum Realm {
 
 /// Who asks.
 #[derive(Debug, Clone)]
-pub(super) enum Asker {
+pub(super) enum Caller {
     /// An operator, or whoever need not say.
     Operator(Rights),
     /// An executor: it has the containers in its own, and nothing else, whatever lists say.
@@ -91,9 +92,9 @@ impl Access {
         &self,
         realm: Realm,
         headers: &HeaderMap,
-    ) -> Result<Asker, Box<Reply>> {
+    ) -> Result<Caller, Box<Reply>> {
         let operator = |name: Option<&str>| {
-            Asker::Operator(Rights::new(self.acls.clone(), name.map(Into::into)))
+            Caller::Operator(Rights::new(self.acls.clone(), name.map(Into::into)))
         };
         if !self.closed.contains(&realm) {
             return Ok(operator(None));
@@ -102,7 +103,7 @@ impl Access {
         let token = header.strip_prefix("Bearer ").filter(|_| realm != Realm::ReadOnly);
         let claims = |tokens: &Tokens| tokens.read_claims(token?.trim());
         if let Some(claims) = self.tokens.as_ref().and_then(claims) {
-            return Ok(Asker::Executor(claims));
+            return Ok(Caller::Executor(claims));
         }
         let known = self.credentials.find(header).filter(|_| realm != Realm::Executor);
         known.map(|name| operator(Some(name))).ok_or_else(|| {
@@ -124,7 +125,7 @@ fn forbidden(why: impl Into<String>) -> Reply {
     reply::text(StatusCode::FORBIDDEN, why)
 }
 
-impl Asker {
+impl Caller {
     /// What he may do beyond the containers in his own.
     pub(super) fn rights(&self) -> Result<&Rights, Box<Reply>> {
         match self {
@@ -230,7 +231,7 @@ impl Asker {
 }
 
 /// The secrets that a framework has named for an executor and its tasks.
-fn secrets_of(known: &Known, key: &ExecutorKey) -> HashSet<Reference> {
+fn secrets_of(known: &AgentData, key: &ExecutorKey) -> HashSet<Reference> {
     let executor = known.state.executors.get(key);
     let own = executor.map(|it| (it.info.command.as_ref(), it.info.container.as_ref()));
     let of_tasks = known.state.unfinished_of(key).flat_map(|task| {
@@ -242,7 +243,7 @@ fn secrets_of(known: &Known, key: &ExecutorKey) -> HashSet<Reference> {
 }
 
 /// As whom a container runs; one that is not known would run as its host does, and outside of any as root.
-pub(super) fn user_of_container(known: &Known, id: &str) -> String {
+pub(super) fn user_of_container(known: &AgentData, id: &str) -> String {
     if let Some(guest) = known.state.guests.get(id) {
         let host = container_id::parent(id).map(|host| user_of_container(known, host));
         return runs_as(guest.launch.command.as_ref(), &host.unwrap_or_default()).to_owned();
@@ -260,7 +261,7 @@ pub(super) fn user_of_container(known: &Known, id: &str) -> String {
 }
 
 /// As whom a task runs, or ran: as its command says, or else as its executor does.
-pub(super) fn user_of_task(known: &Known, key: &TaskKey, task: &Task) -> String {
+pub(super) fn user_of_task(known: &AgentData, key: &TaskKey, task: &Task) -> String {
     let command = task.info.as_ref().and_then(|info| info.command.as_ref());
     if let Some(user) = user_of(command) {
         return user.to_owned();
@@ -270,7 +271,7 @@ pub(super) fn user_of_task(known: &Known, key: &TaskKey, task: &Task) -> String 
 }
 
 /// As whom an executor runs, or ran: as its command says, or else as its framework does.
-pub(super) fn user_of_executor(known: &Known, key: &ExecutorKey) -> String {
+pub(super) fn user_of_executor(known: &AgentData, key: &ExecutorKey) -> String {
     let ended = || {
         let mut ended = known.history.executors.iter().rev();
         ended.find(|ended| ended.key == *key).map(|ended| &ended.executor)
@@ -281,7 +282,7 @@ pub(super) fn user_of_executor(known: &Known, key: &ExecutorKey) -> String {
 }
 
 /// The user of a framework, be it over or not; none if it is not known.
-pub(super) fn user_of_framework<'a>(known: &'a Known, id: &str) -> &'a str {
+pub(super) fn user_of_framework<'a>(known: &'a AgentData, id: &str) -> &'a str {
     let over = || known.history.frameworks.iter().rev().find(|framework| id_of(framework) == id);
     let framework = known.state.frameworks.get(id).map(|framework| &framework.0).or_else(over);
     framework.map_or("", |framework| &framework.user)
@@ -293,12 +294,12 @@ pub(super) fn id_of(framework: &FrameworkInfo) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use agent_core::state::apply::apply;
+    use agent_core::state::event::{Event, TaskLaunched};
+    use agent_core::state::wire::Wire;
     use protocol::v1::{ExecutorInfo, TaskInfo};
 
     use super::*;
-    use crate::checkpoint::apply::apply;
-    use crate::checkpoint::event::{Event, TaskLaunched};
-    use crate::checkpoint::wire::Wire;
 
     /// The users that the commands of a task and its executor name, in a framework of ann's.
     fn check(own: &str, of_executor: &str, expected: &str) {
@@ -319,7 +320,7 @@ mod tests {
             is_command: false,
             container_id: "c".to_owned(),
         };
-        let mut known = Known::default();
+        let mut known = AgentData::default();
         apply(&mut known.state, &Event::TaskLaunched(Box::new(launched)));
         let (key, task) = known.state.tasks.first_key_value().expect("a task");
         assert_eq!(user_of_task(&known, key, task), expected);

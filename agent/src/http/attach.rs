@@ -5,6 +5,11 @@ use std::io;
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::time::Duration;
 
+use agent_model::container_id;
+use agent_shim::container::spec::WindowSize;
+use agent_shim::runtime_directory::RuntimeDirectory;
+use agent_shim::switchboard::frame::{FRAME_BYTES_MAX, Frame};
+use agent_sys::file::proc_fd_path;
 use bytes::{Bytes, BytesMut};
 use futures::stream::unfold;
 use http::{Request, StatusCode};
@@ -14,9 +19,8 @@ use hyper::body::{Frame as BodyFrame, Incoming};
 use protocol::media::ContentType;
 use protocol::recordio::{self, Decoder};
 use protocol::v1;
-use protocol::v1::agent::call::{
-    AttachContainerInput, Type as CallType, attach_container_input::Type,
-};
+use protocol::v1::agent::call::attach_container_input::Type;
+use protocol::v1::agent::call::{AttachContainerInput, Type as CallType};
 use protocol::v1::agent::process_io::{self, control, data};
 use protocol::v1::agent::{Call, ProcessIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,15 +28,10 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, Interval, interval_at};
 
 use super::Api;
-use super::access::{Asker, Use};
+use super::access::{Caller, Use};
 use super::bodies::Part;
 use super::reply::{self, Reply};
-use super::request::{self, Posted};
-use crate::containerizer::container_id;
-use crate::shim::file_system::by_number;
-use crate::shim::frame::{FRAME_BYTES_MAX, Frame};
-use crate::shim::runtime_directory::RuntimeDirectory;
-use crate::shim::spec::WindowSize;
+use super::request::{self, PostedCall};
 
 /// How often a silent stream shows that it lives (semantics 283).
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
@@ -40,7 +39,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// What a container writes from now on.
-pub(super) async fn output(api: &Api, id: &str, posted: &Posted<Call>) -> Reply {
+pub(super) async fn output(api: &Api, id: &str, posted: &PostedCall<Call>) -> Reply {
     let mut watch = BytesMut::new();
     Frame::Watch.encode(&mut watch);
     match connect(api, id).await {
@@ -53,7 +52,7 @@ pub(super) async fn output(api: &Api, id: &str, posted: &Posted<Call>) -> Reply 
 }
 
 /// All that comes on a connection to a shim.
-pub(super) fn records(stream: StdUnixStream, posted: &Posted<Call>) -> Reply {
+pub(super) fn records(stream: StdUnixStream, posted: &PostedCall<Call>) -> Reply {
     let opened = stream.set_nonblocking(true).and_then(|()| UnixStream::from_std(stream));
     match opened {
         Ok(stream) => stream_records(stream, posted),
@@ -69,7 +68,7 @@ async fn connect(api: &Api, id: &str) -> Result<UnixStream, Box<Reply>> {
     let directory = RuntimeDirectory(api.config.runtime_dir().join(id));
     let Ok(opened) = File::open(&directory.0) else { return Err(Box::new(unknown(id))) };
     // The whole path may be longer than a socket's may be.
-    let name = directory.streams().file_name().map(|name| by_number(&opened).join(name));
+    let name = directory.streams().file_name().map(|name| proc_fd_path(&opened).join(name));
     UnixStream::connect(name.unwrap_or_default()).await.map_err(|error| {
         Box::new(if error.kind() == io::ErrorKind::NotFound {
             reply::bad_request(format!("Container '{id}' has no terminal and is no session"))
@@ -91,7 +90,7 @@ struct Output {
 }
 
 /// It is read as fast as the client reads, and no faster.
-fn stream_records(stream: UnixStream, posted: &Posted<Call>) -> Reply {
+fn stream_records(stream: UnixStream, posted: &PostedCall<Call>) -> Reply {
     let heartbeat = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
     let record_as = posted.records_as.unwrap_or(posted.answer_as);
     let output = Output { stream, received: BytesMut::new(), heartbeat, record_as };
@@ -146,7 +145,7 @@ fn heartbeat() -> ProcessIo {
 /// 278). Answered when the client has said all, or the container has ended.
 pub(super) async fn input(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     request: Request<Incoming>,
     record_as: ContentType,
 ) -> Reply {
@@ -196,7 +195,7 @@ pub(super) async fn input(
 
 /// Takes one record. False if the container has ended.
 async fn take_record(
-    (api, asker): (&Api, &Asker),
+    (api, asker): (&Api, &Caller),
     record: &[u8],
     record_as: ContentType,
     container: &mut Option<UnixStream>,

@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use agent_core::decide::CAPABILITIES;
+use agent_core::state::{Executor, Task};
+use agent_model::keys::{ExecutorKey, TaskKey};
+use agent_model::sandbox_layout;
+use agent_model::volume::Volume;
 use protocol::access::Action;
 use protocol::agents::Draining;
 use protocol::{build_info, v1};
 use serde_json::{Map, Value, json};
 
 use super::Api;
-use super::access::Asker;
+use super::access::Caller;
 use super::flat::{allocation_role, flat, reservation};
 use super::reply::{self, Reply};
 use super::request::Query;
 use super::views::{self, RunningContainer, Stage};
-use crate::checkpoint::state::{Executor, ExecutorKey, Task, TaskKey};
-use crate::containerizer::sandbox;
-use crate::containerizer::volumes::Volume;
-use crate::decide::CAPABILITIES;
-use crate::turns::Known;
+use crate::runtime::event_loop::AgentData;
 
 pub(super) fn version() -> Value {
     wire(&build_info::version())
@@ -38,7 +39,7 @@ fn wire<M: serde::Serialize>(message: &M) -> Value {
     serde_json::to_value(message).unwrap_or_default()
 }
 
-pub(super) fn state(api: &Api, asker: &Asker) -> Result<Value, Box<Reply>> {
+pub(super) fn state(api: &Api, asker: &Caller) -> Result<Value, Box<Reply>> {
     let known = asker.look(api)?;
     let sees_flags = asker.rights()?.may(Action::ViewFlags, None);
     let flags = if sees_flags { flags_value(api) } else { json!({}) };
@@ -86,7 +87,7 @@ pub(super) fn state(api: &Api, asker: &Asker) -> Result<Value, Box<Reply>> {
 }
 
 /// The agent's total: what it brought, with reservations and volumes as the master has them.
-fn total(known: &Known, info: &v1::AgentInfo) -> Vec<v1::Resource> {
+fn total(known: &AgentData, info: &v1::AgentInfo) -> Vec<v1::Resource> {
     if known.state.total.is_empty() {
         return info.resources.clone();
     }
@@ -94,7 +95,7 @@ fn total(known: &Known, info: &v1::AgentInfo) -> Vec<v1::Resource> {
 }
 
 /// What executors and unfinished tasks use; what they share, once.
-pub(super) fn used(known: &Known) -> Vec<v1::Resource> {
+pub(super) fn used(known: &AgentData) -> Vec<v1::Resource> {
     let executors = known.state.executors.values().filter(|executor| !executor.has_ended);
     let of_executors = executors.flat_map(|executor| executor.info.resources.iter());
     let tasks = known.state.tasks.values().filter(|task| !task.is_terminal());
@@ -152,7 +153,7 @@ fn attributes(info: &v1::AgentInfo) -> Value {
     Value::Object(attributes.map(|attribute| (attribute.name.clone(), value(attribute))).collect())
 }
 
-fn framework(api: &Api, known: &Known, id: &str, framework: &v1::FrameworkInfo) -> Value {
+fn framework(api: &Api, known: &AgentData, id: &str, framework: &v1::FrameworkInfo) -> Value {
     let running = known.state.executors_of(id).map(|(key, running)| {
         let tasks = running.tasks.iter().filter_map(|task_id| {
             let key = TaskKey { framework_id: id.to_owned(), task_id: task_id.clone() };
@@ -202,14 +203,15 @@ fn framework(api: &Api, known: &Known, id: &str, framework: &v1::FrameworkInfo) 
 
 fn executor(
     api: &Api,
-    known: &Known,
+    known: &AgentData,
     key: &ExecutorKey,
     executor: &Executor,
     tasks: &[(TaskKey, &Task)],
     ended: &[&(TaskKey, Task)],
 ) -> Value {
     let agent_id = known.state.agent_id();
-    let directory = sandbox::path(&api.config.work_dir, agent_id, key, &executor.container_id);
+    let directory =
+        sandbox_layout::path(&api.config.work_dir, agent_id, key, &executor.container_id);
     let unfinished = tasks.iter().filter(|(_, task)| !task.is_terminal());
     let of_tasks =
         unfinished.filter_map(|(_, task)| task.info.as_ref()).flat_map(|info| &info.resources);
@@ -306,7 +308,7 @@ fn status(status: &v1::TaskStatus) -> Value {
     shown
 }
 
-pub(super) async fn statistics(api: &Api, asker: &Asker) -> Value {
+pub(super) async fn statistics(api: &Api, asker: &Caller) -> Value {
     let running = views::running(&api.known.read(), asker);
     let mut all = Vec::with_capacity(running.len());
     for container in running {
@@ -331,7 +333,7 @@ fn described(container: &RunningContainer) -> Value {
 /// By container, by framework, or by executor of a framework (semantics 286).
 pub(super) async fn containers(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     query: &Query,
 ) -> Result<Value, Box<Reply>> {
     let wanted = (query.get("container_id"), query.get("framework_id"), query.get("executor_id"));

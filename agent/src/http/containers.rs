@@ -3,20 +3,20 @@
 
 use std::os::unix::net::UnixStream;
 
+use agent_core::decide::{ContainerCall, ContainerResponse, Input};
+use agent_model::allocation::scalar;
+use agent_model::container_id;
+use futures::channel::oneshot;
 use http::StatusCode;
 use prost::Message;
 use protocol::v1;
 use protocol::v1::agent::call::{LaunchContainer, Type};
 use protocol::v1::agent::{Call, Response, response};
-use tokio::sync::oneshot;
 
-use super::access::{Asker, Use};
+use super::access::{Caller, Use};
 use super::reply::{self, Reply};
-use super::request::Posted;
+use super::request::PostedCall;
 use super::{Api, attach};
-use crate::containerizer::container_id;
-use crate::containerizer::usage::scalar;
-use crate::decide::{GuestAnswer, GuestCall, Input};
 
 /// Largest description of a container, in bytes: it is kept as long as the container is.
 const LAUNCH_BYTES_MAX: usize = 1 << 20;
@@ -50,9 +50,9 @@ impl Wanted {
 /// Answers a call if it is one of these.
 pub(super) async fn handle(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     kind: Type,
-    posted: &mut Posted<Call>,
+    posted: &mut PostedCall<Call>,
 ) -> Option<Reply> {
     let checked = wanted(kind, &posted.call)?.and_then(|(id, wanted)| {
         let id = container_id::from_wire(&id)?;
@@ -78,10 +78,10 @@ pub(super) async fn handle(
     let call = match wanted {
         Wanted::Session(launch) => return Some(session(api, id, launch, posted).await),
         Wanted::Watch => return Some(attach::output(api, &id, posted).await),
-        Wanted::Launch(launch) => GuestCall::Launch { launch, owner: None },
-        Wanted::Wait => GuestCall::Wait,
-        Wanted::Kill(signal) => GuestCall::Kill { signal: signal.unwrap_or(libc::SIGKILL) },
-        Wanted::Remove => GuestCall::Remove,
+        Wanted::Launch(launch) => ContainerCall::Launch { launch, owner: None },
+        Wanted::Wait => ContainerCall::Wait,
+        Wanted::Kill(signal) => ContainerCall::Kill { signal: signal.unwrap_or(libc::SIGKILL) },
+        Wanted::Remove => ContainerCall::Remove,
     };
     let answer = ask(api, id.clone(), call).await;
     Some(respond(&id, answer, kind, posted))
@@ -210,17 +210,22 @@ fn check_limits(launch: &LaunchContainer) -> Result<(), String> {
 }
 
 /// Nothing if the agent is ending.
-async fn ask(api: &Api, container_id: String, call: GuestCall) -> Option<GuestAnswer> {
+async fn ask(api: &Api, container_id: String, call: ContainerCall) -> Option<ContainerResponse> {
     let (reply, answer) = oneshot::channel();
     api.inputs.send(Input::Guest { container_id, call, reply }).await.ok()?;
     answer.await.ok()
 }
 
-fn respond(id: &str, answer: Option<GuestAnswer>, kind: Type, posted: &Posted<Call>) -> Reply {
+fn respond(
+    id: &str,
+    answer: Option<ContainerResponse>,
+    kind: Type,
+    posted: &PostedCall<Call>,
+) -> Reply {
     match answer {
-        Some(GuestAnswer::Done) => reply::empty(),
-        Some(GuestAnswer::IsInUse) => reply::accepted(),
-        Some(GuestAnswer::IsUnknown) => {
+        Some(ContainerResponse::Done) => reply::empty(),
+        Some(ContainerResponse::IsInUse) => reply::accepted(),
+        Some(ContainerResponse::IsUnknown) => {
             // Clients know both of these by their words (semantics 281, 282).
             let message = if matches!(kind, Type::KillContainer | Type::KillNestedContainer) {
                 format!("Container '{id}' cannot be found (or is already killed)")
@@ -229,12 +234,12 @@ fn respond(id: &str, answer: Option<GuestAnswer>, kind: Type, posted: &Posted<Ca
             };
             reply::text(StatusCode::NOT_FOUND, message)
         }
-        Some(GuestAnswer::IsRunning) => {
+        Some(ContainerResponse::IsRunning) => {
             let message = format!("Container '{id}' has not ended");
             reply::text(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
-        Some(GuestAnswer::Refused(why)) => reply::bad_request(why),
-        Some(GuestAnswer::Ended(end)) => {
+        Some(ContainerResponse::Refused(why)) => reply::bad_request(why),
+        Some(ContainerResponse::Ended(end)) => {
             let response = ended(*end, kind == Type::WaitNestedContainer);
             reply::message(posted.answer_as, posted.answer_as.encode(&response))
         }
@@ -265,7 +270,7 @@ async fn session(
     api: &Api,
     id: String,
     launch: Box<LaunchContainer>,
-    posted: &Posted<Call>,
+    posted: &PostedCall<Call>,
 ) -> Reply {
     let (ours, theirs) = match UnixStream::pair() {
         Ok(pair) => pair,
@@ -274,9 +279,9 @@ async fn session(
             return reply::text(StatusCode::INTERNAL_SERVER_ERROR, message);
         }
     };
-    let call = GuestCall::Launch { launch, owner: Some(theirs.into()) };
+    let call = ContainerCall::Launch { launch, owner: Some(theirs.into()) };
     match ask(api, id.clone(), call).await {
-        Some(GuestAnswer::Done) => attach::records(ours, posted),
+        Some(ContainerResponse::Done) => attach::records(ours, posted),
         answer => respond(&id, answer, Type::LaunchNestedContainerSession, posted),
     }
 }

@@ -4,8 +4,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use agent_core::decide::{ExecutorCall, ExecutorRequest, ExecutorResponse, Input};
+use agent_model::container_id;
+use agent_model::keys::ExecutorKey;
+use agent_model::tokens::Claims;
 use bytes::Bytes;
 use futures::Stream;
+use futures::channel::oneshot;
 use futures::future::OptionFuture;
 use http::header::{CONNECTION, HeaderValue};
 use http::{Request, StatusCode};
@@ -17,20 +22,19 @@ use protocol::media::ContentType;
 use protocol::v1::executor::{Call, Event, call, event};
 use protocol::v1::task_status::Source;
 use protocol::{recordio, v1};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Interval, MissedTickBehavior, interval_at, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Api;
-use super::access::Asker;
+use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::{self, Streams};
 use super::views::{self, RunningContainer};
-use crate::checkpoint::state::ExecutorKey;
-use crate::containerizer::{container_id, sandbox};
-use crate::decide::{Answer, Ask, ExecutorCall, Input};
-use crate::tokens::Claims;
+use crate::runtime::channels::{self, OutletReceiver};
 
+/// Events that an executor may leave unread before its stream is closed.
+const STREAM_LIMIT: usize = 65_536;
 /// How often a silent stream shows that it lives (surface 17).
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Largest status of a task, and what it may hold beside its message and data, in bytes: the masters' journal keeps it.
@@ -51,7 +55,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subscribed;
 
-pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>) -> Reply {
+pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>) -> Reply {
     let leave = request::closing(&request);
     let posted = match request::read_call::<Call>(request, Streams::None).await {
         Ok(posted) => posted,
@@ -60,7 +64,7 @@ pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>)
     if posted.call.r#type == Some(call::Type::Heartbeat.into()) {
         return reply::accepted();
     }
-    let mut call = match validate(posted.call) {
+    let (mut call, events) = match validate(posted.call) {
         Ok(Some(call)) => call,
         Ok(None) => return reply::not_implemented(),
         Err(problem) => {
@@ -68,20 +72,20 @@ pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>)
         }
     };
     let executor = call.executor.clone();
-    if matches!(asker, Asker::Executor(claims) if !is_its_own(api, &executor, claims)) {
+    if matches!(asker, Caller::Executor(claims) if !is_its_own(api, &executor, claims)) {
         return reply::text(StatusCode::FORBIDDEN, "The token is another executor's");
     }
-    if let Ask::Update(status) = &mut call.ask
+    if let ExecutorRequest::Update(status) = &mut call.ask
         && let Some(said) = &mut status.container_status
     {
         locate(api, &executor, said).await;
     }
-    let subscribes = matches!(&call.ask, Ask::Subscribe(_));
+    let subscribes = events.is_some();
     let _turn = OptionFuture::from(subscribes.then(|| SUBSCRIPTIONS.acquire())).await;
     let (reply, answer) = oneshot::channel();
     let sent = api.inputs.send(Input::Call { call: Box::new(call), reply }).await;
     match (sent, answer.await) {
-        (Ok(()), Ok(answer)) => respond(api, executor, answer, posted.answer_as, leave),
+        (Ok(()), Ok(answer)) => respond(api, executor, answer, events, posted.answer_as, leave),
         _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is ending"),
     }
 }
@@ -117,22 +121,26 @@ fn is_its_own(api: &Api, key: &ExecutorKey, claims: &Claims) -> bool {
 fn respond(
     api: &Api,
     executor: ExecutorKey,
-    answer: Answer,
+    answer: ExecutorResponse,
+    events: Option<OutletReceiver<Event>>,
     content_type: ContentType,
     leave: CancellationToken,
 ) -> Reply {
     match answer {
-        Answer::Accepted => reply::accepted(),
-        Answer::Invalid(message) => reply::bad_request(message),
-        Answer::Forbidden(message) => reply::text(StatusCode::FORBIDDEN, message),
-        Answer::Busy(message) => reply::text(StatusCode::SERVICE_UNAVAILABLE, message),
-        Answer::Subscribed { number, events, over, replaced } => {
+        ExecutorResponse::Accepted => reply::accepted(),
+        ExecutorResponse::Invalid(message) => reply::bad_request(message),
+        ExecutorResponse::Forbidden(message) => reply::text(StatusCode::FORBIDDEN, message),
+        ExecutorResponse::Busy(message) => reply::text(StatusCode::SERVICE_UNAVAILABLE, message),
+        ExecutorResponse::Subscribed { number } => {
+            let Some(OutletReceiver { messages: events, closed, replaced }) = events else {
+                return reply::accepted();
+            };
             let newer = replaced.clone();
             tokio::spawn(async move {
                 // Who does not read it would keep it in memory.
                 tokio::select! {
                     () = newer.cancelled() => {}
-                    () = async { over.cancelled().await; sleep(LAST_WORDS).await } => {}
+                    () = async { closed.cancelled().await; sleep(LAST_WORDS).await } => {}
                 }
                 leave.cancel();
             });
@@ -152,8 +160,11 @@ fn respond(
     }
 }
 
+/// A valid call and, for SUBSCRIBE, the receiving end of its event stream.
+type ValidCall = (ExecutorCall, Option<OutletReceiver<Event>>);
+
 /// Checks the shape of a call (semantics 158); nothing for a type that no agent serves.
-fn validate(call: Call) -> Result<Option<ExecutorCall>, String> {
+fn validate(call: Call) -> Result<Option<ValidCall>, String> {
     let executor =
         ExecutorKey { framework_id: call.framework_id.value, executor_id: call.executor_id.value };
     let missing = |name: &str| format!("Expecting '{name}' to be present");
@@ -168,28 +179,30 @@ fn validate(call: Call) -> Result<Option<ExecutorCall>, String> {
             for update in &subscribe.unacknowledged_updates {
                 validate_status(&update.status, &executor)?;
             }
-            Ask::Subscribe(subscribe)
+            let (outlet, events) = channels::outlet(STREAM_LIMIT);
+            let ask = ExecutorRequest::Subscribe(subscribe, outlet);
+            return Ok(Some((ExecutorCall { executor, ask }, Some(events))));
         }
         call::Type::Update => {
             let update = call.update.ok_or_else(|| missing("update"))?;
             validate_status(&update.status, &executor)?;
-            Ask::Update(Box::new(update.status))
+            ExecutorRequest::Update(Box::new(update.status))
         }
         call::Type::Message => {
             let data = call.message.ok_or_else(|| missing("message"))?.data;
             if data.len() > MESSAGE_BYTES_MAX {
                 return Err(format!("A message may have {MESSAGE_BYTES_MAX} bytes"));
             }
-            Ask::Message(data)
+            ExecutorRequest::Message(data)
         }
         call::Type::Unknown | call::Type::Heartbeat => return Ok(None),
     };
-    Ok(Some(ExecutorCall { executor, ask }))
+    Ok(Some((ExecutorCall { executor, ask }, None)))
 }
 
 fn validate_status(status: &v1::TaskStatus, executor: &ExecutorKey) -> Result<(), String> {
     use v1::TaskState::{TaskGoneByOperator, TaskStaging, TaskUnknown, TaskUnreachable};
-    if !sandbox::is_name(&status.task_id.value) {
+    if !container_id::is_name(&status.task_id.value) {
         return Err("'task_id' is no name that a task can have".to_owned());
     }
     let size = status.encoded_len();

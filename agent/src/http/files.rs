@@ -8,6 +8,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use agent_containers::storage::volume_paths::VolumePath;
+use agent_model::sandbox_layout::STANDALONE;
+use agent_model::volume::{ROLES, Volume};
+use agent_sys::disk_queue::{Queue, disk_on_the_way};
+use agent_sys::file::{self, proc_fd_path};
 use bytes::Bytes;
 use futures::StreamExt;
 use http::StatusCode;
@@ -25,13 +30,9 @@ use tokio::task::block_in_place;
 use tokio_util::codec::{BytesCodec, FramedRead};
 
 use super::Api;
-use super::access::Asker;
+use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::Query;
-use crate::containerizer::sandbox::STANDALONE;
-use crate::containerizer::volumes::{ROLES, Volume};
-use crate::reach::{Queue, disk_on_the_way};
-use crate::shim::file_system::{self, by_number};
 
 /// The name of the agent's own log, if there is a file of it.
 const LOG: &str = "/slave/log";
@@ -47,11 +48,11 @@ const SHOWN: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), (ROLES, 2)];
 /// sandbox. Links are followed, but not out of the sandboxes and volumes, nor any that comes meanwhile.
 fn resolve(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     path: &str,
     place: Option<&Path>,
 ) -> Result<OwnedFd, FileError> {
-    let open = |path: &Path| file_system::open(path).map_err(|_| FileError::NotFound);
+    let open = |path: &Path| file::open(path).map_err(|_| FileError::NotFound);
     if let Some(log) = api.config.logs.shown_log().filter(|_| path == LOG) {
         asker.permit(Action::AccessMesosLogs, None)?;
         return open(&log.canonicalize()?);
@@ -63,7 +64,7 @@ fn resolve(
     let user = own.as_ref().map(owned).transpose()?.map(|metadata| owner(&metadata).0);
     asker.permit(Action::AccessSandboxes, user.as_deref())?;
     let opened = open(&real)?;
-    let found = by_number(&opened).metadata()?;
+    let found = proc_fd_path(&opened).metadata()?;
     let below = own.and_then(|own| Some(real.strip_prefix(own).ok()?.components().count()));
     // whose it is, wherever somebody has moved it; directories of root's may be the agent's, which anybody may read
     if !found.is_dir() || found.uid() != 0 || is_closed(&opened, below.unwrap_or_default())? {
@@ -77,12 +78,12 @@ fn follow(path: &Path) -> io::Result<PathBuf> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    by_number(&openat2(AT_FDCWD, path, how)?).read_link()
+    proc_fd_path(&openat2(AT_FDCWD, path, how)?).read_link()
 }
 
 /// Whether root keeps others from a directory, or from one of those that it is in: `depth` are looked at in all.
 fn is_closed(directory: &OwnedFd, depth: usize) -> io::Result<bool> {
-    let mut place = by_number(directory);
+    let mut place = proc_fd_path(directory);
     for _ in 0..depth {
         let metadata = place.metadata()?;
         if metadata.uid() == 0 && metadata.mode() & 0o005 != 0o005 {
@@ -135,7 +136,7 @@ fn place(work_dir: &Path, agent_id: &str, path: &str) -> Option<PathBuf> {
 /// Does something with what a path leads to. Whoever else uses this thread goes on in another.
 async fn with<T>(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     path: &str,
     work: impl FnOnce(&Path) -> Result<T, FileError>,
 ) -> Result<T, FileError> {
@@ -146,13 +147,13 @@ async fn with<T>(
         block_in_place(|| disk_on_the_way(place.as_ref().unwrap_or(work_dir), work_dir))
     };
     let _turn = Queue::Files(disk).turns().acquire_owned().await;
-    block_in_place(|| work(&by_number(&resolve(api, asker, path, place.as_deref())?)))
+    block_in_place(|| work(&proc_fd_path(&resolve(api, asker, path, place.as_deref())?)))
 }
 
 /// What is in a directory, by name; the paths shown begin with the one asked for.
 pub(super) async fn list(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     path: &str,
 ) -> Result<Vec<v1::FileInfo>, FileError> {
     let list = |real: &Path| {
@@ -175,7 +176,7 @@ pub(super) async fn list(
 /// sandboxes of a group's tasks are links.
 fn look_behind(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     link: &mut v1::FileInfo,
     owner: impl Fn(&Metadata) -> (String, String),
 ) -> Option<()> {
@@ -183,7 +184,7 @@ fn look_behind(
     let place = place(work_dir, api.known.read().state.agent_id(), &link.path)?;
     if disk_on_the_way(&place, work_dir) == disk_on_the_way(place.parent()?, work_dir) {
         let found = resolve(api, asker, &link.path, Some(&place)).ok()?;
-        let found = by_number(&found).metadata().ok()?;
+        let found = proc_fd_path(&found).metadata().ok()?;
         *link = files::describe(link.path.clone(), &found, owner(&found));
     } else if volumes(api).contains(&place.read_link().ok()?) {
         // Its disk may not answer.
@@ -209,7 +210,7 @@ fn owner(metadata: &Metadata) -> (String, String) {
 
 pub(super) async fn read_part(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     path: &str,
     offset: u64,
     length: Option<u64>,
@@ -236,7 +237,7 @@ pub(super) fn debug(api: &Api) -> Value {
     Value::Object(shown.collect())
 }
 
-pub(super) async fn browse(api: &Api, asker: &Asker, query: &Query) -> Reply {
+pub(super) async fn browse(api: &Api, asker: &Caller, query: &Query) -> Reply {
     let path = match files::path_of(query.get("path")) {
         Ok(path) => path,
         Err(refusal) => return reply::bad_request(refusal),
@@ -247,7 +248,7 @@ pub(super) async fn browse(api: &Api, asker: &Asker, query: &Query) -> Reply {
     }
 }
 
-pub(super) async fn read(api: &Api, asker: &Asker, query: &Query) -> Reply {
+pub(super) async fn read(api: &Api, asker: &Caller, query: &Query) -> Reply {
     let parsed = Wanted::parse(query.get("path"), query.get("offset"), query.get("length"));
     let wanted = match parsed {
         Ok(wanted) => wanted,
@@ -259,7 +260,7 @@ pub(super) async fn read(api: &Api, asker: &Asker, query: &Query) -> Reply {
     }
 }
 
-pub(super) async fn download(api: &Api, asker: &Asker, query: &Query) -> Reply {
+pub(super) async fn download(api: &Api, asker: &Caller, query: &Query) -> Reply {
     let path = match files::path_of(query.get("path")) {
         Ok(path) => path,
         Err(refusal) => return reply::bad_request(refusal),

@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-use protocol::v1;
-use protocol::v1::TaskState;
+use agent_containers::containerizer::ContainerizerCounters;
+use agent_model::allocation::scalar;
+use protocol::v1::{self, TaskState};
 use serde_json::{Value, json};
 
 use super::Api;
 use super::classic::used;
 use super::reply::{self, Reply};
-use crate::collect;
-use crate::containerizer::Counts;
-use crate::containerizer::usage::scalar;
-use crate::turns::Known;
+use crate::runtime::event_loop::AgentData;
+use crate::runtime::gc;
 
 /// Every metric, by name.
 pub(super) fn all(api: &Api) -> BTreeMap<String, f64> {
@@ -26,8 +25,8 @@ pub(super) fn all(api: &Api) -> BTreeMap<String, f64> {
         executors(&known, &mut metrics);
         counts(&known, &mut metrics);
     }
-    let usage = collect::disk_usage(&api.config.work_dir);
-    let age = collect::allowed_age(api.config.gc.gc_delay, api.config.gc.gc_disk_headroom, usage);
+    let usage = gc::disk_usage(&api.config.work_dir);
+    let age = gc::allowed_age(api.config.gc.gc_delay, api.config.gc.gc_disk_headroom, usage);
     set(&mut metrics, "slave/executor_directory_max_allowed_age_secs", age.as_secs_f64());
     set(&mut metrics, "slave/recovery_time_secs", api.recovery_time.as_secs_f64());
     set(&mut metrics, "slave/uptime_secs", super::now() - api.start_time);
@@ -39,7 +38,7 @@ pub(super) fn all(api: &Api) -> BTreeMap<String, f64> {
     metrics
 }
 
-fn sandboxes(counts: &collect::Counts, metrics: &mut BTreeMap<String, f64>) {
+fn sandboxes(counts: &gc::Counts, metrics: &mut BTreeMap<String, f64>) {
     let counts = [
         ("pending", &counts.pending),
         ("succeeded", &counts.succeeded),
@@ -50,7 +49,7 @@ fn sandboxes(counts: &collect::Counts, metrics: &mut BTreeMap<String, f64>) {
     }
 }
 
-fn containerizer(counts: &Counts, metrics: &mut BTreeMap<String, f64>) {
+fn containerizer(counts: &ContainerizerCounters, metrics: &mut BTreeMap<String, f64>) {
     let fetcher = &counts.fetcher;
     let counts = [
         ("fetcher/cache_size_total_bytes", fetcher.cache_bytes),
@@ -68,7 +67,7 @@ fn set(metrics: &mut BTreeMap<String, f64>, name: &str, value: f64) {
     metrics.insert(name.to_owned(), value);
 }
 
-fn resources(known: &Known, metrics: &mut BTreeMap<String, f64>) {
+fn resources(known: &AgentData, metrics: &mut BTreeMap<String, f64>) {
     let total = known.state.info.as_ref().map(|info| info.resources.clone()).unwrap_or_default();
     let used = used(known);
     let (revocable, firm): (Vec<v1::Resource>, Vec<v1::Resource>) =
@@ -86,7 +85,7 @@ fn resources(known: &Known, metrics: &mut BTreeMap<String, f64>) {
     }
 }
 
-fn tasks(known: &Known, metrics: &mut BTreeMap<String, f64>) {
+fn tasks(known: &AgentData, metrics: &mut BTreeMap<String, f64>) {
     let now = [
         ("staging", TaskState::TaskStaging),
         ("starting", TaskState::TaskStarting),
@@ -110,7 +109,7 @@ fn tasks(known: &Known, metrics: &mut BTreeMap<String, f64>) {
     }
 }
 
-fn executors(known: &Known, metrics: &mut BTreeMap<String, f64>) {
+fn executors(known: &AgentData, metrics: &mut BTreeMap<String, f64>) {
     let mut count = BTreeMap::from([("registering", 0), ("running", 0), ("terminating", 0)]);
     for (key, executor) in known.state.executors.iter().filter(|(_, known)| !known.has_ended) {
         let has_subscribed = known.live.executors.get(key).is_some_and(|live| live.has_subscribed);
@@ -133,7 +132,7 @@ fn executors(known: &Known, metrics: &mut BTreeMap<String, f64>) {
     set(metrics, "slave/frameworks_active", known.state.frameworks.len() as f64);
 }
 
-fn counts(known: &Known, metrics: &mut BTreeMap<String, f64>) {
+fn counts(known: &AgentData, metrics: &mut BTreeMap<String, f64>) {
     let counts = &known.live.counts;
     let totals = [
         ("slave/executors_terminated", counts.executors_terminated),

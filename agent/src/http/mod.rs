@@ -4,6 +4,7 @@ mod access;
 mod attach;
 mod bodies;
 mod classic;
+mod connections;
 mod containers;
 mod executor;
 mod files;
@@ -12,8 +13,7 @@ mod metrics;
 mod operator;
 mod reply;
 mod request;
-mod seats;
-mod sight;
+mod view_filter;
 mod views;
 
 use std::convert::Infallible;
@@ -24,6 +24,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agent_config::Config;
+use agent_containers::containerizer::Containerizer;
+use agent_core::decide::Input;
 use http::header::CONTENT_LENGTH;
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
@@ -43,16 +46,13 @@ use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 use tokio_util::either::Either;
 
-use crate::collect;
-use crate::config::Config;
-use crate::containerizer::Containerizer;
-use crate::decide::Input;
-use crate::turns::Shared;
-pub(crate) use access::Access;
-use access::{Asker, Realm};
-use reply::Reply;
-use request::Query;
-use seats::{Seat, Seats};
+pub(crate) use self::access::Access;
+use self::access::{Caller, Realm};
+use self::connections::{ConnectionLimiter, ConnectionSlot};
+use self::reply::Reply;
+use self::request::Query;
+use crate::runtime::event_loop::SharedData;
+use crate::runtime::gc;
 
 /// Connections at the same time. Each executor holds one, and opens a second for its calls. Beyond that, those go that have
 /// asked for nothing for longest.
@@ -79,13 +79,13 @@ pub(crate) struct Api {
     config: Config,
     /// ip:port under which the agent is reached.
     address: SocketAddr,
-    known: Shared,
+    known: SharedData,
     containerizer: Arc<dyn Containerizer>,
     inputs: mpsc::Sender<Input>,
     /// Seconds since the epoch.
     start_time: f64,
     recovery_time: Duration,
-    sandboxes: Arc<collect::Counts>,
+    sandboxes: Arc<gc::Counts>,
     access: Access,
 }
 
@@ -93,7 +93,7 @@ impl Api {
     pub(crate) fn new(
         config: Config,
         address: SocketAddr,
-        known: Shared,
+        known: SharedData,
         containerizer: Arc<dyn Containerizer>,
         inputs: mpsc::Sender<Input>,
     ) -> Self {
@@ -116,7 +116,7 @@ impl Api {
     }
 
     /// Whom the collector of old sandboxes tells what it does.
-    pub(crate) fn sandboxes(&self) -> Arc<collect::Counts> {
+    pub(crate) fn sandboxes(&self) -> Arc<gc::Counts> {
         Arc::clone(&self.sandboxes)
     }
 
@@ -141,7 +141,7 @@ pub(crate) async fn serve(
     // the rest is for containers
     let files =
         getrlimit(Resource::RLIMIT_NOFILE).map_or(CONNECTIONS, |(soft, _)| soft as usize / 4);
-    let seats = Seats::new(CONNECTIONS.min(files));
+    let seats = ConnectionLimiter::new(CONNECTIONS.min(files));
     loop {
         match accept(&port, socket.as_ref()).await {
             Ok(stream) => {
@@ -171,7 +171,11 @@ pub(crate) async fn serve(
 }
 
 /// Speaks TLS if there is any, unless others need the place meanwhile.
-async fn accept_tls(tls: Option<&Tls>, stream: TcpStream, seat: &Seat) -> io::Result<Accepted> {
+async fn accept_tls(
+    tls: Option<&Tls>,
+    stream: TcpStream,
+    seat: &ConnectionSlot,
+) -> io::Result<Accepted> {
     tokio::select! {
         accepted = tls::accept(tls, stream) => accepted,
         () = seat.asked_to_leave() => Err(io::ErrorKind::TimedOut.into()),
@@ -203,7 +207,7 @@ async fn accept(
 async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     api: Arc<Api>,
-    seat: Seat,
+    seat: ConnectionSlot,
     is_socket: bool,
 ) {
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -293,7 +297,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
 /// The endpoints that only read.
 async fn read(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     is: &impl Fn(&str) -> bool,
     query: &Query,
 ) -> Result<Reply, Box<Reply>> {

@@ -1,5 +1,6 @@
 //! POST /api/v1: the operator calls of an agent.
 
+use agent_model::error_text::error_chain;
 use futures::future::OptionFuture;
 use http::header::HeaderValue;
 use http::{Request, StatusCode};
@@ -8,19 +9,18 @@ use protocol::access::Action;
 use protocol::agents::Draining;
 use protocol::files::FILE;
 use protocol::media::ContentType;
-use protocol::v1::agent::call::GetContainers;
-use protocol::v1::agent::{Call, Response, call, response};
+use protocol::v1::agent::call::{self, GetContainers};
+use protocol::v1::agent::{Call, Response, response};
 use protocol::{build_info, v1};
 use tokio::task::block_in_place;
 
-use super::access::Asker;
+use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::{self, Streams};
-use super::views::Shown;
-use super::{Api, VIEWS, attach, containers, files, metrics, views};
-use crate::containerizer::in_words;
+use super::views::{self, Shown};
+use super::{Api, VIEWS, attach, containers, files, metrics};
 
-pub(super) async fn handle(api: &Api, asker: &Asker, request: Request<Incoming>) -> Reply {
+pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>) -> Reply {
     match request::record_type(&request) {
         Some(Ok(record_as)) => return attach::input(api, asker, request, record_as).await,
         Some(Err(refusal)) => return *refusal,
@@ -108,7 +108,7 @@ fn is_view(kind: call::Type) -> bool {
 
 async fn answer(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     kind: call::Type,
     call: &Call,
 ) -> Result<Response, Box<Reply>> {
@@ -181,7 +181,7 @@ async fn prune_images(api: &Api, call: &Call) -> Reply {
     let kept = kept.filter_map(|image| image.docker.as_ref()).map(|docker| docker.name.clone());
     match api.containerizer.prune_images(kept.collect()).await {
         Ok(()) => reply::empty(),
-        Err(error) => reply::text(StatusCode::INTERNAL_SERVER_ERROR, in_words(&error)),
+        Err(error) => reply::text(StatusCode::INTERNAL_SERVER_ERROR, error_chain(&error)),
     }
 }
 
@@ -194,7 +194,7 @@ fn shown(call: &Call) -> Shown {
 }
 
 /// Answers made from what the agent knows.
-fn known(api: &Api, asker: &Asker, kind: call::Type) -> Result<Response, Box<Reply>> {
+fn known(api: &Api, asker: &Caller, kind: call::Type) -> Result<Response, Box<Reply>> {
     use call::Type as T;
     use response::Type as R;
     let known = asker.look(api)?;
@@ -241,7 +241,7 @@ fn known(api: &Api, asker: &Asker, kind: call::Type) -> Result<Response, Box<Rep
 
 async fn read_file(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     read: &call::ReadFile,
     answer_as: ContentType,
 ) -> Reply {

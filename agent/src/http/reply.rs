@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Full};
 use protocol::jsonp;
 use protocol::media::{ContentType, RECORDIO};
 
-use super::request::{MESSAGE_CONTENT_TYPE, Posted, Query};
+use super::request::{MESSAGE_CONTENT_TYPE, PostedCall, Query};
 
 /// A body that is whole or comes bit by bit.
 pub(super) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
@@ -114,7 +114,7 @@ pub(super) fn stream(content_type: &str, body: Body) -> Reply {
 }
 
 /// A body of records, in the type that the client asked for.
-pub(super) fn records<M>(posted: &Posted<M>, body: Body) -> Reply {
+pub(super) fn records<M>(posted: &PostedCall<M>, body: Body) -> Reply {
     let Some(record_as) = posted.records_as else {
         return stream(posted.answer_as.as_str(), body);
     };

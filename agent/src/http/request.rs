@@ -17,8 +17,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::bodies::Part;
+use super::connections::PendingBody;
 use super::reply::{self, Reply};
-use super::seats::Coming;
 
 /// Largest body, and that of executors: one that subscribes again sends all its unacknowledged updates in one.
 const BODY_LIMIT_BYTES: usize = 16 << 20;
@@ -91,7 +91,7 @@ fn header<'a, B>(request: &'a Request<B>, name: &HeaderName) -> Option<&'a str> 
 
 /// A call as it came, and how it is to be answered.
 #[derive(Debug)]
-pub(super) struct Posted<M> {
+pub(super) struct PostedCall<M> {
     pub(super) call: M,
     pub(super) answer_as: ContentType,
     /// Set if the client takes nothing but a stream of such records.
@@ -113,7 +113,7 @@ pub(super) enum Streams {
 pub(super) async fn read_call<M>(
     request: Request<Incoming>,
     streams: Streams,
-) -> Result<Posted<M>, Box<Reply>>
+) -> Result<PostedCall<M>, Box<Reply>>
 where
     M: JsonMessage + Checked + prost::Message + Default + 'static,
 {
@@ -165,14 +165,14 @@ where
                 "Expecting 'Message-Accept' to allow application/json or application/x-protobuf";
             Box::new(reply::text(StatusCode::NOT_ACCEPTABLE, message))
         })?;
-        return Ok(Posted { call, answer_as, records_as, _part: part });
+        return Ok(PostedCall { call, answer_as, records_as, _part: part });
     }
     let answer_as = answer_as.ok_or_else(|| Box::new(unacceptable(streams)))?;
     if streams == Streams::Some && record_accept.is_some() {
         let message = "Expecting 'Message-Accept' to be not set for non-streaming responses";
         return Err(Box::new(reply::text(StatusCode::NOT_ACCEPTABLE, message)));
     }
-    Ok(Posted { call, answer_as, records_as: None, _part: part })
+    Ok(PostedCall { call, answer_as, records_as: None, _part: part })
 }
 
 /// How the records of a request are written that is a stream of them; nothing if it is none.
@@ -234,8 +234,8 @@ fn unacceptable(streams: Streams) -> Reply {
 }
 
 /// Tells the others who need a place that a request is here.
-pub(super) fn coming<B>(request: &Request<B>) -> Coming {
-    request.extensions().get::<Coming>().cloned().unwrap_or_default()
+pub(super) fn coming<B>(request: &Request<B>) -> PendingBody {
+    request.extensions().get::<PendingBody>().cloned().unwrap_or_default()
 }
 
 /// Has the connection of a request closed.

@@ -1,5 +1,8 @@
 //! Read models of the operator API: v1 messages made from what the agent knows.
 
+use agent_core::state::Task;
+use agent_model::container_id;
+use agent_model::keys::{ExecutorKey, TaskKey};
 use protocol::access::Action;
 use protocol::v1;
 use protocol::v1::agent::response::{
@@ -8,10 +11,8 @@ use protocol::v1::agent::response::{
 };
 
 use super::Api;
-use super::access::{Asker, user_of_container};
-use crate::checkpoint::state::{ExecutorKey, Task, TaskKey};
-use crate::containerizer::container_id;
-use crate::turns::Known;
+use super::access::{Caller, user_of_container};
+use crate::runtime::event_loop::AgentData;
 
 /// Which containers are shown beside those of executors.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +35,7 @@ pub(super) struct RunningContainer {
 }
 
 /// Containers that run, that live in no other, and that may be seen.
-pub(super) fn running(known: &Known, asker: &Asker) -> Vec<RunningContainer> {
+pub(super) fn running(known: &AgentData, asker: &Caller) -> Vec<RunningContainer> {
     let executors = known.state.executors.iter().filter(|(_, executor)| !executor.has_ended);
     let executors = executors.filter(|(_, executor)| sees(known, asker, &executor.container_id));
     let running = executors.map(|(key, executor)| RunningContainer {
@@ -48,14 +49,14 @@ pub(super) fn running(known: &Known, asker: &Asker) -> Vec<RunningContainer> {
     running.collect()
 }
 
-fn sees(known: &Known, asker: &Asker, id: &str) -> bool {
+fn sees(known: &AgentData, asker: &Caller, id: &str) -> bool {
     let is_alone = container_id::parent(id).is_none() && known.state.guests.contains_key(id);
     let action = if is_alone { Action::ViewStandaloneContainers } else { Action::ViewContainers };
     asker.check(action, Some(&user_of_container(known, id))).is_ok()
 }
 
 /// The same, each followed by those that live in it, and the standalone ones.
-fn all_running(known: &Known, asker: &Asker, shown: Shown) -> Vec<RunningContainer> {
+fn all_running(known: &AgentData, asker: &Caller, shown: Shown) -> Vec<RunningContainer> {
     let guests = || known.state.guests.iter().filter(|(_, guest)| guest.end.is_none());
     let alone = guests().filter(|(id, _)| container_id::parent(id).is_none());
     let alone =
@@ -84,7 +85,7 @@ fn all_running(known: &Known, asker: &Asker, shown: Shown) -> Vec<RunningContain
     running(known, asker).into_iter().chain(alone).flat_map(with_nested).collect()
 }
 
-pub(super) fn pid(known: &Known, container_id: &str) -> Option<u32> {
+pub(super) fn pid(known: &AgentData, container_id: &str) -> Option<u32> {
     let of_task = known.live.containers.get(container_id).map(|live| live.process);
     let of_client = || known.live.guests.get(container_id).map(|live| live.process);
     Some(of_task.or_else(of_client)??.pid as u32)
@@ -161,7 +162,7 @@ fn complete(
 /// Unset when no container runs, as Mesos leaves it.
 pub(super) async fn get_containers(
     api: &Api,
-    asker: &Asker,
+    asker: &Caller,
     shown: Shown,
 ) -> Option<GetContainers> {
     let running = all_running(&api.known.read(), asker, shown);
@@ -184,7 +185,7 @@ pub(super) async fn get_containers(
     Some(GetContainers { containers }).filter(|found| !found.containers.is_empty())
 }
 
-pub(super) fn get_frameworks(known: &Known) -> GetFrameworks {
+pub(super) fn get_frameworks(known: &AgentData) -> GetFrameworks {
     let framework = |framework_info: &v1::FrameworkInfo| get_frameworks::Framework {
         framework_info: framework_info.clone(),
     };
@@ -195,7 +196,7 @@ pub(super) fn get_frameworks(known: &Known) -> GetFrameworks {
 }
 
 /// Frameworks that are over and have not come back.
-pub(super) fn completed_frameworks(known: &Known) -> impl Iterator<Item = &v1::FrameworkInfo> {
+pub(super) fn completed_frameworks(known: &AgentData) -> impl Iterator<Item = &v1::FrameworkInfo> {
     let is_over = |framework: &&v1::FrameworkInfo| {
         let id = framework.id.as_ref().map_or("", |id| &id.value);
         !known.state.frameworks.contains_key(id)
@@ -203,7 +204,7 @@ pub(super) fn completed_frameworks(known: &Known) -> impl Iterator<Item = &v1::F
     known.history.frameworks.iter().filter(is_over)
 }
 
-pub(super) fn get_executors(known: &Known) -> GetExecutors {
+pub(super) fn get_executors(known: &AgentData) -> GetExecutors {
     let executor = |key: &ExecutorKey, info: &v1::ExecutorInfo| {
         let mut executor_info = info.clone();
         executor_info.framework_id = Some(key.framework_id.as_str().into());
@@ -229,7 +230,7 @@ pub(super) enum Stage {
     Terminated,
 }
 
-pub(super) fn stage(known: &Known, key: &TaskKey, task: &Task) -> Stage {
+pub(super) fn stage(known: &AgentData, key: &TaskKey, task: &Task) -> Stage {
     let was_given = || {
         let (framework_id, executor_id) = (key.framework_id.clone(), task.executor_id.clone()?);
         let live = known.live.executors.get(&ExecutorKey { framework_id, executor_id })?;
@@ -244,7 +245,7 @@ pub(super) fn stage(known: &Known, key: &TaskKey, task: &Task) -> Stage {
     }
 }
 
-pub(super) fn get_tasks(known: &Known) -> GetTasks {
+pub(super) fn get_tasks(known: &AgentData) -> GetTasks {
     let agent_id = known.state.agent_id();
     let of = |wanted: Stage| {
         let tasks =

@@ -15,8 +15,6 @@ pub(crate) mod outcome;
 pub(crate) mod protobuf;
 pub(crate) mod server;
 pub(crate) mod session;
-#[path = "../../src/skip.rs"]
-mod skip;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -25,8 +23,8 @@ use protocol::v1;
 use protocol::v1::framework_info::{Capability, capability};
 
 pub(crate) use agent::{AgentProcess, end_shims, free_port, shim_of};
+pub(crate) use agent_sys::testing::skip;
 pub(crate) use master::{FakeMaster, Heard};
-pub(crate) use skip::skip;
 
 /// How long any test waits for anything: longer than the busiest machine takes, since no test has
 /// to see it pass.

@@ -1,0 +1,40 @@
+//! Flags about who somebody is, and what he may do.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use protocol::access::OperatorFlags;
+
+/// Who this agent is to the masters, and who may ask it for what.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct AccessFlags {
+    /// File of what this agent proves to the masters who it is with: {"principal":"agent","secret":"…"}
+    #[arg(long, env = "MESOLITH_CREDENTIAL", value_name = "FILE")]
+    pub credential: Option<PathBuf>,
+
+    /// File of everybody who can prove to this agent who he is: {"credentials":[{"principal":"ops","secret":"…"}]}
+    #[arg(
+        long,
+        alias = "http_credentials",
+        env = "MESOLITH_HTTP_CREDENTIALS",
+        value_name = "FILE"
+    )]
+    pub http_credentials: Option<PathBuf>,
+
+    /// About operators, and who may do what
+    #[command(flatten)]
+    pub operators: OperatorFlags,
+}
+
+impl AccessFlags {
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let own = [
+            ("credential", path(&self.credential)),
+            ("http_credentials", path(&self.http_credentials)),
+        ];
+        let own = own.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        own.chain(self.operators.shown()).collect()
+    }
+}

@@ -1,0 +1,117 @@
+//! Flags about executors.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agent_model::layout::SOCKETS;
+use clap::{ArgAction, Args};
+use protocol::duration_text;
+
+/// How executors reach this agent, and how long it waits for them.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct ExecutorFlags {
+    /// How long an executor may take from its start to its subscription
+    #[arg(
+        long,
+        env = "MESOLITH_EXECUTOR_REGISTRATION_TIMEOUT",
+        default_value = "1mins",
+        value_parser = duration_text::parse
+    )]
+    pub executor_registration_timeout: Duration,
+
+    /// How long an executor may take to subscribe again after the agent restarted (at most 15secs)
+    #[arg(
+        long,
+        env = "MESOLITH_EXECUTOR_REREGISTRATION_TIMEOUT",
+        default_value = "15secs",
+        value_parser = parse_reregistration
+    )]
+    pub executor_reregistration_timeout: Duration,
+
+    /// How long an executor may take to end by itself when told to shut down
+    #[arg(
+        long,
+        env = "MESOLITH_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
+        default_value = "5secs",
+        value_parser = duration_text::parse
+    )]
+    pub executor_shutdown_grace_period: Duration,
+
+    /// How long an executor waits for a restarting agent before it gives up
+    #[arg(
+        long,
+        env = "MESOLITH_RECOVERY_TIMEOUT",
+        default_value = "15mins",
+        value_parser = duration_text::parse
+    )]
+    pub recovery_timeout: Duration,
+
+    /// Variables for all executors and tasks, as an object of JSON: {"TZ":"UTC"}. Their own and their images' count more
+    #[arg(long, env = "MESOLITH_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON", value_parser = parse_variables)]
+    pub executor_environment_variables: Option<BTreeMap<String, String>>,
+
+    /// Whether executors can reach the agent by a Unix socket, too
+    #[arg(long, env = "MESOLITH_HTTP_EXECUTOR_DOMAIN_SOCKETS",
+          default_value_t = false, default_missing_value = "true", num_args = 0..=1,
+          require_equals = true, action = ArgAction::Set)]
+    pub http_executor_domain_sockets: bool,
+
+    /// Where that socket is, in a directory of its own; by default `socket/agent.sock` below the work directory
+    #[arg(long, env = "MESOLITH_DOMAIN_SOCKET_LOCATION", value_name = "PATH")]
+    pub domain_socket_location: Option<PathBuf>,
+}
+
+fn parse_reregistration(text: &str) -> Result<Duration, String> {
+    let duration = duration_text::parse(text).map_err(|error| error.to_string())?;
+    if duration > Duration::from_secs(15) {
+        return Err("at most 15secs: tasks stay unmanaged meanwhile".to_owned());
+    }
+    Ok(duration)
+}
+
+fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let read = text.strip_prefix("file://").map(std::fs::read_to_string).transpose();
+    let read = read.map_err(|error| format!("cannot read it: {error}"))?;
+    let variables: BTreeMap<String, String> =
+        serde_json::from_str(read.as_deref().unwrap_or(text)).map_err(|error| error.to_string())?;
+    for (name, value) in &variables {
+        if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+            return Err(format!("'{}' cannot be a variable", name.escape_default()));
+        }
+    }
+    Ok(variables)
+}
+
+impl ExecutorFlags {
+    pub fn environment(&self) -> Vec<(String, String)> {
+        self.executor_environment_variables.clone().into_iter().flatten().collect()
+    }
+
+    /// The socket for executors, if there is to be one.
+    pub fn socket(&self, work_dir: &Path) -> Option<PathBuf> {
+        let location = self.domain_socket_location.clone();
+        let location = location.unwrap_or_else(|| work_dir.join(SOCKETS).join("agent.sock"));
+        self.http_executor_domain_sockets.then_some(location)
+    }
+
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let location = self.domain_socket_location.as_ref();
+        let location = location.map(|it| ("domain_socket_location", it.display().to_string()));
+        let durations = [
+            ("executor_registration_timeout", self.executor_registration_timeout),
+            ("executor_reregistration_timeout", self.executor_reregistration_timeout),
+            ("executor_shutdown_grace_period", self.executor_shutdown_grace_period),
+            ("recovery_timeout", self.recovery_timeout),
+        ];
+        let durations = durations.map(|(name, value)| (name, duration_text::format(value)));
+        let is_on = self.http_executor_domain_sockets.to_string();
+        let sockets = [("http_executor_domain_sockets", is_on)];
+        // Their values may be passwords, such as that of a proxy.
+        let variables = self.executor_environment_variables.as_ref();
+        let names = variables.map(|it| it.keys().cloned().collect::<Vec<_>>().join(","));
+        let names = names.map(|names| ("executor_environment_variables", names));
+        durations.into_iter().chain(sockets).chain(location).chain(names).collect()
+    }
+}

@@ -1,0 +1,56 @@
+//! Flags about what the agent fetches for containers.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use protocol::duration_text;
+
+use crate::bytes;
+
+/// How URIs are fetched, and what is kept of them.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct FetcherFlags {
+    /// How long a download may stand still, or be slower than a byte a second
+    #[arg(
+        long,
+        env = "MESOLITH_FETCHER_STALL_TIMEOUT",
+        default_value = "1mins",
+        value_parser = duration_text::parse
+    )]
+    pub fetcher_stall_timeout: Duration,
+
+    /// Directory below which fetched files are kept for those who want them again (`cache` of a URI); by default
+    /// `fetch` below the work directory
+    #[arg(long, env = "MESOLITH_FETCHER_CACHE_DIR")]
+    pub fetcher_cache_dir: Option<PathBuf>,
+
+    /// The most that is kept there, such as `2GB`
+    #[arg(
+        long,
+        env = "MESOLITH_FETCHER_CACHE_SIZE",
+        default_value = "2GB",
+        value_parser = bytes::parse
+    )]
+    pub fetcher_cache_size: u64,
+
+    /// Where Hadoop is installed, whose client (`bin/hadoop`) brings files of `hdfs://` and others that the agent does not
+    /// know; by default as `HADOOP_HOME` says, or else what `PATH` has
+    #[arg(long, env = "MESOLITH_HADOOP_HOME")]
+    pub hadoop_home: Option<PathBuf>,
+}
+
+impl FetcherFlags {
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let mut flags = vec![
+            ("fetcher_cache_size", bytes::format(self.fetcher_cache_size)),
+            ("fetcher_stall_timeout", duration_text::format(self.fetcher_stall_timeout)),
+        ];
+        let optional =
+            [("fetcher_cache_dir", &self.fetcher_cache_dir), ("hadoop_home", &self.hadoop_home)];
+        let given = optional.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?)));
+        flags.extend(given.map(|(name, path)| (name, path.display().to_string())));
+        flags
+    }
+}

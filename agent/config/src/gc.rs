@@ -1,0 +1,61 @@
+//! Flags about what ended containers leave.
+
+use std::time::Duration;
+
+use clap::Args;
+use protocol::duration_text;
+
+/// When sandboxes are removed.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct GcFlags {
+    /// How long the sandboxes of ended containers are kept at most; less when the disk fills
+    #[arg(
+        long,
+        env = "MESOLITH_GC_DELAY",
+        default_value = "1weeks",
+        value_parser = duration_text::parse
+    )]
+    pub gc_delay: Duration,
+
+    /// Share of the disk that is to stay free
+    #[arg(
+        long,
+        env = "MESOLITH_GC_DISK_HEADROOM",
+        default_value_t = 0.1,
+        value_parser = parse_share
+    )]
+    pub gc_disk_headroom: f64,
+
+    /// How often the disk is looked at for old sandboxes
+    #[arg(
+        long,
+        env = "MESOLITH_DISK_WATCH_INTERVAL",
+        default_value = "1mins",
+        value_parser = duration_text::parse
+    )]
+    pub disk_watch_interval: Duration,
+
+    /// Whether the sandboxes of ended containers go, too, that clients launched and have not removed, or whose default executor goes on
+    #[arg(long, env = "MESOLITH_GC_NON_EXECUTOR_CONTAINER_SANDBOXES")]
+    pub gc_non_executor_container_sandboxes: bool,
+}
+
+impl GcFlags {
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> [(&'static str, String); 4] {
+        let of_clients = self.gc_non_executor_container_sandboxes;
+        [
+            ("disk_watch_interval", duration_text::format(self.disk_watch_interval)),
+            ("gc_delay", duration_text::format(self.gc_delay)),
+            ("gc_disk_headroom", self.gc_disk_headroom.to_string()),
+            ("gc_non_executor_container_sandboxes", of_clients.to_string()),
+        ]
+    }
+}
+
+fn parse_share(text: &str) -> Result<f64, String> {
+    match text.parse() {
+        Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
+        _ => Err("not a share between 0 and 1".to_owned()),
+    }
+}

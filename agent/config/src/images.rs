@@ -1,0 +1,178 @@
+//! Flags about the images of containers.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent_shim::container::image_root::Backend;
+use clap::{Args, ValueEnum};
+use protocol::json::from_slice;
+use protocol::v1;
+use serde_json::Value;
+
+use crate::image_reference::Reference;
+use crate::registry_auth::Logins;
+
+/// Where images come from, and how long they stay.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct ImageFlags {
+    /// Where images come from: a registry's address, or a directory with archives (`<name>:<tag>.tar`) and OCI layouts
+    #[arg(long, env = "MESOLITH_DOCKER_REGISTRY", default_value = "https://registry-1.docker.io", value_parser = parse_registry)]
+    pub docker_registry: String,
+
+    /// Who the agent is to registries: the path of a file as `docker login` writes it, or its text:
+    /// `{"auths":{"r.example":{"auth":"dXNlcjpwYXNzd29yZA=="}}}`
+    #[arg(long, env = "MESOLITH_DOCKER_CONFIG", value_parser = parse_logins, hide_env_values = true)]
+    pub docker_config: Option<DockerConfig>,
+
+    /// When to remove images that no container needs, and which to keep: once less than this share of the disk is free,
+    /// looked at this often.
+    /// `{"image_disk_headroom":0.1,"image_disk_watch_interval":{"nanoseconds":3600000000000},"excluded_images":[]}`;
+    /// or the path of a file with that. By default they stay
+    #[arg(
+        long,
+        env = "MESOLITH_IMAGE_GC_CONFIG",
+        value_name = "JSON",
+        value_parser = parse_gc
+    )]
+    pub image_gc_config: Option<ImageGc>,
+
+    /// How images become the files of containers; by default `overlay`, or `copy` where the machine cannot do that
+    #[arg(
+        long,
+        env = "MESOLITH_IMAGE_PROVISIONER_BACKEND",
+        value_name = "overlay|copy|bind",
+        value_parser = parse_backend
+    )]
+    pub image_provisioner_backend: Option<Backend>,
+}
+
+/// See [`ImageFlags::docker_config`].
+#[derive(Debug, Clone, PartialEq)]
+pub enum DockerConfig {
+    /// Read whenever an image is fetched.
+    File(PathBuf),
+    /// Given as it is.
+    Text(Logins),
+}
+
+/// See [`ImageFlags::image_gc_config`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct ImageGc {
+    text: String,
+    /// Share of the disk that is to stay free.
+    pub headroom: f64,
+    pub watch_interval: Duration,
+    /// Names of images that stay.
+    pub excluded: Vec<String>,
+}
+
+impl ImageFlags {
+    /// The backend that was chosen.
+    pub fn backend(&self) -> Backend {
+        self.image_provisioner_backend.unwrap_or_default()
+    }
+
+    /// The flags as Mesos's `/flags` shows them, without passwords.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let config = self.docker_config.as_ref().map(|config| match config {
+            DockerConfig::File(path) => path.display().to_string(),
+            DockerConfig::Text(logins) => format!("{logins:?}"),
+        });
+        let gc = self.image_gc_config.as_ref().map(|gc| gc.text.clone());
+        let backend = self.image_provisioner_backend;
+        let backend = backend.map(|backend| format!("{backend:?}").to_lowercase());
+        let optional = [
+            ("docker_config", config),
+            ("image_gc_config", gc),
+            ("image_provisioner_backend", backend),
+        ];
+        let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        optional.chain([("docker_registry", self.docker_registry.clone())]).collect()
+    }
+}
+
+fn parse_logins(text: &str) -> Result<DockerConfig, String> {
+    let text = text.strip_prefix("file://").unwrap_or(text);
+    if text.starts_with('/') {
+        let read = fs::read(text).map_err(|error| error.to_string())?;
+        return Logins::parse(&read).map(|_| DockerConfig::File(text.into()));
+    }
+    Logins::parse(text.as_bytes()).map(DockerConfig::Text)
+}
+
+fn parse_backend(text: &str) -> Result<Backend, String> {
+    if text == "aufs" {
+        return Err("no kernel of today has it; overlay does the same".to_owned());
+    }
+    Backend::from_str(text, false)
+}
+
+fn parse_registry(text: &str) -> Result<String, String> {
+    match text.split_once("://") {
+        None | Some(("http" | "https", _)) => Ok(text.to_owned()),
+        Some((scheme, _)) => {
+            Err(format!("images come by http, https or from a directory, not by {scheme}"))
+        }
+    }
+}
+
+pub fn parse_gc(text: &str) -> Result<ImageGc, String> {
+    let read = text.starts_with('/').then(|| fs::read_to_string(text)).transpose();
+    let read = read.map_err(|error| format!("cannot read it: {error}"))?;
+    let text = read.as_deref().unwrap_or(text);
+    let whole: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let headroom = whole.get("image_disk_headroom").map_or(Some(0.1), Value::as_f64);
+    let interval = &whole["image_disk_watch_interval"]["nanoseconds"];
+    let interval = if interval.is_null() { Some(3_600_000_000_000) } else { interval.as_u64() };
+    let excluded = whole["excluded_images"].as_array().into_iter().flatten();
+    let name = |image: &Value| {
+        let image: v1::Image = from_slice(image.to_string().as_bytes())
+            .map_err(|error| format!("'excluded_images': {error}"))?;
+        let name = image.docker.ok_or("only images of type DOCKER are kept")?.name;
+        Reference::parse(&name).ok_or_else(|| format!("'{name}' is not the name of an image"))?;
+        Ok(name)
+    };
+    Ok(ImageGc {
+        text: text.to_owned(),
+        headroom: headroom
+            .filter(|share| (0.0..=1.0).contains(share))
+            .ok_or("'image_disk_headroom' is not a share between 0 and 1")?,
+        watch_interval: interval
+            .filter(|interval| *interval > 0)
+            .map(Duration::from_nanos)
+            .ok_or("'image_disk_watch_interval' is no positive number of nanoseconds")?,
+        excluded: excluded.map(name).collect::<Result<_, String>>()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_collected_as_said() {
+        let gc = parse_gc("{}").expect("all has a default");
+        assert_eq!((gc.headroom, gc.watch_interval), (0.1, Duration::from_secs(3600)));
+        let gc = parse_gc(
+            r#"{"image_disk_headroom":0.5,"image_disk_watch_interval":{"nanoseconds":1000},
+                "excluded_images":[{"type":"DOCKER","docker":{"name":"a:1"}}]}"#,
+        );
+        let gc = gc.expect("valid");
+        assert_eq!((gc.headroom, gc.watch_interval), (0.5, Duration::from_micros(1)));
+        assert_eq!(gc.excluded, ["a:1"]);
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        fs::write(&file, &gc.text).expect("written");
+        assert_eq!(parse_gc(&file.path().to_string_lossy()), Ok(gc));
+        for wrong in [
+            "",
+            r#"{"image_disk_headroom":2}"#,
+            r#"{"image_disk_watch_interval":{"nanoseconds":0}}"#,
+            r#"{"excluded_images":["a"]}"#,
+            r#"{"excluded_images":[{"type":"DOCKER","docker":{"name":"a b"}}]}"#,
+            r#"{"excluded_images":[{"type":"APPC","appc":{"name":"a"}}]}"#,
+        ] {
+            parse_gc(wrong).expect_err(wrong);
+        }
+    }
+}

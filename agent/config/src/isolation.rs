@@ -1,0 +1,369 @@
+//! Flags about what containers are held to.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use protocol::duration_text;
+
+use crate::xfs::XfsFlags;
+
+/// How containers are kept apart and within their limits.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct IsolationFlags {
+    /// Isolators, separated by commas; by default `cgroups/cpu,cgroups/mem,cgroups/pids`, as far as
+    /// this machine has them. Whoever names others names these as well, or is without them. A path names a program
+    /// that isolates, too
+    #[arg(long, env = "MESOLITH_ISOLATION", value_parser = parse)]
+    pub isolation: Option<Isolators>,
+
+    /// What keeps the processes of a container together: `linux` by cgroups, `posix` by parentage
+    /// alone; by default `linux` where that can be had
+    #[arg(long, env = "MESOLITH_LAUNCHER")]
+    pub launcher: Option<LauncherKind>,
+
+    /// Containerizers as Mesos names them. One does the work of both here, whichever are named
+    #[arg(long, env = "MESOLITH_CONTAINERIZERS", value_delimiter = ',', default_value = "mesos")]
+    pub containerizers: Vec<ContainerizerKind>,
+
+    /// Directory at which cgroups are mounted
+    #[arg(long, env = "MESOLITH_CGROUPS_HIERARCHY", default_value = "/sys/fs/cgroup")]
+    pub cgroups_hierarchy: PathBuf,
+
+    /// Cgroup below which those of this agent are
+    #[arg(
+        long,
+        env = "MESOLITH_CGROUPS_ROOT",
+        default_value = "mesos",
+        value_parser = parse_root
+    )]
+    pub cgroups_root: String,
+
+    /// Whether containers get no more processors than they asked for, even if some are idle
+    #[arg(long, env = "MESOLITH_CGROUPS_ENABLE_CFS")]
+    pub cgroups_enable_cfs: bool,
+
+    /// Whether swap counts as memory
+    #[arg(long, env = "MESOLITH_CGROUPS_LIMIT_SWAP")]
+    pub cgroups_limit_swap: bool,
+
+    /// Processes and threads that a container may have at once, unless it has a resource `pids`
+    #[arg(long, env = "MESOLITH_CGROUPS_PIDS_MAX", default_value_t = 4096)]
+    pub cgroups_pids_max: u32,
+
+    /// Numbers of the GPUs that containers may use (`gpu/nvidia`), as in `/dev/nvidia0`; all by default
+    #[arg(long, env = "MESOLITH_NVIDIA_GPU_DEVICES", value_delimiter = ',')]
+    pub nvidia_gpu_devices: Option<Vec<u32>>,
+
+    /// How often `disk/du` looks at what containers have on the disk, and `disk/xfs` if it is to end some
+    #[arg(
+        long,
+        env = "MESOLITH_CONTAINER_DISK_WATCH_INTERVAL",
+        default_value = "15secs",
+        value_parser = duration_text::parse
+    )]
+    pub container_disk_watch_interval: Duration,
+
+    /// Whether containers get no more of the disk than they asked for: `disk/du` ends them, `disk/xfs` has their writes fail
+    #[arg(long, env = "MESOLITH_ENFORCE_CONTAINER_DISK_QUOTA")]
+    pub enforce_container_disk_quota: bool,
+
+    /// How `disk/xfs` does it
+    #[command(flatten)]
+    pub xfs: XfsFlags,
+}
+
+/// Isolators as an operator named them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Isolators {
+    text: String,
+    optional: Vec<IsolatorKind>,
+    /// Of the operator's own.
+    programs: Vec<PathBuf>,
+    /// Whether they take the place of the default. Names for what is always so here do not.
+    is_choice: bool,
+}
+
+/// An isolator that needs something of the kernel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IsolatorKind {
+    Cpu,
+    Memory,
+    Pids,
+    Cpuset,
+    Blkio,
+    Hugetlb,
+    PerfEvent,
+    Disk,
+    Xfs,
+    FileSystem,
+    Strict,
+    OwnIpc,
+    Network,
+    Ports,
+    OwnPids,
+    Devices,
+    Gpus,
+    Capabilities,
+    Seccomp,
+    NoNewPrivileges,
+}
+
+/// What keeps the processes of a container together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum LauncherKind {
+    /// A cgroup.
+    Linux,
+    /// A process above them.
+    Posix,
+}
+
+/// What runs containers of these types in Mesos.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum ContainerizerKind {
+    /// Type DOCKER.
+    Docker,
+    /// Type MESOS, and those without any.
+    Mesos,
+}
+
+/// Names of isolators that are always on.
+const ALWAYS: [&str; 11] = [
+    "docker/runtime",
+    "environment_secret",
+    "filesystem/posix",
+    "posix/cpu",
+    "posix/mem",
+    "posix/rlimits",
+    "process",
+    "volume/host_path",
+    "volume/image",
+    "volume/sandbox_path",
+    "volume/secret",
+];
+
+/// Those among them by which Mesos is told to measure and not to limit.
+const WITHOUT_LIMITS: [&str; 2] = ["posix/cpu", "posix/mem"];
+
+/// Names that stand for others; `cgroups/all` is all that every machine's cgroups can do.
+const OTHER_NAMES: [(&str, &[IsolatorKind]); 4] = [
+    ("cgroups", &[IsolatorKind::Cpu, IsolatorKind::Memory]),
+    ("cgroups/all", &IsolatorKind::CGROUPS),
+    ("linux/devices", &[IsolatorKind::Devices]),
+    ("posix/disk", &[IsolatorKind::Disk]),
+];
+
+/// Isolators of Mesos that are not here, and what to do about it.
+const ABSENT: [(&str, &str); 7] = [
+    ("appc/runtime", "leave it out; there are images of type DOCKER only"),
+    ("cgroups/net_cls", "leave it out; packets are not marked"),
+    ("cgroups/net_prio", "leave it out; packets have no priorities"),
+    ("docker/volume", "leave it out; tasks with volumes of Docker's plugins are refused"),
+    (
+        "filesystem/shared",
+        "name 'filesystem/linux' instead, and 'filesystem/strict' for a private /tmp",
+    ),
+    ("network/port_mapping", "name 'network/cni' instead"),
+    ("volume/csi", "leave it out; tasks with volumes of CSI are refused"),
+];
+
+impl IsolatorKind {
+    const CGROUPS: [Self; 3] = [Self::Cpu, Self::Memory, Self::Pids];
+    const ALL: [Self; 20] = [
+        Self::Cpu,
+        Self::Memory,
+        Self::Pids,
+        Self::Cpuset,
+        Self::Blkio,
+        Self::Hugetlb,
+        Self::PerfEvent,
+        Self::Disk,
+        Self::Xfs,
+        Self::FileSystem,
+        Self::Strict,
+        Self::OwnIpc,
+        Self::Network,
+        Self::Ports,
+        Self::OwnPids,
+        Self::Devices,
+        Self::Gpus,
+        // what they may do decides which calls are refused them
+        Self::Capabilities,
+        Self::Seccomp,
+        Self::NoNewPrivileges,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Cpu => "cgroups/cpu",
+            Self::Memory => "cgroups/mem",
+            Self::Pids => "cgroups/pids",
+            Self::Cpuset => "cgroups/cpuset",
+            Self::Blkio => "cgroups/blkio",
+            Self::Hugetlb => "cgroups/hugetlb",
+            Self::PerfEvent => "cgroups/perf_event",
+            Self::Disk => "disk/du",
+            Self::Xfs => "disk/xfs",
+            Self::FileSystem => "filesystem/linux",
+            Self::Strict => "filesystem/strict",
+            Self::OwnIpc => "namespaces/ipc",
+            Self::Network => "network/cni",
+            Self::Ports => "network/ports",
+            Self::OwnPids => "namespaces/pid",
+            Self::Devices => "cgroups/devices",
+            Self::Gpus => "gpu/nvidia",
+            Self::Capabilities => "linux/capabilities",
+            Self::Seccomp => "linux/seccomp",
+            Self::NoNewPrivileges => "linux/nnp",
+        }
+    }
+}
+
+impl fmt::Display for IsolatorKind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.name())
+    }
+}
+
+impl IsolationFlags {
+    /// The isolators that are to be tried, in the order in which they act.
+    pub fn wanted(&self) -> Vec<IsolatorKind> {
+        let named = IsolatorKind::ALL.into_iter().filter(|kind| self.is_named(*kind));
+        // Looking at disks takes time, and who has other process ids than the machine's is confused: either is done for
+        // those who want it.
+        let is_choice = self.isolation.as_ref().is_some_and(|named| named.is_choice);
+        if is_choice { named.collect() } else { IsolatorKind::CGROUPS.to_vec() }
+    }
+
+    /// Isolators that are programs of the operator's.
+    pub fn programs(&self) -> &[PathBuf] {
+        self.isolation.as_ref().map_or(&[], |named| &named.programs)
+    }
+
+    /// Whether the operator wants this one, rather than what can be had.
+    pub fn is_named(&self, kind: IsolatorKind) -> bool {
+        self.isolation.as_ref().is_some_and(|named| named.optional.contains(&kind))
+    }
+
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let mut flags = vec![
+            ("cgroups_enable_cfs", self.cgroups_enable_cfs.to_string()),
+            ("cgroups_hierarchy", self.cgroups_hierarchy.display().to_string()),
+            ("cgroups_limit_swap", self.cgroups_limit_swap.to_string()),
+            ("cgroups_pids_max", self.cgroups_pids_max.to_string()),
+            ("cgroups_root", self.cgroups_root.clone()),
+            (
+                "container_disk_watch_interval",
+                duration_text::format(self.container_disk_watch_interval),
+            ),
+            ("enforce_container_disk_quota", self.enforce_container_disk_quota.to_string()),
+        ];
+        flags.extend(self.xfs.shown());
+        let containerizers = self.containerizers.iter().filter_map(ValueEnum::to_possible_value);
+        let containerizers: Vec<_> =
+            containerizers.map(|containerizer| containerizer.get_name().to_owned()).collect();
+        flags.push(("containerizers", containerizers.join(",")));
+        let launcher = self.launcher.and_then(|launcher| launcher.to_possible_value());
+        let gpus = self.nvidia_gpu_devices.as_ref();
+        let gpus = gpus.map(|it| it.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
+        let optional = [
+            ("nvidia_gpu_devices", gpus),
+            ("isolation", self.isolation.as_ref().map(|isolation| isolation.text.clone())),
+            ("launcher", launcher.map(|launcher| launcher.get_name().to_owned())),
+        ];
+        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        flags
+    }
+}
+
+fn parse(text: &str) -> Result<Isolators, String> {
+    let (mut optional, mut programs, mut is_choice) = (Vec::new(), Vec::new(), false);
+    for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        is_choice |= !ALWAYS.contains(&name) || WITHOUT_LIMITS.contains(&name);
+        if name.starts_with('/') {
+            programs.push(PathBuf::from(name));
+        } else if !ALWAYS.contains(&name) {
+            optional.extend(named(name)?);
+        }
+    }
+    Ok(Isolators { text: text.to_owned(), optional, programs, is_choice })
+}
+
+fn named(name: &str) -> Result<Vec<IsolatorKind>, String> {
+    if let Some(kind) = IsolatorKind::ALL.into_iter().find(|kind| kind.name() == name) {
+        return Ok(vec![kind]);
+    }
+    if let Some((_, kinds)) = OTHER_NAMES.iter().find(|(other, _)| *other == name) {
+        return Ok(kinds.to_vec());
+    }
+    if let Some((_, advice)) = ABSENT.iter().find(|(absent, _)| *absent == name) {
+        return Err(format!("there is no isolator '{name}' here: {advice}"));
+    }
+    let others = OTHER_NAMES.iter().map(|(other, _)| *other);
+    let known = IsolatorKind::ALL.map(IsolatorKind::name).into_iter().chain(others).chain(ALWAYS);
+    let known = known.collect::<Vec<_>>().join(", ");
+    Err(format!("there is no isolator '{name}' (there are {known})"))
+}
+
+/// A path below the hierarchy.
+fn parse_root(text: &str) -> Result<String, String> {
+    let name = text.trim_matches('/');
+    let is_plain = |part: &str| !part.is_empty() && part != "." && part != "..";
+    if name.split('/').all(is_plain) {
+        Ok(name.to_owned())
+    } else {
+        Err("not the name of a cgroup".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(text: &str, expected: &[IsolatorKind]) {
+        let flags = parse(text).expect(text);
+        assert_eq!(flags.optional, expected);
+        assert!(flags.programs.is_empty(), "{text}");
+    }
+
+    #[test]
+    fn isolators_have_the_names_that_mesos_gives_them() {
+        check("cgroups/cpu,cgroups/mem", &[IsolatorKind::Cpu, IsolatorKind::Memory]);
+        check("posix/cpu, posix/mem", &[]);
+        check("", &[]);
+        check("cgroups/all", &IsolatorKind::CGROUPS);
+        check("disk/du", &[IsolatorKind::Disk]);
+        check("disk/xfs", &[IsolatorKind::Xfs]);
+        check("cgroups/perf_event", &[IsolatorKind::PerfEvent]);
+        check("posix/disk,namespaces/pid", &[IsolatorKind::Disk, IsolatorKind::OwnPids]);
+        check("cgroups,process", &[IsolatorKind::Cpu, IsolatorKind::Memory]);
+        check("docker/runtime,linux/devices", &[IsolatorKind::Devices]);
+        let flags = parse("cgroups/cpu,/opt/tape").expect("a program");
+        assert_eq!(flags.programs, [PathBuf::from("/opt/tape")]);
+        let error = parse("cgroups/cpu,cgroups/moon").expect_err("unknown");
+        assert!(error.contains("cgroups/moon") && error.contains("cgroups/pids"), "{error}");
+        let error = parse("network/port_mapping").expect_err("not here");
+        assert!(error.contains("'network/cni' instead"), "{error}");
+    }
+
+    #[test]
+    fn the_default_stays_unless_something_else_is_chosen() {
+        for text in ["", "docker/runtime,volume/secret"] {
+            assert!(!parse(text).expect(text).is_choice, "{text}");
+        }
+        for text in ["posix/cpu,posix/mem", "docker/runtime,disk/du", "/opt/tape"] {
+            assert!(parse(text).expect(text).is_choice, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_root_is_a_path_below() {
+        assert_eq!(parse_root("/mesos/"), Ok("mesos".to_owned()));
+        assert_eq!(parse_root("a/b"), Ok("a/b".to_owned()));
+        for text in ["", "/", "..", "a//b", "a/../.."] {
+            assert!(parse_root(text).is_err(), "{text}");
+        }
+    }
+}

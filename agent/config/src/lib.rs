@@ -1,0 +1,357 @@
+//! The agent's flags, named as Mesos names them.
+
+mod access;
+mod bytes;
+mod executors;
+pub mod fetcher;
+mod gc;
+pub mod image_reference;
+pub mod images;
+pub mod isolation;
+pub mod linux;
+mod logs;
+mod masters;
+pub mod network;
+pub mod oversubscription;
+pub mod registry_auth;
+mod secrets;
+pub mod xfs;
+
+use std::ffi::OsString;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent_model::layout::RUN;
+use clap::{ArgAction, Args, ValueEnum};
+use protocol::tls::TlsFlags;
+use protocol::v1::DomainInfo;
+use protocol::{domain, duration_text};
+
+use self::access::AccessFlags;
+use self::executors::ExecutorFlags;
+use self::fetcher::FetcherFlags;
+use self::gc::GcFlags;
+use self::images::ImageFlags;
+use self::isolation::IsolationFlags;
+use self::linux::LinuxFlags;
+use self::logs::LogFlags;
+pub use self::masters::Masters;
+use self::network::NetworkFlags;
+use self::oversubscription::OversubscriptionFlags;
+use self::secrets::SecretFlags;
+
+/// The flags of an agent.
+///
+/// Each can also come from the environment, as `MESOLITH_` and its name in capitals. Names may be
+/// written with underscores, as Mesos writes them, once the command line went through
+/// [`accept_underscores`].
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct Config {
+    /// Masters to register with: host:port, separated by commas; any of them leads to the leader. Or file:// and the
+    /// path of a file that names them
+    #[arg(long, env = "MESOLITH_MASTER", value_parser = masters::parse)]
+    pub master: Masters,
+
+    /// Address to listen on
+    #[arg(long, env = "MESOLITH_IP", default_value = "0.0.0.0")]
+    pub ip: IpAddr,
+
+    /// Port to listen on; 0 takes any free one
+    #[arg(long, env = "MESOLITH_PORT", default_value_t = 5051)]
+    pub port: u16,
+
+    /// Name under which others reach this agent; by default the machine's own, or the address if that is on loopback
+    #[arg(long, env = "MESOLITH_HOSTNAME")]
+    pub hostname: Option<String>,
+
+    /// Address told to others instead of the one listened on
+    #[arg(long, env = "MESOLITH_ADVERTISE_IP")]
+    pub advertise_ip: Option<IpAddr>,
+
+    /// Port told to others instead of the one listened on
+    #[arg(long, env = "MESOLITH_ADVERTISE_PORT")]
+    pub advertise_port: Option<u16>,
+
+    /// Directory of the agent's checkpoint, sandboxes and volumes; the same one after a restart
+    /// keeps agent and tasks
+    #[arg(long, env = "MESOLITH_WORK_DIR")]
+    pub work_dir: PathBuf,
+
+    /// Directory through which the agent and its containers' shims talk; by default `run` below the
+    /// work directory
+    #[arg(long, env = "MESOLITH_RUNTIME_DIR")]
+    pub runtime_dir: Option<PathBuf>,
+
+    /// What the agent offers, such as `cpus:8;mem:16384;ports:[31000-32000]`, or JSON; unnamed
+    /// kinds are detected
+    #[arg(long, env = "MESOLITH_RESOURCES", default_value = "")]
+    pub resources: String,
+
+    /// Free-form labels of the agent, such as `rack:abc;level:10`
+    #[arg(long, env = "MESOLITH_ATTRIBUTES", default_value = "")]
+    pub attributes: String,
+
+    /// Where the agent is: `{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}`. The
+    /// masters must have one too
+    #[arg(long, env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
+    pub domain: Option<DomainInfo>,
+
+    /// Role of resources that name none
+    #[arg(long, env = "MESOLITH_DEFAULT_ROLE", default_value = "*")]
+    pub default_role: String,
+
+    /// Whether tasks run as their own user (needs root) or as the agent's
+    #[arg(
+        long,
+        env = "MESOLITH_SWITCH_USER",
+        default_value_t = true,
+        action = ArgAction::Set
+    )]
+    pub switch_user: bool,
+
+    /// For those who come from Mesos: an agent always takes up what runs. SIGUSR1 has it end all and leave
+    #[arg(long, env = "MESOLITH_RECOVER", default_value = "reconnect", value_parser = ["reconnect"])]
+    pub recover: String,
+
+    /// Whether the agent ends if it cannot read its checkpoint; if not it goes on as a new one, and all that runs there ends
+    #[arg(long, env = "MESOLITH_STRICT", default_value_t = true, default_missing_value = "true",
+          num_args = 0..=1, require_equals = true, action = ArgAction::Set)]
+    pub strict: bool,
+
+    /// Which changes of resources, attributes, domain and port a restarted agent accepts; masters take it back once what
+    /// is used and reserved finds its place in the resources
+    #[arg(long, env = "MESOLITH_RECONFIGURATION_POLICY", default_value = "equal")]
+    pub reconfiguration_policy: ReconfigurationPolicy,
+
+    /// Greatest pause before another try to reach a master
+    #[arg(
+        long,
+        env = "MESOLITH_REGISTRATION_BACKOFF_FACTOR",
+        default_value = "1secs",
+        value_parser = duration_text::parse
+    )]
+    pub registration_backoff_factor: Duration,
+
+    /// About executors
+    #[command(flatten)]
+    pub executors: ExecutorFlags,
+    /// About what the agent fetches
+    #[command(flatten)]
+    pub fetcher: FetcherFlags,
+    /// About what ended containers leave
+    #[command(flatten)]
+    pub gc: GcFlags,
+    /// About the images of containers
+    #[command(flatten)]
+    pub images: ImageFlags,
+    /// About what containers are held to
+    #[command(flatten)]
+    pub isolation: IsolationFlags,
+    /// About what containers have of the kernel
+    #[command(flatten)]
+    pub linux: LinuxFlags,
+    /// About what the agent and its containers write
+    #[command(flatten)]
+    pub logs: LogFlags,
+    /// About the networks of containers
+    #[command(flatten)]
+    pub network: NetworkFlags,
+    /// About who may ask for what
+    #[command(flatten)]
+    pub access: AccessFlags,
+
+    /// About secrets
+    #[command(flatten)]
+    pub secrets: SecretFlags,
+    /// About what the agent lends out
+    #[command(flatten)]
+    pub oversubscription: OversubscriptionFlags,
+    /// About TLS on the port, and on the way to masters.
+    #[command(flatten)]
+    pub tls: TlsFlags,
+
+    /// Program that runs as the shim above each container; by default this one
+    #[arg(long, env = "MESOLITH_LAUNCHER_EXE", hide = true)]
+    pub launcher_exe: Option<PathBuf>,
+}
+
+/// Which changes against its checkpoint an agent accepts when it restarts (semantics 272).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum ReconfigurationPolicy {
+    /// None.
+    Equal,
+    /// More resources and attributes, none taken away.
+    Additive,
+    /// Any.
+    Any,
+}
+
+/// Rewrites flags written with underscores, as Mesos writes them (`--work_dir`), to dashes. Values,
+/// and everything after a bare `--`, stay as they are.
+pub fn accept_underscores(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut is_flags = true;
+    let rewrite = |argument: OsString| {
+        is_flags &= argument != "--";
+        match argument.to_str() {
+            Some(text) if is_flags && text.starts_with("--") => {
+                let (name, value) = text.split_at(text.find('=').unwrap_or(text.len()));
+                OsString::from(format!("{}{value}", name.replace('_', "-")))
+            }
+            _ => argument,
+        }
+    };
+    arguments.into_iter().map(rewrite).collect()
+}
+
+impl Config {
+    /// Directory in which each container has its runtime directory.
+    pub fn runtime_dir(&self) -> PathBuf {
+        self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join(RUN))
+    }
+
+    /// The flags as Mesos's `/flags` shows them: names with underscores, values as text.
+    pub fn flags(&self) -> Vec<(&'static str, String)> {
+        let path = |path: &PathBuf| path.display().to_string();
+        let mut flags = vec![
+            ("attributes", self.attributes.clone()),
+            ("default_role", self.default_role.clone()),
+            ("ip", self.ip.to_string()),
+            ("master", self.master.0.join(",")),
+            ("port", self.port.to_string()),
+            ("reconfiguration_policy", format!("{:?}", self.reconfiguration_policy).to_lowercase()),
+            (
+                "registration_backoff_factor",
+                duration_text::format(self.registration_backoff_factor),
+            ),
+            ("recover", self.recover.clone()),
+            ("resources", self.resources.clone()),
+            ("runtime_dir", path(&self.runtime_dir())),
+            ("strict", self.strict.to_string()),
+            ("switch_user", self.switch_user.to_string()),
+            ("work_dir", path(&self.work_dir)),
+        ];
+        let written = |domain: &DomainInfo| {
+            String::from_utf8_lossy(&protocol::json::to_vec(domain)).into_owned()
+        };
+        let optional = [
+            ("domain", self.domain.as_ref().map(written)),
+            ("hostname", self.hostname.clone()),
+            ("advertise_ip", self.advertise_ip.map(|ip| ip.to_string())),
+            ("advertise_port", self.advertise_port.map(|port| port.to_string())),
+            ("launcher_exe", self.launcher_exe.as_ref().map(path)),
+        ];
+        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        flags.extend(self.executors.shown());
+        flags.extend(self.fetcher.shown());
+        flags.extend(self.gc.shown());
+        flags.extend(self.images.shown());
+        flags.extend(self.isolation.shown());
+        flags.extend(self.linux.shown());
+        flags.extend(self.logs.shown());
+        flags.extend(self.network.shown());
+        flags.extend(self.access.shown());
+        flags.extend(self.secrets.shown());
+        flags.extend(self.oversubscription.flags());
+        flags.extend(self.tls.shown());
+        flags.sort_unstable();
+        flags
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Command {
+        #[command(flatten)]
+        config: Config,
+    }
+
+    pub(crate) fn parse(flags: &str) -> Result<Config, String> {
+        let arguments = format!("agent {flags}");
+        let arguments = accept_underscores(arguments.split(' ').map(OsString::from));
+        let command = Command::try_parse_from(arguments).map_err(|error| error.to_string())?;
+        Ok(command.config)
+    }
+
+    #[test]
+    fn flags_are_read_with_underscores_or_dashes() {
+        let config = parse(
+            "--master a:1,b:2 --work_dir /w --gc-delay=2days --executor_registration_timeout 5secs",
+        )
+        .expect("valid flags");
+        assert_eq!(config.master, Masters(vec!["a:1".to_owned(), "b:2".to_owned()]));
+        assert_eq!(config.gc.gc_delay, Duration::from_secs(2 * 86_400));
+        assert_eq!(config.executors.executor_registration_timeout, Duration::from_secs(5));
+        assert!(config.flags().contains(&("work_dir", "/w".to_owned())));
+    }
+
+    #[test]
+    fn every_flag_is_shown() {
+        use clap::CommandFactory;
+        let config = parse(
+            "--master a:1 --work_dir /w --hostname h --advertise_ip 1.2.3.4 --advertise_port 5 \
+             --launcher_exe /l --nvidia_gpu_devices 0 --external_log_file /e --log_dir /d \
+             --oversubscribed_resources cpus:1 --load_threshold_5min 1 \
+             --load_threshold_15min 1 --ssl_cert_file /c --ssl_key_file /k --ssl_ca_file /a \
+             --ssl_enabled true --ssl_support_downgrade --ssl_require_client_cert --isolation cgroups/cpu --launcher posix \
+             --default_container_shm_size 64MB --fetcher_cache_dir /f --domain_socket_location /x/y \
+             --recover reconnect --executor_environment_variables {} --hadoop_home /h --docker_config {} --image_gc_config {} \
+             --image_provisioner_backend bind \
+             --max_stdout_size 1MB --max_stderr_size 1MB --secret_resolver /r --jwt_secret_key /j \
+             --credential /i --http_credentials /h --acls {} \
+             --effective_capabilities {\"capabilities\":[]} --bounding_capabilities {\"capabilities\":[]} \
+             --network_cni_config_dir /n --seccomp_config_dir /s --seccomp_profile_name p --allowed_devices {\"allowed_devices\":[]} \
+             --domain {\"fault_domain\":{\"region\":{\"name\":\"eu\"},\"zone\":{\"name\":\"z\"}}}",
+        );
+        let config = config.expect("valid flags");
+        let shown: Vec<&str> = config.flags().into_iter().map(|(name, _)| name).collect();
+        let command = Command::command();
+        let known = command.get_arguments().map(|flag| flag.get_id().as_str());
+        // an older name of another
+        let mut known: Vec<&str> = known.filter(|name| *name != "ssl_require_cert").collect();
+        known.sort_unstable();
+        assert_eq!(shown, known);
+    }
+
+    #[test]
+    fn values_and_commands_keep_their_underscores() {
+        let rewritten = accept_underscores(["--a_b=c_d", "--", "--e_f"].map(OsString::from));
+        assert_eq!(rewritten, ["--a-b=c_d", "--", "--e_f"].map(OsString::from));
+    }
+
+    /// semantics 269, gaps 53
+    #[test]
+    fn executors_have_as_long_to_come_back_as_they_may() {
+        let config = parse("--master a:1 --work_dir /w").expect("valid flags");
+        assert_eq!(config.executors.executor_reregistration_timeout, Duration::from_secs(15));
+        parse("--master a:1 --work_dir /w --executor_reregistration_timeout 15001ms")
+            .expect_err("there is no more");
+    }
+
+    #[test]
+    fn wrong_flags_are_named() {
+        for (flags, text) in [
+            ("--master zk://a:1/mesos --work_dir /w", "ZooKeeper"),
+            ("--master a --work_dir /w", "'a' is not host:port"),
+            ("--master a:1 --work_dir /w --gc_delay 5", "has no unit"),
+            (
+                "--master a:1 --work_dir /w --executor_reregistration_timeout 16secs",
+                "at most 15secs",
+            ),
+            ("--master a:1 --work_dir /w --gc_disk_headroom 2", "between 0 and 1"),
+            (
+                "--master a:1 --work_dir /w --image_provisioner_backend aufs",
+                "overlay does the same",
+            ),
+            ("--work_dir /w", "--master"),
+        ] {
+            let error = parse(flags).expect_err(flags);
+            assert!(error.contains(text), "{flags}: {error}");
+        }
+    }
+}

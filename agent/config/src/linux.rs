@@ -1,0 +1,135 @@
+//! Flags about what containers have of the kernel.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use protocol::json::{from_slice, to_vec};
+use protocol::v1::{CapabilityInfo, DeviceAccess};
+
+use crate::bytes;
+
+/// What containers get of the kernel if they ask for nothing else, and what they may ask for.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct LinuxFlags {
+    /// Size of a container's own `/dev/shm`, such as `64MB`, if it names none (`namespaces/ipc`); by default half of
+    /// the machine's memory
+    #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_SHM_SIZE", value_parser = bytes::parse)]
+    pub default_container_shm_size: Option<u64>,
+
+    /// Whether containers may not share the agent's IPC namespace (`namespaces/ipc`)
+    #[arg(long, env = "MESOLITH_DISALLOW_SHARING_AGENT_IPC_NAMESPACE")]
+    pub disallow_sharing_agent_ipc_namespace: bool,
+
+    /// Whether containers may not share the agent's process ids (`namespaces/pid`)
+    #[arg(long, env = "MESOLITH_DISALLOW_SHARING_AGENT_PID_NAMESPACE")]
+    pub disallow_sharing_agent_pid_namespace: bool,
+
+    /// Capabilities of containers that ask for none (`linux/capabilities`): `{"capabilities":["NET_RAW"]}`; by default
+    /// those of their user
+    #[arg(
+        long,
+        env = "MESOLITH_EFFECTIVE_CAPABILITIES",
+        value_name = "JSON",
+        value_parser = parse_capabilities
+    )]
+    pub effective_capabilities: Option<CapabilityInfo>,
+
+    /// The most that containers may ask for of capabilities (`linux/capabilities`); by default all
+    #[arg(
+        long,
+        env = "MESOLITH_BOUNDING_CAPABILITIES",
+        value_name = "JSON",
+        value_parser = parse_capabilities
+    )]
+    pub bounding_capabilities: Option<CapabilityInfo>,
+
+    /// Directory of the seccomp profiles that can be named, in Docker's format (`linux/seccomp`)
+    #[arg(long, env = "MESOLITH_SECCOMP_CONFIG_DIR")]
+    pub seccomp_config_dir: Option<PathBuf>,
+
+    /// Seccomp profile of containers that name none (`linux/seccomp`); by default one that comes with the agent
+    #[arg(long, env = "MESOLITH_SECCOMP_PROFILE_NAME")]
+    pub seccomp_profile_name: Option<String>,
+
+    /// Devices that containers may use beside the harmless ones (`cgroups/devices`):
+    /// `{"allowed_devices":[{"device":{"path":"/dev/kvm"},"access":{"read":true,"write":true}}]}`
+    #[arg(
+        long,
+        env = "MESOLITH_ALLOWED_DEVICES",
+        value_name = "JSON",
+        value_parser = parse_devices
+    )]
+    pub allowed_devices: Option<Devices>,
+}
+
+/// A list of devices, as Mesos's flag has it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Devices(Vec<DeviceAccess>);
+
+impl Devices {
+    fn written(&self) -> String {
+        let all: Vec<_> =
+            self.0.iter().map(|it| String::from_utf8_lossy(&to_vec(it)).into_owned()).collect();
+        format!(r#"{{"allowed_devices":[{}]}}"#, all.join(","))
+    }
+}
+
+impl LinuxFlags {
+    pub fn allowed_devices(&self) -> &[DeviceAccess] {
+        self.allowed_devices.as_ref().map_or(&[], |devices| &devices.0)
+    }
+
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let (no_ipc, no_pids) =
+            (self.disallow_sharing_agent_ipc_namespace, self.disallow_sharing_agent_pid_namespace);
+        let mut flags = vec![
+            ("disallow_sharing_agent_ipc_namespace", no_ipc.to_string()),
+            ("disallow_sharing_agent_pid_namespace", no_pids.to_string()),
+        ];
+        let written = |info: &CapabilityInfo| String::from_utf8_lossy(&to_vec(info)).into_owned();
+        let optional = [
+            ("effective_capabilities", self.effective_capabilities.as_ref().map(written)),
+            ("bounding_capabilities", self.bounding_capabilities.as_ref().map(written)),
+            (
+                "seccomp_config_dir",
+                self.seccomp_config_dir.as_ref().map(|path| path.display().to_string()),
+            ),
+            ("seccomp_profile_name", self.seccomp_profile_name.clone()),
+            ("allowed_devices", self.allowed_devices.as_ref().map(Devices::written)),
+        ];
+        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        let size = self.default_container_shm_size.map(bytes::format);
+        flags.extend(size.map(|size| ("default_container_shm_size", size)));
+        flags
+    }
+}
+
+fn parse_capabilities(text: &str) -> Result<CapabilityInfo, String> {
+    from_slice(text.as_bytes()).map_err(|error| error.to_string())
+}
+
+fn parse_devices(text: &str) -> Result<Devices, String> {
+    let whole: serde_json::Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let Some(list) = whole["allowed_devices"].as_array() else {
+        return Err("there is no list 'allowed_devices'".to_owned());
+    };
+    let read = |device: &serde_json::Value| {
+        from_slice(device.to_string().as_bytes()).map_err(|error| error.to_string())
+    };
+    list.iter().map(read).collect::<Result<_, _>>().map(Devices)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn devices_are_shown_as_they_are_written() {
+        let text = r#"{"allowed_devices":[{"device":{"path":"/dev/kvm"},"access":{"read":true}}]}"#;
+        assert_eq!(parse_devices(text).map(|devices| devices.written()).as_deref(), Ok(text));
+        for wrong in ["", "{}", "[]", r#"{"allowed_devices":[{}]}"#] {
+            parse_devices(wrong).expect_err(wrong);
+        }
+    }
+}

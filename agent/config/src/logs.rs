@@ -1,0 +1,119 @@
+//! Flags about the agent's own log, and about what containers write to `stdout` and `stderr`.
+
+use std::path::PathBuf;
+
+use agent_shim::container::log::{Rotation, Rotations};
+use clap::Args;
+
+use crate::bytes;
+
+/// Smallest size that a file may be given.
+const LEAST_BYTES: u64 = 4096;
+/// The one option of logrotate that is known.
+const ROTATE: &str = "rotate ";
+
+/// Where the agent's log is, and how long the files of containers may grow.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct LogFlags {
+    /// Directory in which this agent's log is kept, which goes to stderr, too: as `mesolith-agent.log`, shown like an
+    /// `--external-log-file`
+    #[arg(long, env = "MESOLITH_LOG_DIR")]
+    pub log_dir: Option<PathBuf>,
+
+    /// File that this agent's log goes to, if something writes one: it is shown as `/slave/log` by `/files/read` and
+    /// `READ_FILE`
+    #[arg(long, env = "MESOLITH_EXTERNAL_LOG_FILE")]
+    pub external_log_file: Option<PathBuf>,
+
+    /// Size at which a container's `stdout` becomes `stdout.1`, such as `10MB`; by default it grows as long as the
+    /// container writes
+    #[arg(long, env = "MESOLITH_MAX_STDOUT_SIZE", value_parser = parse_size)]
+    pub max_stdout_size: Option<u64>,
+
+    /// Size at which a container's `stderr` becomes `stderr.1`
+    #[arg(long, env = "MESOLITH_MAX_STDERR_SIZE", value_parser = parse_size)]
+    pub max_stderr_size: Option<u64>,
+
+    /// How many files are kept beside `stdout` (`stdout.1` and so on), as logrotate has it: `rotate 9`
+    #[arg(
+        long,
+        env = "MESOLITH_LOGROTATE_STDOUT_OPTIONS",
+        default_value = "rotate 1",
+        value_parser = parse_options
+    )]
+    pub logrotate_stdout_options: u32,
+
+    /// How many files are kept beside `stderr`
+    #[arg(
+        long,
+        env = "MESOLITH_LOGROTATE_STDERR_OPTIONS",
+        default_value = "rotate 1",
+        value_parser = parse_options
+    )]
+    pub logrotate_stderr_options: u32,
+}
+
+impl LogFlags {
+    /// The log that this agent keeps itself.
+    pub fn own_log(&self) -> Option<PathBuf> {
+        self.log_dir.as_ref().map(|directory| directory.join("mesolith-agent.log"))
+    }
+
+    /// The log that is shown to those who ask.
+    pub fn shown_log(&self) -> Option<PathBuf> {
+        self.external_log_file.clone().or_else(|| self.own_log())
+    }
+
+    pub fn rotations(&self) -> Rotations {
+        let of = |size: Option<u64>, kept| size.map(|size_bytes| Rotation { size_bytes, kept });
+        Rotations {
+            stdout: of(self.max_stdout_size, self.logrotate_stdout_options),
+            stderr: of(self.max_stderr_size, self.logrotate_stderr_options),
+        }
+    }
+
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let kept = |count: u32| format!("{ROTATE}{count}");
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let optional = [
+            ("external_log_file", path(&self.external_log_file)),
+            ("log_dir", path(&self.log_dir)),
+            ("max_stdout_size", self.max_stdout_size.map(bytes::format)),
+            ("max_stderr_size", self.max_stderr_size.map(bytes::format)),
+        ];
+        let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        let options = [
+            ("logrotate_stdout_options", kept(self.logrotate_stdout_options)),
+            ("logrotate_stderr_options", kept(self.logrotate_stderr_options)),
+        ];
+        optional.chain(options).collect()
+    }
+}
+
+fn parse_size(text: &str) -> Result<u64, String> {
+    let size = bytes::parse(text)?;
+    let least = || format!("the least is {}", bytes::format(LEAST_BYTES));
+    if size < LEAST_BYTES { Err(least()) } else { Ok(size) }
+}
+
+fn parse_options(text: &str) -> Result<u32, String> {
+    let count = text.strip_prefix(ROTATE).and_then(|count| count.trim().parse().ok());
+    let count = count.filter(|count| *count <= 1000);
+    count.ok_or_else(|| "there is no option but 'rotate N', with N up to 1000".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_and_counts_have_bounds() {
+        assert_eq!((parse_size("4KB"), parse_size("10MB")), (Ok(4096), Ok(10 << 20)));
+        parse_size("4095B").expect_err("too small");
+        assert_eq!((parse_options("rotate 9"), parse_options("rotate 0")), (Ok(9), Ok(0)));
+        for wrong in ["", "9", "compress", "rotate -1", "rotate 9\ncompress", "rotate 1001"] {
+            parse_options(wrong).expect_err(wrong);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Where the masters are.
+
+/// Addresses (host:port) of the masters, at least one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Masters(pub Vec<String>);
+
+/// Reads them from the text of the flag, or from a file that it names (surface 15).
+pub(crate) fn parse(text: &str) -> Result<Masters, String> {
+    if text.starts_with("zk://") {
+        return Err(
+            "ZooKeeper is not used: name the masters themselves, as host:port,host:port".to_owned()
+        );
+    }
+    if let Some(path) = text.strip_prefix("file://") {
+        let named =
+            std::fs::read_to_string(path).map_err(|error| format!("read {path}: {error}"))?;
+        let named = named.trim();
+        if named.starts_with("file://") {
+            return Err(format!("{path} names another file, not the masters"));
+        }
+        return parse(named).map_err(|fault| format!("{path}: {fault}"));
+    }
+    let addresses: Vec<String> = text.split(',').map(|address| address.trim().to_owned()).collect();
+    for address in &addresses {
+        let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+        if port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none_or(|port| port == 0) {
+            return Err(format!("'{address}' is not host:port"));
+        }
+    }
+    Ok(Masters(addresses))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(text: &str, expected: Result<&[&str], &str>) {
+        match (parse(text), expected) {
+            (Ok(Masters(found)), Ok(expected)) => assert_eq!(found, expected),
+            (Err(found), Err(part)) => assert!(found.contains(part), "{found}"),
+            (found, _) => panic!("{text}: {found:?}"),
+        }
+    }
+
+    #[test]
+    fn masters_are_named_by_address_or_in_a_file() {
+        check("m1:5050, m2:5050", Ok(&["m1:5050", "m2:5050"]));
+        check("m1", Err("'m1' is not host:port"));
+        check("zk://z:2181/mesos", Err("ZooKeeper is not used"));
+        check("file:///no/such", Err("read /no/such: "));
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("masters");
+        let named = format!("file://{}", path.display());
+        for (text, expected) in [
+            ("m1:5050,m2:5050\n", Ok(&["m1:5050", "m2:5050"][..])),
+            ("zk://z:2181/mesos\n", Err("ZooKeeper is not used")),
+            (&named, Err("names another file")),
+        ] {
+            std::fs::write(&path, text).expect("written");
+            check(&named, expected);
+        }
+    }
+}

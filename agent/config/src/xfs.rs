@@ -1,0 +1,101 @@
+//! Flags about project quotas of XFS.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use clap::Args;
+use protocol::value_text;
+
+use crate::bytes;
+
+/// How `disk/xfs` holds containers to the disk that they asked for.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct XfsFlags {
+    /// Ids of the projects that `disk/xfs` may use, and nobody else does
+    #[arg(
+        long,
+        env = "MESOLITH_XFS_PROJECT_RANGE",
+        default_value = "[5000-10000]",
+        value_parser = parse
+    )]
+    pub xfs_project_range: ProjectIds,
+
+    /// Whether `disk/xfs` ends containers that write more than they asked for, rather than have their writes fail
+    #[arg(long, env = "MESOLITH_XFS_KILL_CONTAINERS")]
+    pub xfs_kill_containers: bool,
+
+    /// How much more a container can write until it is ended (`--xfs-kill-containers`)
+    #[arg(
+        long,
+        env = "MESOLITH_XFS_QUOTA_HEADROOM",
+        default_value = "10MB",
+        value_parser = bytes::parse
+    )]
+    pub xfs_quota_headroom: u64,
+}
+
+/// Ids of projects; there is at least one, and none is 0, which stands for no project.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProjectIds(Vec<RangeInclusive<u32>>);
+
+impl ProjectIds {
+    pub fn contains(&self, id: u32) -> bool {
+        self.0.iter().any(|range| range.contains(&id))
+    }
+
+    /// The lowest id from this one on.
+    pub fn from(&self, id: u32) -> Option<u32> {
+        let ranges = self.0.iter().filter(|range| *range.end() >= id);
+        ranges.map(|range| id.max(*range.start())).min()
+    }
+}
+
+/// As `[5000-10000]`.
+impl fmt::Display for ProjectIds {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges = self.0.iter().map(|range| format!("{}-{}", range.start(), range.end()));
+        write!(formatter, "[{}]", ranges.collect::<Vec<_>>().join(","))
+    }
+}
+
+impl XfsFlags {
+    /// The flags as Mesos's `/flags` shows them.
+    pub fn shown(&self) -> [(&'static str, String); 3] {
+        [
+            ("xfs_kill_containers", self.xfs_kill_containers.to_string()),
+            ("xfs_project_range", self.xfs_project_range.to_string()),
+            ("xfs_quota_headroom", bytes::format(self.xfs_quota_headroom)),
+        ]
+    }
+}
+
+fn parse(text: &str) -> Result<ProjectIds, String> {
+    let value = value_text::parse(text).map_err(|error| error.to_string())?;
+    let ranges = value.ranges.ok_or("it is no range, such as [5000-10000]")?.range;
+    let ids = ranges.into_iter().map(|range| {
+        let (begin, end) = (u32::try_from(range.begin).ok()?, u32::try_from(range.end).ok()?);
+        (0 < begin && begin <= end).then_some(begin..=end)
+    });
+    let ids = ids.collect::<Option<Vec<_>>>();
+    ids.map(ProjectIds).ok_or_else(|| format!("ids of projects are from 1 to {}", u32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_come_in_ranges() {
+        let ids = parse("[20-30, 5-7]").expect("ranges");
+        assert_eq!(ids.to_string(), "[20-30,5-7]");
+        let check = |id, expected| assert_eq!(ids.from(id), expected, "{id}");
+        check(0, Some(5));
+        check(7, Some(7));
+        check(8, Some(20));
+        check(31, None);
+        assert!(ids.contains(30) && !ids.contains(8));
+        for text in ["5", "[]", "[0-7]", "[7-5]", "[1-4294967296]"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

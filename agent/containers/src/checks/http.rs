@@ -1,0 +1,117 @@
+//! A GET of a check, in plain text or by TLS.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use agent_model::check::CheckResult;
+use bytes::Bytes;
+use http::header::{ACCEPT, LOCATION, USER_AGENT};
+use http::{Request, Uri};
+use http_body_util::Empty;
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+
+use super::connect::connect;
+use crate::download::{escape, follow};
+
+/// Redirects that one try follows.
+const REDIRECTS_MAX: usize = 10;
+
+/// The status with which a server in the container's network answers, whatever certificate it has. Redirects are followed as
+/// long as they lead to the container itself.
+pub(super) async fn get(
+    scheme: &str,
+    network: Option<PathBuf>,
+    address: SocketAddr,
+    path: &str,
+) -> CheckResult {
+    let Ok(mut uri) = format!("{scheme}://{address}{}", escape(path)).parse::<Uri>() else {
+        return CheckResult::Nothing;
+    };
+    let provider = Arc::new(ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
+    let Ok(builder) = builder.with_safe_default_protocol_versions() else {
+        return CheckResult::Nothing;
+    };
+    let anybody = Arc::new(Anybody(provider));
+    let tls = builder.dangerous().with_custom_certificate_verifier(anybody).with_no_client_auth();
+    // In the machine's network other ports are its neighbours'.
+    let has_all_ports = network.is_some();
+    let is_own = |uri: &Uri| {
+        let is_here = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        is_here && (has_all_ports || port(uri) == address.port())
+    };
+    let plain = tower::service_fn(move |uri: Uri| {
+        let connected = connect(network.clone(), (address.ip(), port(&uri)).into());
+        async move { connected.await.map(TokioIo::new) }
+    });
+    let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+    let connector = connector.enable_http1().wrap_connector(plain);
+    let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
+    for _ in 0..=REDIRECTS_MAX {
+        // Some servers turn away who does not say these, as curl does for Mesos.
+        let request = Request::get(&uri).header(USER_AGENT, "mesolith").header(ACCEPT, "*/*");
+        let Ok(request) = request.body(Empty::new()) else { break };
+        let Ok(response) = client.request(request).await else { break };
+        let location =
+            response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
+        let next = location.and_then(|location| follow(&uri, location.to_str().ok()?).ok());
+        match next.filter(is_own) {
+            Some(next) => uri = next,
+            None => return CheckResult::Status(response.status().as_u16()),
+        }
+    }
+    CheckResult::Nothing
+}
+
+fn port(uri: &Uri) -> u16 {
+    uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 })
+}
+
+/// Believes every certificate, as Mesos's checks do: a task is asked by its address, which no certificate names, and
+/// nothing is told to it.
+#[derive(Debug)]
+struct Anybody(Arc<CryptoProvider>);
+
+impl ServerCertVerifier for Anybody {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.signature_verification_algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,35 @@
+//! Health checks and general checks of command tasks: run from here, in the task's sandbox.
+//!
+//! A check knows nothing of what its results mean; that is decided in `decide::check`.
+
+mod connect;
+mod http;
+mod probe;
+
+use std::time::Duration;
+
+use agent_model::check::{Check, CheckKind, CheckResult, LONGEST};
+use tokio::time::{sleep, timeout};
+
+use crate::container::CheckContext;
+
+/// Shortest pause between two tries, whatever a task asks for.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Runs a check at its interval until `report` returns false.
+pub async fn run<T: Future<Output = bool>>(
+    check: Check,
+    context: CheckContext,
+    report: impl Fn(CheckKind, CheckResult) -> T,
+) {
+    sleep(check.delay).await;
+    loop {
+        // A timeout of nothing is none, as for Mesos.
+        let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
+        let found = timeout(limit, probe::run(&check.probe, &context)).await;
+        if !report(check.kind, found.unwrap_or(CheckResult::Nothing)).await {
+            return;
+        }
+        sleep(check.interval.max(INTERVAL_MIN)).await;
+    }
+}

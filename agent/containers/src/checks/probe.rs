@@ -1,0 +1,181 @@
+//! One try of a check: a command in the sandbox, an HTTP request, or a connection.
+
+use std::ffi::OsString;
+use std::process::Stdio;
+
+use agent_model::check::{CheckResult, Probe};
+use agent_model::environment;
+use agent_model::error_text::error_chain;
+use agent_shim::exec_in_container;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use protocol::v1::CommandInfo;
+use tokio::process::Command;
+
+use super::connect::connect;
+use super::http;
+use crate::container::base_spec::command_line;
+use crate::container::{CheckContext, secrets};
+
+/// Runs as the task does. What this starts for it is root at first, and finds nothing that the task chooses.
+async fn describe(mut info: CommandInfo, context: &CheckContext) -> Result<Command, String> {
+    let resolved = secrets::resolve_variables(&mut info, context.secrets.as_ref()).await;
+    resolved.map_err(|error| error_chain(&error))?;
+    let (program, arguments) = command_line(&info, None).map_err(|error| error_chain(&error))?;
+    let own = std::iter::once(program).chain(arguments).map(OsString::from);
+    let mut words = context.beside.iter().cloned().chain(own);
+    let mut command = Command::new(words.next().unwrap_or_default());
+    let environment = environment::merge(context.environment.clone(), &info);
+    let environment = environment.map_err(|error| error_chain(&error))?;
+    command.args(words).env_clear().envs(environment.into_iter().map(exec_in_container::carried));
+    // All that it starts ends once nobody has the other end of its input.
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.process_group(0).current_dir("/");
+    Ok(command)
+}
+
+async fn run_command(info: &CommandInfo, context: &CheckContext) -> CheckResult {
+    let command = describe(info.clone(), context).await;
+    let mut child = match command.and_then(|mut it| it.spawn().map_err(|error| error.to_string())) {
+        Ok(child) => child,
+        Err(error) => {
+            tracing::warn!(error, "a check's command cannot be run");
+            return CheckResult::Nothing;
+        }
+    };
+    let (input, leader) = (child.stdin.take(), child.id());
+    let status = child.wait().await;
+    drop(input);
+    if let Some(leader) = leader {
+        // What it has left in the background. None may be there, which is as well.
+        let _ = killpg(Pid::from_raw(leader as i32), Signal::SIGKILL);
+    }
+    status.ok().and_then(|status| status.code()).map_or(CheckResult::Nothing, CheckResult::Exit)
+}
+
+/// Runs one attempt.
+pub(super) async fn run(probe: &Probe, context: &CheckContext) -> CheckResult {
+    match probe {
+        Probe::Command(command) => run_command(command, context).await,
+        Probe::Http { scheme, address, path } => {
+            http::get(scheme, context.network.clone(), *address, path).await
+        }
+        Probe::Tcp(address) => {
+            let connected = connect(context.network.clone(), *address).await;
+            CheckResult::Connected(connected.is_ok())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_model::check::NO_PORT;
+    use protocol::tls::{Tls, TlsFlags};
+    use protocol::v1::{CheckInfo, HealthCheck, health_check};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    fn context() -> CheckContext {
+        let environment = vec![("CODE".to_owned(), "7".to_owned())];
+        let beside = ["/bin/sh", "-c", r#"shift; exec "$0" "$@""#].map(OsString::from).into();
+        let secrets = crate::storage::secret_resolver::resolver(None).expect("none").into();
+        CheckContext { environment, beside, network: None, secrets }
+    }
+
+    #[tokio::test]
+    async fn variables_of_the_task_mean_nothing_outside_of_its_container() {
+        let value = Some("exit $CODE$TASK_CODE".to_owned());
+        let command = CommandInfo { value, ..Default::default() };
+        assert_eq!(run(&Probe::Command(Box::new(command)), &context()).await, CheckResult::Exit(7));
+    }
+
+    #[tokio::test]
+    async fn connections_are_tried() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        assert_eq!(run(&Probe::Tcp(address), &context()).await, CheckResult::Connected(true));
+        drop(listener);
+        assert_eq!(run(&Probe::Tcp(address), &context()).await, CheckResult::Connected(false));
+        let http = Probe::Http { scheme: "http", address, path: "/".to_owned() };
+        assert_eq!(run(&http, &context()).await, CheckResult::Nothing);
+    }
+
+    /// Each path says where it leads.
+    #[tokio::test]
+    async fn redirects_are_followed_within_the_container() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut asked = [0; 1024];
+                let _ = stream.read(&mut asked).await;
+                let asked = String::from_utf8_lossy(&asked);
+                let status = match asked.split(' ').nth(1).and_then(|path| path.split_once('?')) {
+                    Some((_, "circle")) => "302 Found\r\nLocation: /?circle".to_owned(),
+                    Some((_, next)) => format!("302 Found\r\nLocation: {next}"),
+                    None if !asked.contains("user-agent: ") => "403 Who".to_owned(),
+                    None => "503 Ill".to_owned(),
+                };
+                let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+                let _ = stream.write_all(answer.as_bytes()).await;
+            }
+        });
+        for (next, expected) in [
+            ("/?/\"very\" ill", CheckResult::Status(503)),
+            (&format!("http://localhost:{}/", address.port()), CheckResult::Status(503)),
+            ("https://login.example/", CheckResult::Status(302)),
+            ("http://localhost:1/", CheckResult::Status(302)),
+            ("circle", CheckResult::Nothing),
+        ] {
+            let probe = Probe::http("http", address, &format!("/?{next}"));
+            assert_eq!(run(&probe, &context()).await, expected, "{next}");
+        }
+    }
+
+    /// gaps 65
+    #[tokio::test]
+    async fn servers_are_asked_in_their_own_language() {
+        let files = tempfile::tempdir().expect("a temporary directory");
+        let (certificate, key) = (files.path().join("certificate"), files.path().join("key"));
+        let made = rcgen::generate_simple_self_signed(vec!["elsewhere.example".to_owned()]);
+        let made = made.expect("a certificate");
+        std::fs::write(&certificate, made.cert.pem()).expect("written");
+        std::fs::write(&key, made.signing_key.serialize_pem()).expect("written");
+        let flags = TlsFlags {
+            ssl_cert_file: Some(certificate),
+            ssl_key_file: Some(key),
+            ssl_support_downgrade: true,
+            ..TlsFlags::default()
+        };
+        let tls = Tls::load(&flags).expect("TLS");
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let port = listener.local_addr().expect("an address").port();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let mut stream = protocol::tls::accept(tls.as_ref(), stream).await.expect("agreed");
+                let _ = stream.read(&mut [0; 1024]).await;
+                let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await;
+            }
+        });
+        for scheme in ["http", "https"] {
+            let http = health_check::HttpCheckInfo {
+                port: port.into(),
+                scheme: Some(scheme.to_owned()),
+                ..Default::default()
+            };
+            let check = HealthCheck { http: Some(http), ..Default::default() };
+            let probe = Probe::of_health_check(&check).expect("a check");
+            assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{scheme}");
+        }
+    }
+
+    #[test]
+    fn checks_without_what_they_need_are_refused() {
+        assert!(Probe::of_check(&CheckInfo::default()).is_err());
+        assert!(Probe::of_health_check(&HealthCheck::default()).is_err());
+        let http = health_check::HttpCheckInfo { port: 70_000, ..Default::default() };
+        let check = HealthCheck { http: Some(http), ..Default::default() };
+        assert_eq!(Probe::of_health_check(&check).err(), Some(NO_PORT));
+    }
+}

@@ -1,0 +1,70 @@
+//! Secrets of containers: those that they name are put in, and those that are to be files are volumes (isolator
+//! `volume/secret`).
+
+use protocol::v1;
+
+use super::{Container, LaunchError};
+use crate::storage::secret_resolver::SecretResolver;
+
+/// Puts in what a container names and does not hold.
+pub(crate) async fn resolve(
+    container: &mut Container,
+    resolver: &dyn SecretResolver,
+) -> Result<(), LaunchError> {
+    resolve_all(all_of(container).collect(), resolver).await
+}
+
+/// The same for the variables of a command that is to run in a container.
+pub(crate) async fn resolve_variables(
+    command: &mut v1::CommandInfo,
+    resolver: &dyn SecretResolver,
+) -> Result<(), LaunchError> {
+    resolve_all(variables(command).collect(), resolver).await
+}
+
+async fn resolve_all(
+    secrets: Vec<&mut v1::Secret>,
+    resolver: &dyn SecretResolver,
+) -> Result<(), LaunchError> {
+    for secret in secrets {
+        let Some(reference) = secret.reference.take() else { continue };
+        let name = reference.name.clone();
+        let found = resolver.resolve(reference).await;
+        let data = found.map_err(|source| LaunchError::Secret { name, source })?;
+        secret.r#type = Some(v1::secret::Type::Value.into());
+        secret.value = Some(v1::secret::Value { data });
+    }
+    Ok(())
+}
+
+/// The secrets that a command and its container name and do not hold.
+pub fn references(
+    command: Option<&v1::CommandInfo>,
+    info: Option<&v1::ContainerInfo>,
+) -> Vec<v1::secret::Reference> {
+    let (command, info) = (command.cloned().unwrap_or_default(), info.cloned());
+    let mut container = Container { command, info, ..Container::default() };
+    all_of(&mut container).filter_map(|secret| secret.reference.take()).collect()
+}
+
+fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Secret> {
+    let variables = command.environment.iter_mut().flat_map(|it| &mut it.variables);
+    variables.filter_map(|variable| variable.secret.as_mut())
+}
+
+fn all_of(container: &mut Container) -> impl Iterator<Item = &mut v1::Secret> {
+    let variables = variables(&mut container.command);
+    let (volumes, image) = match &mut container.info {
+        Some(info) => (&mut info.volumes[..], info.mesos.as_mut()),
+        None => (&mut [][..], None),
+    };
+    let volumes = volumes.iter_mut().filter_map(|volume| match &mut volume.source {
+        Some(source) => source.secret.as_mut(),
+        None => login(volume.image.as_mut()?),
+    });
+    variables.chain(volumes).chain(image.and_then(|mesos| login(mesos.image.as_mut()?)))
+}
+
+fn login(image: &mut v1::Image) -> Option<&mut v1::Secret> {
+    image.docker.as_mut()?.config.as_mut()
+}

@@ -1,0 +1,121 @@
+//! Containers run as their own user.
+
+use std::ffi::CString;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use agent_model::launch::IsolateError;
+use agent_sys::impersonate::Credentials;
+use nix::unistd::{User, geteuid, getgrouplist};
+
+use super::Container;
+
+/// How long it is believed who a user is. Tasks come by the hundred, and a directory service may have to be asked for each.
+const MEMORY: Duration = Duration::from_millis(100);
+
+/// Runs each container as the user that it names. Off when the agent is not root, which alone may
+/// switch.
+#[derive(Debug, Default)]
+pub struct SwitchUser {
+    is_on: bool,
+    /// Who was looked up last, and until when that counts.
+    last: Mutex<Option<(String, Credentials, Instant)>>,
+}
+
+impl SwitchUser {
+    pub fn new(is_wanted: bool) -> Self {
+        let is_root = geteuid().is_root();
+        if is_wanted && !is_root {
+            tracing::warn!("the agent is not root: containers run as the agent's user");
+        }
+        Self { is_on: is_wanted && is_root, ..Self::default() }
+    }
+
+    /// Who a container runs as. An image can only take rights away: it is asked if its container would be root.
+    pub fn of(&self, container: &Container) -> Result<Option<Credentials>, IsolateError> {
+        let host = container.host.as_ref().filter(|_| container.user.is_empty());
+        let own = match host {
+            Some(host) => host.spec.user.clone(),
+            None => self.credentials(&container.user)?,
+        };
+        let is_root = own.as_ref().is_some_and(|own| own.user == 0);
+        Ok(container.image_user.clone().filter(|_| is_root).or(own))
+    }
+
+    /// Who a container of this user runs as; nobody else than the agent when unset.
+    pub fn credentials(&self, user: &str) -> Result<Option<Credentials>, IsolateError> {
+        if !self.is_on || user.is_empty() {
+            return Ok(None);
+        }
+        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        if let Some((name, found, until)) = &*last()
+            && name == user
+            && now < *until
+        {
+            return Ok(Some(found.clone()));
+        }
+        let found = look_up(user)?;
+        *last() = Some((user.to_owned(), found.clone(), now + MEMORY));
+        Ok(Some(found))
+    }
+}
+
+fn look_up(name: &str) -> Result<Credentials, IsolateError> {
+    let failed = |error: nix::Error| IsolateError::Io {
+        doing: format!("cannot look up the user '{name}'"),
+        source: error.into(),
+    };
+    let missing = || IsolateError::Refused(format!("no such user '{name}'"));
+    let user = User::from_name(name).map_err(failed)?.ok_or_else(missing)?;
+    let text = CString::new(name).map_err(|_| missing())?;
+    let groups = getgrouplist(&text, user.gid).map_err(failed)?;
+    Ok(Credentials {
+        user: user.uid.as_raw(),
+        group: user.gid.as_raw(),
+        groups: groups.into_iter().map(nix::unistd::Gid::as_raw).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn root_is_found_and_nobody_else_is_made_up() {
+        let root = look_up("root").expect("root");
+        assert_eq!((root.user, root.group), (0, 0));
+        let error = look_up("no-such-user").expect_err("unknown");
+        assert!(error.to_string().contains("no-such-user"));
+    }
+
+    #[test]
+    fn images_only_take_rights_away() {
+        let app = Credentials { user: 10, group: 10, groups: vec![10] };
+        let check = |is_on, user: &str, expected: Option<u32>| {
+            let (user, image_user) = (user.to_owned(), Some(app.clone()));
+            let container = Container { user, image_user, ..Container::default() };
+            let found =
+                SwitchUser { is_on, ..SwitchUser::default() }.of(&container).expect("a user");
+            assert_eq!(found.map(|found| found.user), expected);
+        };
+        let nobody = look_up("nobody").expect("nobody").user;
+        check(true, "root", Some(10));
+        check(true, "nobody", Some(nobody));
+        check(false, "root", None);
+    }
+
+    #[test]
+    fn nobody_is_taken_for_who_was_looked_up_before() {
+        let users = SwitchUser { is_on: true, ..SwitchUser::default() };
+        for name in ["root", "root", "nobody", "no-such-user", "nobody", "root"] {
+            assert_eq!(users.credentials(name).ok().flatten(), look_up(name).ok(), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_agent_that_may_not_switch_does_not() {
+        let isolator = SwitchUser::default();
+        assert_eq!(isolator.credentials("no-such-user").expect("off"), None);
+    }
+}

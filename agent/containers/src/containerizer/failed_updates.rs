@@ -1,0 +1,62 @@
+//! Containers that could not be given other limits than they have: nothing holds them to what they asked for, so they end.
+
+use std::collections::BTreeMap;
+
+use agent_model::container_id;
+use agent_model::exit::{Limitation, LimitedResource};
+use futures::FutureExt;
+use futures::future::{BoxFuture, pending};
+use tokio::sync::watch;
+
+/// Why, by their ids.
+#[derive(Debug, Default)]
+pub(super) struct FailedUpdates(watch::Sender<BTreeMap<String, String>>);
+
+impl FailedUpdates {
+    pub(super) fn add(&self, container_id: &str, why: String) {
+        self.0.send_modify(|all| drop(all.insert(container_id.to_owned(), why)));
+    }
+
+    pub(super) fn remove(&self, container_id: &str) {
+        self.0.send_if_modified(|all| all.remove(container_id).is_some());
+    }
+
+    /// Waits until the container, or one that it lives in, is among them.
+    pub(crate) fn watch(&self, container_id: &str) -> BoxFuture<'static, Limitation> {
+        let (mut unheld, id) = (self.0.subscribe(), container_id.to_owned());
+        async move {
+            let why = |all: &BTreeMap<String, String>| {
+                let found = all.iter().find(|(unheld, _)| container_id::belongs(&id, unheld));
+                found.map(|(_, why)| why.clone())
+            };
+            let found = unheld.wait_for(|all| why(all).is_some()).await;
+            let found = found.ok().and_then(|all| why(&all));
+            match found {
+                Some(why) => Limitation {
+                    resource: LimitedResource::Unheld,
+                    message: format!("Failed to update resources for container: {why}"),
+                },
+                // the agent ends
+                None => pending().await,
+            }
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_lives_in_such_a_container_is_one_too() {
+        let unheld = FailedUpdates::default();
+        let mut watches = ["a", "a.b", "ab"].map(|id| unheld.watch(id));
+        assert!(watches.iter_mut().all(|watch| watch.now_or_never().is_none()));
+        unheld.add("a", "why".to_owned());
+        let found = watches.iter_mut().map(|watch| watch.now_or_never().is_some());
+        assert_eq!(found.collect::<Vec<_>>(), [true, true, false]);
+        unheld.remove("a");
+        assert!(unheld.watch("a").now_or_never().is_none());
+    }
+}

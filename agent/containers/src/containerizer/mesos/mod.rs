@@ -1,0 +1,474 @@
+//! The containerizer: sandbox, isolators, fetcher and launcher in their order.
+
+mod docker_config;
+mod provision;
+mod resize;
+mod volumes;
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use agent_model::allocation::Allocation;
+use agent_model::error_text::error_chain;
+use agent_model::exit::Exit;
+use agent_model::launch::{IsolateError, NestedLaunch, Process, VolumeOutcome};
+use agent_model::{container_id, sandbox_layout};
+use agent_shim::container::spec::{ShimCommand, Spec};
+use agent_sys::impersonate::Credentials;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all, select_all};
+use protocol::v1;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::failed_updates::FailedUpdates;
+use super::nested_isolated::{self, NestedPlan};
+use super::pending_cleanup::PendingCleanups;
+use super::unsupported::refuse_unsupported;
+use super::{Containerizer, ContainerizerCounters, nested};
+use crate::container::base_spec::specify;
+use crate::container::user::SwitchUser;
+use crate::container::{CheckContext, Container, LaunchError, secrets};
+use crate::fetcher::Fetcher;
+use crate::images::{ImageError, Images};
+use crate::isolators::Isolator;
+use crate::isolators::registry::Isolation;
+use crate::launcher::Launcher;
+use crate::storage::sandbox;
+use crate::storage::secret_resolver::SecretResolver;
+
+/// Containers that are prepared at the same time, and as many that join networks. More threads would only be in each other's
+/// way.
+const PREPARATIONS: usize = 32;
+
+/// Makes containers from sandboxes, isolators, fetched files and a launcher.
+#[derive(Debug, Clone)]
+pub struct MesosContainerizer {
+    parts: Arc<Components>,
+}
+
+#[derive(Debug)]
+struct Components {
+    launcher: Arc<dyn Launcher>,
+    isolation: Isolation,
+    users: SwitchUser,
+    secrets: Arc<dyn SecretResolver>,
+    fetcher: Fetcher,
+    images: Images,
+    preparations: Semaphore,
+    joinings: Semaphore,
+    containers: Mutex<HashMap<String, TrackedContainer>>,
+    unheld: FailedUpdates,
+    leftovers: PendingCleanups,
+    /// Containers of which something could not be removed.
+    destroy_errors: AtomicU64,
+}
+
+/// What the agent process knows of a container. Nothing here has to outlive it.
+#[derive(Debug, Default)]
+struct TrackedContainer {
+    cancelled: CancellationToken,
+    share: Allocation,
+    /// Held while a container is prepared that has its networks.
+    joining: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl MesosContainerizer {
+    pub fn new(
+        launcher: Arc<dyn Launcher>,
+        isolation: Isolation,
+        users: SwitchUser,
+        secrets: Box<dyn SecretResolver>,
+        fetcher: Fetcher,
+        images: Images,
+    ) -> Self {
+        let (containers, destroy_errors) = (Mutex::default(), AtomicU64::default());
+        let [preparations, joinings] = [(); 2].map(|()| Semaphore::new(PREPARATIONS));
+        Self {
+            parts: Arc::new(Components {
+                launcher,
+                isolation,
+                users,
+                secrets: secrets.into(),
+                fetcher,
+                images,
+                preparations,
+                joinings,
+                containers,
+                unheld: FailedUpdates::default(),
+                leftovers: PendingCleanups::default(),
+                destroy_errors,
+            }),
+        }
+    }
+
+    /// Isolates a container that an earlier agent process has launched, which may have had no time for it.
+    pub fn isolate(&self, container_id: &str, process: Process) {
+        if let Err(error) = self.parts.isolate(container_id, process) {
+            tracing::warn!(container_id, error = error_chain(&error), "ending a container");
+        }
+    }
+
+    /// Removes what isolators keep for containers that are not known, before any is launched.
+    pub fn recover(&self, runtime_dir: &Path, known: &BTreeSet<String>) {
+        self.parts.images.recover(runtime_dir, known);
+        for isolator in &self.parts.isolation.isolators {
+            isolator.recover(known);
+        }
+    }
+}
+
+impl Containerizer for MesosContainerizer {
+    fn launch(&self, container: Container) -> BoxFuture<'static, Result<Process, LaunchError>> {
+        let parts = Arc::clone(&self.parts);
+        // of one that had its id before
+        parts.unheld.remove(&container.id);
+        let cancelled = {
+            let mut containers = parts.containers();
+            let known = containers.entry(container.id.clone()).or_default();
+            known.share.clone_from(&container.share);
+            known.cancelled.clone()
+        };
+        async move {
+            let container = tokio::select! {
+                container = parts.complete(container) => container?,
+                () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
+            };
+            let turn = tokio::select! {
+                biased;
+                () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
+                turn = parts.reach(&container).then(|()| parts.turn(&container)) => turn,
+            };
+            let (container, spec) = {
+                let _turn = turn;
+                let parts = Arc::clone(&parts);
+                let prepared = tokio::task::spawn_blocking(move || parts.prepare(container));
+                prepared
+                    .await
+                    .map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))??
+            };
+            let copied = parts.copy_images(&spec, &cancelled).await;
+            if cancelled.is_cancelled() {
+                return Err(LaunchError::Cancelled);
+            }
+            copied?;
+            let fetched = parts.fetch(&container, spec.user.as_ref(), &cancelled).await;
+            if cancelled.is_cancelled() {
+                return Err(LaunchError::Cancelled);
+            }
+            fetched?;
+            parts.fetched(&container, &spec)?;
+            let process = parts.launcher.launch(&container.id, spec, None).await?;
+            parts.isolate(&container.id, process)?;
+            Ok(process)
+        }
+        .boxed()
+    }
+
+    fn launch_guest(
+        &self,
+        mut guest: NestedLaunch,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>> {
+        let this = self.clone();
+        let cancelled =
+            self.parts.containers().entry(guest.id.clone()).or_default().cancelled.clone();
+        async move {
+            let parts = Arc::clone(&this.parts);
+            let resolved = secrets::resolve_variables(&mut guest.command, parts.secrets.as_ref());
+            cancelled.run_until_cancelled(resolved).await.ok_or(LaunchError::Cancelled)??;
+            let described = tokio::task::spawn_blocking(move || parts.describe(guest)).await;
+            let described =
+                described.map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))?;
+            match described.map_err(|source| LaunchError::Isolate { isolator: "mesos", source })? {
+                NestedPlan::Apart(container) => this.launch(*container).await,
+                NestedPlan::Joined(..) if cancelled.is_cancelled() => Err(LaunchError::Cancelled),
+                NestedPlan::Joined(guest, spec) => {
+                    Ok(this.parts.launcher.launch(&guest.id, *spec, guest.owner).await?)
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn wait_for_start(
+        &self,
+        container_id: &str,
+        has_limits: bool,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>> {
+        let (parts, id) = (Arc::clone(&self.parts), container_id.to_owned());
+        async move {
+            let process = parts.launcher.wait_for_start(&id).await?;
+            if has_limits {
+                parts.isolate(&id, process)?;
+            }
+            Ok(process)
+        }
+        .boxed()
+    }
+
+    fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit> {
+        let parts = Arc::clone(&self.parts);
+        let id = container_id.to_owned();
+        async move { parts.wait(&id).await }.boxed()
+    }
+
+    fn wait_for_guest(&self, container_id: &str) -> BoxFuture<'static, Exit> {
+        self.parts.launcher.wait(container_id)
+    }
+
+    fn kill(&self, container_id: &str, grace: Duration) {
+        if let Some(known) = self.parts.containers().get(container_id) {
+            known.cancelled.cancel();
+        }
+        self.parts.kill(container_id, grace);
+    }
+
+    fn signal(&self, container_id: &str, number: i32) {
+        self.parts.launcher.order(container_id, ShimCommand::Signal { number });
+    }
+
+    fn context(&self, container: &Container) -> Option<CheckContext> {
+        // What its program has, with its secrets and what its image says.
+        let spec = self.parts.launcher.directory(&container.id).read_spec().ok()?;
+        let beside = self.parts.launcher.beside(&container.id);
+        let (environment, network) = (spec.environment, spec.network);
+        Some(CheckContext {
+            environment,
+            beside,
+            network,
+            secrets: Arc::clone(&self.parts.secrets),
+        })
+    }
+
+    fn share(&self, container_id: &str, share: &Allocation) {
+        self.parts.set_share(container_id, share, |isolator| isolator.share(container_id, share));
+    }
+
+    fn update(&self, container_id: &str, share: &Allocation) {
+        self.parts.set_share(container_id, share, |isolator| isolator.update(container_id, share));
+    }
+
+    fn adopt(&self, container: &Container) {
+        for isolator in &self.parts.isolation.isolators {
+            isolator.adopt(container);
+        }
+    }
+
+    fn change_volumes(
+        &self,
+        container_id: &str,
+        staying: Vec<v1::Resource>,
+        new: Vec<v1::Resource>,
+    ) -> BoxFuture<'static, Vec<VolumeOutcome>> {
+        Arc::clone(&self.parts).change_volumes(container_id.to_owned(), staying, new).boxed()
+    }
+
+    fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo> {
+        let isolators = self.parts.isolation.isolators.iter();
+        isolators.flat_map(|isolator| isolator.networks(container_id)).collect()
+    }
+
+    fn usage(&self, container_id: &str) -> v1::ResourceStatistics {
+        self.parts.usage(container_id)
+    }
+
+    fn limited(&self) -> Vec<&'static str> {
+        self.parts.isolation.limited()
+    }
+
+    fn prune_images(&self, kept: Vec<String>) -> BoxFuture<'static, Result<(), ImageError>> {
+        let images = self.parts.images.clone();
+        async move { images.prune(&kept).await }.boxed()
+    }
+
+    fn counts(&self) -> ContainerizerCounters {
+        ContainerizerCounters {
+            fetcher: self.parts.fetcher.statistics(),
+            destroy_errors: self.parts.destroy_errors.load(Ordering::Relaxed),
+        }
+    }
+
+    fn release(&self, container_id: &str) {
+        self.parts.leftovers.add(container_id);
+        for isolator in &self.parts.isolation.isolators {
+            isolator.release(container_id);
+        }
+    }
+
+    fn remove(&self, container_id: &str) {
+        for isolator in &self.parts.isolation.isolators {
+            if let Err(error) = isolator.cleanup(container_id) {
+                let (isolator, error) = (isolator.name(), error_chain(&error));
+                tracing::warn!(container_id, isolator, error, "cannot clean up after a container");
+                self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        self.parts.leftovers.remove(container_id);
+        if let Err(error) = self.parts.launcher.remove(container_id) {
+            tracing::warn!(container_id, %error, "cannot remove a container's directory");
+            self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
+        }
+        self.parts.images.release(container_id);
+        self.parts.containers().remove(container_id);
+        self.parts.unheld.remove(container_id);
+    }
+
+    fn remove_sandbox(&self, work_dir: &Path, container_id: &str) {
+        // Of itself nothing else may be left.
+        let spec_of = |id: &str| self.parts.launcher.directory(id).read_spec().ok();
+        let (linked, own) = match container_id::parent(container_id) {
+            None => (None, Some(sandbox_layout::standalone(work_dir, container_id))),
+            Some(host) => {
+                let linked =
+                    spec_of(host).map(|it| sandbox_layout::nested(&it.directory, container_id));
+                (linked, nested_isolated::place(container_id, spec_of))
+            }
+        };
+        let guests = own.iter().flat_map(|own| sandbox::beside(own)).collect::<Vec<_>>();
+        for directory in linked.into_iter().chain(own).chain(guests) {
+            if let Err(error) = nested::remove_sandbox(&directory) {
+                tracing::warn!(container_id, %error, "cannot remove a sandbox");
+            }
+        }
+    }
+}
+
+impl Components {
+    async fn reach(&self, container: &Container) {
+        let isolators = self.isolation.isolators.iter();
+        if isolators.clone().any(|isolator| isolator.needs_leftovers_gone(container)) {
+            self.leftovers.gone().await;
+        }
+        join_all(isolators.filter_map(|isolator| isolator.reach(container))).await;
+    }
+
+    /// Has the isolators do something one after the other, until one cannot.
+    fn each(
+        &self,
+        mut work: impl FnMut(&dyn Isolator) -> Result<(), IsolateError>,
+    ) -> Result<(), LaunchError> {
+        self.isolation.isolators.iter().try_for_each(|isolator| {
+            work(isolator.as_ref())
+                .map_err(|source| LaunchError::Isolate { isolator: isolator.name(), source })
+        })
+    }
+
+    /// Waits until a container may be prepared.
+    async fn turn(&self, container: &Container) -> impl Sized + use<'_> {
+        let Some((id, _)) = container.networks() else {
+            return (None, self.preparations.acquire().await);
+        };
+        // Plugins of networks may take their time, for which nobody has to wait but the tasks that share these.
+        let shared = self.containers().get(id).map(|known| Arc::clone(&known.joining));
+        (Some(shared.unwrap_or_default().lock_owned().await), self.joinings.acquire().await)
+    }
+
+    fn describe(&self, guest: NestedLaunch) -> Result<NestedPlan, IsolateError> {
+        let host = container_id::parent(&guest.id).unwrap_or_default();
+        let resources = self.containers().get(host).map(|host| host.share.resources.clone());
+        let (resources, launcher) = (resources.unwrap_or_default(), self.launcher.as_ref());
+        let mut described = nested_isolated::describe(guest, resources, launcher, &self.users)?;
+        if let NestedPlan::Joined(guest, spec) = &mut described
+            && guest.command.user.is_some()
+        {
+            self.isolation.isolators.iter().try_for_each(|isolator| isolator.admit(spec))?;
+        }
+        Ok(described)
+    }
+
+    /// A panic elsewhere leaves the map whole: every change to it is one call.
+    fn containers(&self) -> MutexGuard<'_, HashMap<String, TrackedContainer>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn kill(&self, container_id: &str, grace: Duration) {
+        let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
+        self.launcher.order(container_id, ShimCommand::Kill { grace_ms });
+    }
+
+    fn prepare(&self, container: Container) -> Result<(Container, Spec), LaunchError> {
+        let refuse = |source| LaunchError::Isolate { isolator: "mesos", source };
+        refuse_unsupported(&container, &self.isolation).map_err(refuse)?;
+        let refuse_user = |source| LaunchError::Isolate { isolator: "user", source };
+        let user = self.users.of(&container).map_err(refuse_user)?;
+        self.isolation.isolators.iter().for_each(|isolator| isolator.announce(&container));
+        self.make_sandbox(&container, user.as_ref())?;
+        let mut spec = Spec { user, ..specify(&container).map_err(refuse)? };
+        self.each(|isolator| isolator.prepare(&container, &mut spec))?;
+        self.catch_up(&container);
+        Ok((container, spec))
+    }
+
+    fn make_sandbox(
+        &self,
+        container: &Container,
+        owner: Option<&Credentials>,
+    ) -> Result<(), LaunchError> {
+        let sandbox = &container.sandbox;
+        let made = match &container.parent {
+            None if container.is_standalone => {
+                let link = |host| nested_isolated::link(host, &container.id, sandbox);
+                sandbox::make_files(sandbox, owner, owner)
+                    .and_then(|()| container.host.as_ref().map_or(Ok(()), link))
+            }
+            None => sandbox::make(sandbox, owner),
+            Some(parent) => {
+                let refuse = |source| LaunchError::Isolate { isolator: "user", source };
+                let parent_owner = self.users.credentials(&parent.user).map_err(refuse)?;
+                sandbox::make_nested(sandbox, owner, parent, parent_owner.as_ref())
+            }
+        };
+        made.map_err(LaunchError::Sandbox)
+    }
+
+    /// A container that cannot be held to its promises must not run on.
+    fn isolate(&self, container_id: &str, process: Process) -> Result<(), LaunchError> {
+        self.each(|isolator| isolator.isolate(container_id, process))
+            .inspect_err(|_| self.kill(container_id, Duration::ZERO))
+    }
+
+    async fn wait(&self, container_id: &str) -> Exit {
+        let mut end = self.launcher.wait(container_id);
+        let isolators = self.isolation.isolators.iter();
+        let watched = isolators.filter_map(|isolator| isolator.watch(container_id));
+        let watched = watched.chain([self.unheld.watch(container_id)]);
+        let (exit, seen) = tokio::select! {
+            biased;
+            exit = &mut end => (exit, None),
+            (limitation, _, _) = select_all(watched) => {
+                if let Err(error) = self.launcher.directory(container_id).record_limitation(&limitation) {
+                    tracing::warn!(container_id, %error, "cannot write down why a container is ended");
+                }
+                self.kill(container_id, Duration::ZERO);
+                (end.await, Some(limitation))
+            }
+        };
+        // What ended it may be what nobody watched: the agent was dead, or is too slow.
+        let mut isolators = self.isolation.isolators.iter();
+        let limitation =
+            seen.or_else(|| isolators.find_map(|isolator| isolator.overstepped(container_id)));
+        let written = || self.launcher.directory(container_id).limitation().ok().flatten();
+        let limitation = limitation.or_else(written);
+        Exit { limitation, ..exit }
+    }
+
+    fn usage(&self, container_id: &str) -> v1::ResourceStatistics {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let mut statistics =
+            v1::ResourceStatistics { timestamp: now.as_secs_f64(), ..Default::default() };
+        if let Some(known) = self.containers().get(container_id) {
+            let memory = (known.share.mem() * 1_048_576.0) as u64;
+            statistics.cpus_soft_limit = Some(known.share.cpus());
+            statistics.mem_limit_bytes = Some(memory);
+            statistics.mem_soft_limit_bytes = Some(memory);
+        }
+        let processes = self.launcher.processes(container_id);
+        for isolator in &self.isolation.isolators {
+            isolator.usage(container_id, &processes, &mut statistics);
+        }
+        statistics
+    }
+}

@@ -1,0 +1,123 @@
+//! What a container names and does not hold: secrets, images and files.
+
+use std::future::pending;
+use std::pin::pin;
+
+use agent_config::isolation::IsolatorKind;
+use agent_model::launch::IsolateError;
+use agent_shim::container::filesystem::FileSystem;
+use agent_shim::container::image_root::ImageRoot;
+use agent_shim::container::spec::Spec;
+use agent_sys::impersonate::Credentials;
+use futures::FutureExt;
+use futures::future::select_all;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use super::Components;
+use crate::container::{Container, ImageVolume, LaunchError, docker, secrets};
+use crate::images::{Image, ImageError, ImageRequest};
+use crate::isolators::volume::image;
+
+impl Components {
+    /// Gets what the container names and does not hold.
+    pub(super) async fn complete(
+        &self,
+        mut container: Container,
+    ) -> Result<Container, LaunchError> {
+        container.info.iter_mut().for_each(docker::translate);
+        secrets::resolve(&mut container, self.secrets.as_ref()).await?;
+        self.get_image_volumes(&mut container).await?;
+        self.with_image(container).await
+    }
+
+    async fn get_image_volumes(&self, container: &mut Container) -> Result<(), LaunchError> {
+        let volumes = container.info.iter().flat_map(|info| &info.volumes).enumerate();
+        for (number, volume) in volumes {
+            let Some(wanted) = image::named_by(volume) else { continue };
+            let image = self.get_image(wanted, &container.id).await?;
+            container.image_volumes.push(ImageVolume { number, image });
+        }
+        Ok(())
+    }
+
+    /// Gets the image that the container names, if it names one that can be mounted here.
+    async fn with_image(&self, container: Container) -> Result<Container, LaunchError> {
+        let Some(wanted) = container.wanted_image() else { return Ok(container) };
+        let failed = |source| LaunchError::Image { name: wanted.name.to_owned(), source };
+        let mut image = self.get_image(wanted, &container.id).await;
+        if let Err(LaunchError::Image { source: ImageError::Closed(_), .. }) = image
+            && let Some(logins) = self.fetch_logins(&container).await?
+        {
+            image = self
+                .get_image(ImageRequest { logins: Some(&logins), ..wanted }, &container.id)
+                .await;
+        }
+        let image = image?;
+        let image_user = match &container.command.user {
+            None => block_in_place(|| self.images.user(&image)).map_err(failed)?,
+            Some(_) => None,
+        };
+        Ok(Container { image: Some(image), image_user, ..container })
+    }
+
+    async fn get_image(&self, wanted: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
+        if !self.isolation.has(IsolatorKind::FileSystem) {
+            let why = "this agent mounts no images (filesystem/linux is off)".to_owned();
+            let source = IsolateError::Refused(why);
+            return Err(LaunchError::Isolate { isolator: "mesos", source });
+        }
+        let failed = |source| LaunchError::Image { name: wanted.name.to_owned(), source };
+        self.images.get(wanted, id).await.map_err(failed)
+    }
+
+    /// Makes the copies that a container is to have of its images, if it is to have any.
+    pub(super) async fn copy_images(
+        &self,
+        spec: &Spec,
+        cancelled: &CancellationToken,
+    ) -> Result<(), LaunchError> {
+        let images = spec.file_system.iter().flat_map(FileSystem::images);
+        let copies: Vec<_> = images.filter_map(ImageRoot::copied).collect();
+        if copies.is_empty() {
+            return Ok(());
+        }
+        self.images.copy(copies, cancelled).await.map_err(|source| {
+            let source = IsolateError::Io { doing: "cannot copy an image".to_owned(), source };
+            LaunchError::Isolate { isolator: "filesystem/linux", source }
+        })
+    }
+
+    pub(super) fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), LaunchError> {
+        if container.command.uris.is_empty() && spec.file_system.is_none() {
+            return Ok(());
+        }
+        block_in_place(|| self.each(|isolator| isolator.fetched(container, spec)))
+    }
+
+    /// Fetches what the command names, as long as there is room for it in what the container asked for.
+    pub(super) async fn fetch(
+        &self,
+        container: &Container,
+        user: Option<&Credentials>,
+        cancelled: &CancellationToken,
+    ) -> Result<(), LaunchError> {
+        let (uris, fetching) = (&container.command.uris, cancelled.child_token());
+        if uris.is_empty() {
+            return Ok(());
+        }
+        let mut fetched = pin!(self.fetcher.fetch_all(uris, &container.sandbox, user, &fetching));
+        let isolators = self.isolation.isolators.iter();
+        let watched = isolators.filter_map(|isolator| isolator.watch_fetching(container));
+        let watched = watched.chain([pending().boxed()]);
+        tokio::select! {
+            fetched = &mut fetched => Ok(fetched?),
+            (limitation, ..) = select_all(watched) => {
+                fetching.cancel();
+                // it removes what has come
+                let _ = fetched.await;
+                Err(LaunchError::LimitExceeded(limitation.message))
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The persistent volumes of a container that runs are changed.
+
+use std::io;
+use std::sync::Arc;
+
+use agent_model::allocation::Allocation;
+use agent_model::error_text::error_chain;
+use agent_model::launch::{IsolateError, VolumeOutcome};
+use agent_sys::process::ProcessExt;
+use futures::future::join_all;
+use protocol::v1;
+
+use super::Components;
+use crate::container::{Container, LaunchError, RunningParent};
+use crate::isolators::Isolator;
+
+impl Components {
+    /// See [`crate::containerizer::Containerizer::change_volumes`].
+    pub(super) async fn change_volumes(
+        self: Arc<Self>,
+        id: String,
+        staying: Vec<v1::Resource>,
+        new: Vec<v1::Resource>,
+    ) -> Vec<VolumeOutcome> {
+        let taken = self.in_running(&id, staying, |it, id, host| it.take_volumes(id, host)).await;
+        if let Err(error) = taken {
+            tracing::warn!(container_id = id, error = error_chain(&error), "a volume stays");
+        }
+        let mut outcomes = Vec::new();
+        for volume in new {
+            let share = Allocation { resources: vec![volume.clone()], ..Allocation::default() };
+            let container = Container { id: id.clone(), share, ..Container::default() };
+            join_all(self.isolation.isolators.iter().filter_map(|it| it.reach(&container))).await;
+            // Its task may have been killed meanwhile, and the volume be another's, or destroyed.
+            if !self.containers().get(&id).is_some_and(|it| it.share.resources.contains(&volume)) {
+                continue;
+            }
+            let one = volume.clone();
+            let add = move |it: &dyn Isolator, id: &str, host: &RunningParent| {
+                it.add_volume(id, host, &one)
+            };
+            outcomes.push((volume, self.in_running(&id, Vec::new(), add).await.map_err(Into::into)));
+        }
+        outcomes
+    }
+
+    /// Has each isolator do something for a container that runs. If that has ended, its end says more than any error.
+    async fn in_running(
+        self: &Arc<Self>,
+        id: &str,
+        resources: Vec<v1::Resource>,
+        work: impl Fn(&dyn Isolator, &str, &RunningParent) -> Result<(), IsolateError> + Send + 'static,
+    ) -> Result<(), LaunchError> {
+        let (parts, id) = (Arc::clone(self), id.to_owned());
+        let done = tokio::task::spawn_blocking(move || {
+            let directory = parts.launcher.directory(&id);
+            let Some(first) = directory.started().map_err(LaunchError::Sandbox)? else {
+                return Ok(());
+            };
+            let done = directory.read_spec().map_err(LaunchError::Sandbox).and_then(|spec| {
+                let host = RunningParent { first, spec, resources };
+                parts.each(|isolator| work(isolator, &id, &host))
+            });
+            if first.is_gone() { Ok(()) } else { done }
+        });
+        done.await.map_err(|error| LaunchError::Sandbox(io::Error::other(error)))?
+    }
+}

@@ -1,0 +1,133 @@
+//! What tasks ask for and this agent cannot give.
+
+use agent_config::isolation::IsolatorKind;
+use agent_model::launch::IsolateError;
+use protocol::v1;
+use protocol::v1::container_info::docker_info::Network;
+use protocol::v1::linux_info::IpcMode;
+
+use crate::container::Container;
+use crate::isolators::linux::capabilities;
+use crate::isolators::registry::Isolation;
+use crate::isolators::volume::{host_path, image, refuse_writes, sandbox_path, secret};
+
+/// Parts of a container's description that nothing here can hold to are refused, never ignored.
+pub(crate) fn refuse_unsupported(
+    container: &Container,
+    isolation: &Isolation,
+) -> Result<(), IsolateError> {
+    if container.networks().is_some() && !isolation.has(IsolatorKind::Network) {
+        let why = "this agent has no named networks (network/cni is off)".to_owned();
+        return Err(IsolateError::Refused(why));
+    }
+    let mut closed = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
+    closed.try_for_each(|volume| refuse_writes(container, volume))?;
+    let info = &container.info.clone().unwrap_or_default();
+    let has_own = container.above().is_some() && !container.shares_cgroups();
+    let linux = info.linux_info.clone().unwrap_or_default();
+    let is_own_ipc = linux.ipc_mode() == IpcMode::Private || linux.shm_size.is_some();
+    let wants_capabilities = capabilities::are_wanted(&linux);
+    let wants_profile = linux.seccomp.as_ref().is_some_and(|seccomp| !seccomp.unconfined());
+    let is_known = |volume| {
+        sandbox_path::named_by(volume).is_some()
+            || host_path::named_by(volume).is_some()
+            || secret::held_by(volume).is_some()
+            || image::named_by(volume).is_some()
+    };
+    let refused = [
+        (
+            linux.share_pid_namespace == Some(false) && !isolation.has(IsolatorKind::OwnPids),
+            "process ids of a task's own (namespaces/pid is off)",
+        ),
+        (
+            is_own_ipc && !isolation.has(IsolatorKind::OwnIpc),
+            "an IPC namespace of a container's own (namespaces/ipc is off)",
+        ),
+        (
+            has_own && !isolation.holds_limits(),
+            "cgroups of a task's own (its isolators for them are off)",
+        ),
+        (
+            !container.infos().flat_map(|info| &info.volumes).all(is_known),
+            "volumes but those of host paths, sandbox paths, images and secrets",
+        ),
+        (
+            wants_capabilities && !isolation.has(IsolatorKind::Capabilities),
+            "capabilities of a container's own (linux/capabilities is off)",
+        ),
+        (
+            wants_profile && !isolation.has(IsolatorKind::Seccomp),
+            "seccomp profiles (linux/seccomp is off)",
+        ),
+    ];
+    match refused.into_iter().chain(of_images(info)).find(|(is_asked, _)| *is_asked) {
+        Some((_, what)) => {
+            Err(IsolateError::Refused(format!("this agent does not support {what}")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// What is asked for with an image, and not supported.
+fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
+    let docker = info.docker.clone().unwrap_or_default();
+    let has_network = info.network_infos.iter().any(|network| network.name.is_some());
+    let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
+    let is_appc = image.is_some_and(|image| image.r#type() != v1::image::Type::Docker);
+    let is_nameless = image.is_some_and(|image| image.docker.is_none());
+    [
+        (is_appc, "images of type APPC"),
+        (is_nameless, "images without a name ('docker.name')"),
+        (
+            docker.network() == Network::User && !has_network,
+            "Docker's network USER without a network's name in 'network_infos'",
+        ),
+        (
+            !docker.port_mappings.is_empty() && !has_network,
+            "port mappings in the machine's network",
+        ),
+        (!docker.volume_driver().is_empty(), "volumes of Docker's drivers ('volume_driver')"),
+        (docker.privileged(), "privileged containers: a task may ask for capabilities"),
+        (
+            !docker.parameters.is_empty() && info.r#type() != v1::container_info::Type::Docker,
+            "parameters of Docker's command line in containers of another type",
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_model::launch::ParentExecutor;
+    use protocol::v1::container_info::Type::{Docker, Mesos};
+
+    use super::*;
+
+    /// semantics 279
+    #[test]
+    fn what_cannot_be_held_to_is_refused() {
+        let of = |kind: v1::container_info::Type, shares: Option<bool>| {
+            let linux = v1::LinuxInfo { share_cgroups: shares, ..Default::default() };
+            let linux_info = shares.is_some().then_some(linux);
+            let info = v1::ContainerInfo { r#type: kind.into(), linux_info, ..Default::default() };
+            let parent = ParentExecutor { task_id: "t".to_owned(), ..ParentExecutor::default() };
+            Container { info: Some(info), parent: Some(parent), ..Container::default() }
+        };
+        let is_taken = |container, holds_limits| {
+            let optional = if holds_limits {
+                vec![IsolatorKind::Cpu, IsolatorKind::Memory]
+            } else {
+                Vec::new()
+            };
+            let isolation = Isolation { optional, ..Isolation::default() };
+            refuse_unsupported(&container, &isolation).is_ok()
+        };
+        assert!(is_taken(of(Docker, None), true));
+        assert!(is_taken(of(Mesos, None), false) && is_taken(of(Mesos, Some(true)), false));
+        assert!(is_taken(of(Mesos, Some(false)), true));
+        assert!(!is_taken(of(Mesos, Some(false)), false), "nothing would hold it to its own");
+        assert!(is_taken(Container::default(), false));
+        let info = v1::ContainerInfo { volumes: vec![v1::Volume::default()], ..Default::default() };
+        let parent = Some(ParentExecutor { info: Some(info), ..ParentExecutor::default() });
+        assert!(!is_taken(Container { parent, ..Container::default() }, true), "of no known kind");
+    }
+}

@@ -1,0 +1,474 @@
+//! Archives, unpacked so that nothing lands outside the sandbox.
+//!
+//! Every name is checked, and every directory on the way to it must be a real one: a link that the
+//! archive itself brought is never walked through.
+
+mod zipped;
+
+use std::borrow::Cow;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, BufRead, BufReader, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use agent_sys::cancellable::{self, Cancellable};
+use agent_sys::disk_space::{self, BLOCK_BYTES, SpaceCheckedWriter};
+use agent_sys::file::proc_fd_path;
+use agent_sys::impersonate::{Credentials, as_user};
+use agent_sys::tar_entries;
+use bzip2::read::MultiBzDecoder;
+use flate2::read::MultiGzDecoder;
+use liblzma::read::XzDecoder;
+use liblzma::stream::{CONCATENATED, Stream};
+use tokio_util::sync::CancellationToken;
+
+use self::zipped::{ZIP_LIST_BYTES, unpack_zip};
+
+/// Entries of one archive, and directories on the way to them.
+const ENTRY_LIMIT: usize = 1_000_000;
+/// Memory for one that is packed by xz, which asks for as much as it wants: what the highest level needs, and as much again.
+const XZ_MEMORY_BYTES: u64 = 128 << 20;
+
+/// Why an archive was not unpacked.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    #[error("the archive cannot be read")]
+    Read(#[from] io::Error),
+    #[error("the archive cannot be read as zip")]
+    Zip(#[from] zip::result::ZipError),
+    #[error("the archive's entry '{0}' leads out of the sandbox")]
+    Escapes(String),
+    #[error("the archive has more than {ENTRY_LIMIT} entries")]
+    TooMany,
+    #[error("the archive unpacks to more than {0} bytes")]
+    TooLarge(u64),
+    #[error("the list of the archive's files is larger than {ZIP_LIST_BYTES} bytes")]
+    ListTooLarge,
+    #[error("cannot unpack the entry '{name}'")]
+    Entry { name: String, source: io::Error },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Tar,
+    Zip,
+    /// One file without a name of its own.
+    File,
+}
+
+/// Where entries go, and what may still come.
+struct Target<'a> {
+    sandbox: PathBuf,
+    entries_left: usize,
+    bytes_left: u64,
+    bytes_max: u64,
+    /// A directory on the same disk.
+    disk: File,
+    cancelled: &'a CancellationToken,
+}
+
+/// Whether a file's name says that it is an archive.
+pub(super) fn is_one(name: &Path) -> bool {
+    format(name).is_some()
+}
+
+/// Unpacks a file into `sandbox`, as its name says, with the rights that `owner` has.
+pub(super) fn unpack(
+    name: &Path,
+    file: File,
+    sandbox: &Path,
+    owner: Option<&Credentials>,
+    cancelled: &CancellationToken,
+) -> Result<(), ArchiveError> {
+    // A sandbox that has a quota would tell of that instead.
+    let disk = File::open(sandbox.parent().unwrap_or(sandbox))?;
+    // Its owner may not know the way to it.
+    let open = OwnedFd::from(File::open(sandbox)?);
+    let sandbox = proc_fd_path(&open).join(".");
+    let bytes_max = disk_space::unpacked_max(file.metadata()?.len());
+    let (entries_left, bytes_left) = (ENTRY_LIMIT, bytes_max);
+    let mut target = Target { sandbox, entries_left, bytes_left, bytes_max, disk, cancelled };
+    as_user(owner, || Ok(unpack_into(&mut target, name, file)))?
+}
+
+fn unpack_into(target: &mut Target<'_>, name: &Path, file: File) -> Result<(), ArchiveError> {
+    let Some(kind) = format(name) else { return Ok(()) };
+    let mut file = BufReader::new(file);
+    if kind == Kind::Zip {
+        return unpack_zip(file, target);
+    }
+    // Names lie about this, and some servers unpack what they send.
+    let content: Box<dyn Read> = match file.fill_buf()? {
+        [] => return Err(io::Error::other("it is empty").into()),
+        start if kind == Kind::File || start.starts_with(b"\x1f\x8b") => {
+            Box::new(MultiGzDecoder::new(file))
+        }
+        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', ..] => Box::new(MultiBzDecoder::new(file)),
+        [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => {
+            let stream = Stream::new_stream_decoder(XZ_MEMORY_BYTES, CONCATENATED);
+            Box::new(XzDecoder::new_stream(file, stream.map_err(io::Error::from)?))
+        }
+        _ => Box::new(file),
+    };
+    if kind == Kind::Tar {
+        return unpack_tar(Cancellable { content, cancelled: target.cancelled }, target);
+    }
+    let inner = Path::new(name.file_name().unwrap_or_default()).with_extension("");
+    target.write_file(&inner, content, 0o644, None)
+}
+
+fn format(name: &Path) -> Option<Kind> {
+    let tars = [".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz"]
+        .map(|it| (it, Kind::Tar));
+    let mut endings = tars.into_iter().chain([(".zip", Kind::Zip), (".gz", Kind::File)]);
+    let name = name.to_str()?;
+    endings.find_map(|(ending, kind)| name.ends_with(ending).then_some(kind))
+}
+
+fn unpack_tar(content: impl Read, target: &mut Target<'_>) -> Result<(), ArchiveError> {
+    tar_entries::each(content, |entry| {
+        let path = entry.path()?.into_owned();
+        let mode = entry.header().mode().unwrap_or(0o644);
+        let seconds = entry.header().mtime().ok().map(Duration::from_secs);
+        let changed = seconds.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(seconds));
+        let link = || entry.link_name().map(|to| to.map(Cow::into_owned).unwrap_or_default());
+        match entry.header().entry_type() {
+            tar::EntryType::Directory => target.make_directory(&path, mode),
+            tar::EntryType::Symlink => target.link(&path, &link()?),
+            tar::EntryType::Link => target.copy_entry(&path, &link()?, mode, changed),
+            tar::EntryType::Regular | tar::EntryType::Continuous | tar::EntryType::GNUSparse => {
+                target.write_file(&path, entry, mode, changed)
+            }
+            // Devices and fifos have no place in a sandbox; headers describe other entries.
+            _ => Ok(()),
+        }
+    })
+}
+
+impl Target<'_> {
+    /// The place of an entry, its directories made; refused when any of them is not a directory of
+    /// the sandbox.
+    fn place(&mut self, entry: &Path) -> Result<PathBuf, ArchiveError> {
+        self.count(entry)?;
+        let escapes = || ArchiveError::Escapes(entry.display().to_string());
+        let mut parts = Vec::new();
+        for part in entry.components() {
+            match part {
+                Component::Normal(name) => parts.push(name),
+                Component::CurDir => {}
+                _ => return Err(escapes()),
+            }
+        }
+        let Some((name, directories)) = parts.split_last() else {
+            return Ok(self.sandbox.clone());
+        };
+        let mut place = self.sandbox.clone();
+        for directory in directories {
+            place.push(directory);
+            match place.symlink_metadata() {
+                Ok(metadata) if metadata.is_dir() => {}
+                Ok(_) => return Err(escapes()),
+                Err(_) => {
+                    self.count(entry)?;
+                    create_directory(&place, entry)?;
+                }
+            }
+        }
+        place.push(name);
+        Ok(place)
+    }
+
+    /// For an entry there is to be one thing more on the disk.
+    fn count(&mut self, entry: &Path) -> Result<(), ArchiveError> {
+        self.entries_left = self.entries_left.checked_sub(1).ok_or(ArchiveError::TooMany)?;
+        let goes_on = cancellable::check(self.cancelled);
+        let has_room = goes_on.and_then(|()| disk_space::take(BLOCK_BYTES, &self.disk));
+        has_room.map_err(|error| failed(entry, error))
+    }
+
+    fn make_directory(&mut self, entry: &Path, mode: u32) -> Result<(), ArchiveError> {
+        let place = self.place(entry)?;
+        match place.symlink_metadata() {
+            // the sandbox itself, and what another entry has made
+            Ok(metadata) if metadata.is_dir() => Ok(()),
+            Ok(_) => Err(ArchiveError::Escapes(entry.display().to_string())),
+            Err(_) => {
+                create_directory(&place, entry)?;
+                // More may come that is to be in it.
+                let mode = fs::Permissions::from_mode(mode & 0o777 | 0o700);
+                fs::set_permissions(&place, mode).map_err(|error| failed(entry, error))
+            }
+        }
+    }
+
+    fn link(&mut self, entry: &Path, to: &Path) -> Result<(), ArchiveError> {
+        // A link may point anywhere, as it may when the task makes it; only the agent must not walk
+        // through it.
+        let place = self.vacant(entry)?;
+        symlink(to, place).map_err(|error| failed(entry, error))
+    }
+
+    /// A hard link becomes a copy: a link could make the container's user own somebody else's file.
+    fn copy_entry(
+        &mut self,
+        entry: &Path,
+        to: &Path,
+        mode: u32,
+        changed: Option<SystemTime>,
+    ) -> Result<(), ArchiveError> {
+        let original = self.place(to)?;
+        if let Ok(to) = original.read_link() {
+            return self.link(entry, &to);
+        }
+        let source = OpenOptions::new()
+            .read(true)
+            // nor is anybody waited for who has put something else there
+            .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+            .open(original)
+            .map_err(|error| failed(entry, error))?;
+        self.write_file(entry, source, mode, changed)
+    }
+
+    fn write_file(
+        &mut self,
+        entry: &Path,
+        content: impl Read,
+        mode: u32,
+        changed: Option<SystemTime>,
+    ) -> Result<(), ArchiveError> {
+        let place = self.vacant(entry)?;
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .open(place)
+            .map_err(|error| failed(entry, error))?;
+        let limit = self.bytes_left.saturating_add(1);
+        let mut content = Cancellable { content: content.take(limit), cancelled: self.cancelled };
+        let written = io::copy(&mut content, &mut SpaceCheckedWriter(&file))
+            .map_err(|error| failed(entry, error))?;
+        self.bytes_left =
+            self.bytes_left.checked_sub(written).ok_or(ArchiveError::TooLarge(self.bytes_max))?;
+        // `make` and its like go by this. Not every disk takes every time.
+        let _ = changed.map(|changed| file.set_modified(changed));
+        // No bit that lends the owner's rights to others.
+        file.set_permissions(fs::Permissions::from_mode(mode & 0o777))
+            .map_err(|error| failed(entry, error))
+    }
+
+    /// The place of an entry with nothing at it: what was there is replaced, links included.
+    fn vacant(&mut self, entry: &Path) -> Result<PathBuf, ArchiveError> {
+        let place = self.place(entry)?;
+        match fs::remove_file(&place) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(entry, error)),
+            _ => Ok(place),
+        }
+    }
+}
+
+fn create_directory(place: &Path, entry: &Path) -> Result<(), ArchiveError> {
+    DirBuilder::new().mode(0o755).create(place).map_err(|error| failed(entry, error))
+}
+
+fn failed(entry: &Path, source: io::Error) -> ArchiveError {
+    ArchiveError::Entry { name: entry.display().to_string(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Unpacks a file where it is.
+    fn unpack_file(file: &Path) -> Result<(), ArchiveError> {
+        let name = Path::new(file.file_name().expect("a name"));
+        let sandbox = file.parent().expect("a directory");
+        unpack(name, File::open(file).expect("opened"), sandbox, None, &CancellationToken::new())
+    }
+
+    /// Unpacks a tar of these (name, link target or content) into a sandbox beside a file `victim`.
+    fn unpack_entries(
+        entries: &[(&str, tar::EntryType, &str)],
+    ) -> (tempfile::TempDir, Result<(), ArchiveError>) {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let sandbox = directory.path().join("sandbox");
+        fs::create_dir(&sandbox).expect("made");
+        fs::write(directory.path().join("victim"), "untouched").expect("written");
+        let mut builder = tar::Builder::new(Vec::new());
+        for (name, kind, content) in entries {
+            let mut header = tar::Header::new_old();
+            header.set_entry_type(*kind);
+            header.set_mode(0o4755);
+            // Written by hand: the builder itself would refuse some of these names.
+            header.as_mut_bytes()[..name.len()].copy_from_slice(name.as_bytes());
+            let body = if *kind == tar::EntryType::Regular { *content } else { "" };
+            header.as_mut_bytes()[157..157 + content.len() - body.len()]
+                .copy_from_slice(&content.as_bytes()[body.len()..]);
+            header.set_size(body.len() as u64);
+            header.set_cksum();
+            builder.append(&header, body.as_bytes()).expect("appended");
+        }
+        let file = sandbox.join("a.tar");
+        fs::write(&file, builder.into_inner().expect("finished")).expect("written");
+        let result = unpack_file(&file);
+        (directory, result)
+    }
+
+    #[test]
+    fn files_and_directories_come_out() {
+        let regular = tar::EntryType::Regular;
+        let (directory, result) = unpack_entries(&[
+            ("d/", tar::EntryType::Directory, ""),
+            ("d/e/f", regular, "content"),
+            ("copy", tar::EntryType::Link, "d/e/f"),
+            ("link", tar::EntryType::Symlink, "copy"),
+            ("second", tar::EntryType::Link, "link"),
+        ]);
+        result.expect("unpacked");
+        let read = |name: &str| fs::read_to_string(directory.path().join("sandbox").join(name));
+        assert_eq!(read("d/e/f").expect("read"), "content");
+        assert_eq!(read("copy").expect("read"), "content");
+        assert!(directory.path().join("sandbox/second").is_symlink());
+        let mode =
+            fs::metadata(directory.path().join("sandbox/copy")).expect("there").permissions();
+        assert_eq!(mode.mode() & 0o7777, 0o755, "no set-user-id bit");
+    }
+
+    #[test]
+    fn nothing_leaves_the_sandbox() {
+        let (regular, link) = (tar::EntryType::Regular, tar::EntryType::Symlink);
+        for entries in [
+            vec![("../victim", regular, "x")],
+            vec![("/victim", regular, "x")],
+            vec![("out", link, ".."), ("out/victim", regular, "x")],
+            vec![("d", link, ".."), ("d/", tar::EntryType::Directory, "")],
+        ] {
+            let (directory, result) = unpack_entries(&entries);
+            assert!(matches!(result, Err(ArchiveError::Escapes(_))), "{entries:?}: {result:?}");
+            let victim = fs::read_to_string(directory.path().join("victim")).expect("there");
+            assert_eq!(victim, "untouched");
+        }
+    }
+
+    #[test]
+    fn nothing_is_unpacked_that_nobody_waits_for() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let cancelled = CancellationToken::new();
+        cancelled.cancel();
+        for (name, content) in [("a.gz", &b"\x1f\x8b"[..]), ("a.tar", &[0; 1024])] {
+            let file = directory.path().join(name);
+            fs::write(&file, content).expect("written");
+            let file = File::open(file).expect("opened");
+            let unpacked = unpack(Path::new(name), file, directory.path(), None, &cancelled);
+            let error = unpacked.expect_err("cancelled");
+            assert!(format!("{error:?}").contains("nobody waits"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn a_link_in_a_files_place_is_replaced() {
+        let entries =
+            [("f", tar::EntryType::Symlink, "../victim"), ("f", tar::EntryType::Regular, "x")];
+        let (directory, result) = unpack_entries(&entries);
+        result.expect("unpacked");
+        let victim = fs::read_to_string(directory.path().join("victim")).expect("there");
+        assert_eq!(victim, "untouched");
+    }
+
+    #[test]
+    fn damaged_archives_are_errors() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        for name in ["a.tar.gz", "a.zip", "a.gz", "a.tar.bz2", "a.txz"] {
+            let file = directory.path().join(name);
+            fs::write(&file, b"no archive at all").expect("written");
+            assert!(unpack_file(&file).is_err(), "{name}");
+            fs::write(&file, b"").expect("written");
+            assert!(unpack_file(&file).is_err(), "{name} is empty");
+        }
+        let plain = directory.path().join("a.txt");
+        fs::write(&plain, b"text").expect("written");
+        unpack_file(&plain).expect("not an archive");
+    }
+
+    /// The end of a zip whose list has so many files, and is at the beginning.
+    fn zip_end(files: u16) -> Vec<u8> {
+        let count = files.to_le_bytes();
+        [&b"PK\x05\x06\0\0\0\0"[..], &count, &count, &[0; 10]].concat()
+    }
+
+    #[test]
+    fn a_zips_list_is_not_looked_for_again_and_again() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("a.zip");
+        let entry = [&b"PK\x01\x02"[..], &[0; 24], &[1, 0], &[0; 16], b"x"].concat();
+        let mut content = entry.repeat(60_000);
+        content.extend(b"no entry");
+        content.extend(zip_end(60_001).repeat(20_000));
+        fs::write(&file, content).expect("written");
+        unpack_file(&file).expect_err("it is broken");
+    }
+
+    #[test]
+    fn a_zip_that_lies_about_its_list_is_refused() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("a.zip");
+        let count = 1_000_000_u64.to_le_bytes();
+        let large = [&b"PK\x06\x06"[..], &[0; 20], &count, &count, &[0; 16]].concat();
+        let locator = [&b"PK\x06\x07"[..], &[0; 12], &[1, 0, 0, 0]].concat();
+        fs::write(&file, [large, locator, zip_end(u16::MAX)].concat()).expect("written");
+        let error = unpack_file(&file).expect_err("it has many files");
+        assert!(matches!(error, ArchiveError::ListTooLarge), "{error}");
+    }
+
+    #[test]
+    fn every_packing_is_undone_whatever_it_is_called() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        fs::write(directory.path().join("inside"), "content").expect("written");
+        for (flag, name) in [("", "a.tgz"), ("z", "a.tar"), ("j", "a.tar.bz2"), ("J", "a.tar.xz")] {
+            let mut tar = std::process::Command::new("tar");
+            tar.arg(format!("-c{flag}f"))
+                .args([name, "--mtime=@86400", "inside"])
+                .current_dir(&directory);
+            if !tar.status().expect("tar").success() {
+                agent_sys::testing::skip("tar cannot make it");
+                continue;
+            }
+            fs::write(directory.path().join("inside"), "overwritten").expect("written");
+            unpack_file(&directory.path().join(name)).expect(name);
+            let content = fs::read_to_string(directory.path().join("inside"));
+            assert_eq!(content.expect("unpacked"), "content", "{name}");
+            check_age(&directory.path().join("inside"), 86_400);
+        }
+    }
+
+    fn check_age(file: &Path, seconds: u64) {
+        let changed = fs::metadata(file).and_then(|it| it.modified()).expect("a file");
+        assert_eq!(changed, SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+    }
+
+    #[test]
+    fn a_zip_may_be_packed_with_bzip2() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("a.zip");
+        let mut zip = zip::ZipWriter::new(File::create(&file).expect("made"));
+        let options = zip::write::SimpleFileOptions::default();
+        zip.start_file("inside", options.compression_method(zip::CompressionMethod::Bzip2))
+            .expect("begun");
+        io::Write::write_all(&mut zip, b"words").expect("written");
+        zip.finish().expect("written");
+        unpack_file(&file).expect("unpacked");
+        assert_eq!(fs::read(directory.path().join("inside")).expect("read"), b"words");
+    }
+
+    #[test]
+    fn files_of_a_zip_are_as_old_as_it_says() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("a.zip");
+        let mut zip = zip::ZipWriter::new(File::create(&file).expect("made"));
+        let time = zip::DateTime::from_date_and_time(2001, 9, 9, 1, 46, 40).expect("a time");
+        let options = zip::write::SimpleFileOptions::default().last_modified_time(time);
+        zip.start_file("inside", options).and_then(|()| zip.finish()).expect("written");
+        unpack_file(&file).expect("unpacked");
+        check_age(&directory.path().join("inside"), 1_000_000_000);
+    }
+}

@@ -1,0 +1,111 @@
+//! Zips. Their list of files is at their end and is read at once, so it is looked at before it is believed.
+
+use std::cell::Cell;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use agent_sys::cancellable;
+use tokio_util::sync::CancellationToken;
+
+use super::{ArchiveError, Target};
+
+/// The list of a zip's files, which is read at once, in bytes.
+pub(super) const ZIP_LIST_BYTES: u64 = 16 << 20;
+/// The least that is in it of each.
+const ZIP_ENTRY_BYTES: u64 = 46;
+/// What is read to find it.
+const ZIP_SEARCH_BYTES: u64 = 1 << 20;
+
+/// How large a zip's list of files is, by its end: `PK\x05\x06`, and before that, for large ones, `PK\x06\x07` with the place of
+/// a longer one (PKWARE's APPNOTE, 4.3.14 to 4.3.16).
+fn list_bytes(file: &mut (impl Read + Seek)) -> io::Result<u64> {
+    const END_BYTES_MAX: u64 = 22 + u16::MAX as u64 + 20;
+    let size = file.seek(SeekFrom::End(0))?;
+    file.seek(SeekFrom::Start(size.saturating_sub(END_BYTES_MAX)))?;
+    let mut end = Vec::new();
+    file.take(END_BYTES_MAX).read_to_end(&mut end)?;
+    let find = |mark: &[u8]| end.windows(4).rposition(|bytes| bytes == mark);
+    let number = |bytes: &[u8], at: usize| -> Option<u64> {
+        Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
+    };
+    let Some(place) = find(b"PK\x05\x06") else { return Ok(0) };
+    // Some say less of its size than they have entries for.
+    let listed = |count: u64, bytes: u64| bytes.max(count.saturating_mul(ZIP_ENTRY_BYTES));
+    let count = number(&end, place + 10).unwrap_or(0) & u64::from(u16::MAX);
+    let small = listed(count, number(&end, place + 12).unwrap_or(0) & u64::from(u32::MAX));
+    let Some(large) = find(b"PK\x06\x07").and_then(|place| number(&end, place + 8)) else {
+        return Ok(small);
+    };
+    let mut record = Vec::new();
+    file.seek(SeekFrom::Start(large))?;
+    file.take(56).read_to_end(&mut record)?;
+    Ok(number(&record, 40)
+        .map_or(u64::MAX, |bytes| listed(number(&record, 32).unwrap_or(0), bytes)))
+}
+
+/// A zip of which only so much is read before its entries are: a list that makes no sense is looked for again and again.
+struct Listed<'a, R> {
+    file: R,
+    bytes_left: &'a Cell<u64>,
+    cancelled: &'a CancellationToken,
+}
+
+impl<R: Read> Read for Listed<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        cancellable::check(self.cancelled)?;
+        let left = usize::try_from(self.bytes_left.get()).unwrap_or(usize::MAX);
+        if left == 0 {
+            return Err(io::Error::other("its list of files cannot be found"));
+        }
+        let most = buffer.len().min(left);
+        let count = self.file.read(&mut buffer[..most])?;
+        self.bytes_left.set(self.bytes_left.get() - count as u64);
+        Ok(count)
+    }
+}
+
+impl<R: Seek> Seek for Listed<'_, R> {
+    fn seek(&mut self, place: SeekFrom) -> io::Result<u64> {
+        self.file.seek(place)
+    }
+}
+
+pub(super) fn unpack_zip(
+    mut file: impl Read + Seek,
+    target: &mut Target<'_>,
+) -> Result<(), ArchiveError> {
+    let list_bytes = list_bytes(&mut file)?;
+    if list_bytes > ZIP_LIST_BYTES {
+        return Err(ArchiveError::ListTooLarge);
+    }
+    file.rewind()?;
+    let bytes_left = Cell::new(2 * list_bytes + ZIP_SEARCH_BYTES);
+    let cancelled = target.cancelled;
+    let mut archive = zip::ZipArchive::new(Listed { file, bytes_left: &bytes_left, cancelled })?;
+    bytes_left.set(u64::MAX);
+    for index in 0..archive.len() {
+        let mut entry = archive.by_index(index)?;
+        let path = PathBuf::from(entry.name());
+        let mode = entry.unix_mode();
+        let mode = mode.unwrap_or(if entry.is_dir() { 0o755 } else { 0o644 });
+        if entry.is_dir() {
+            target.make_directory(&path, mode)?;
+        } else if entry.is_symlink() {
+            let mut to = String::new();
+            entry.by_ref().take(libc::PATH_MAX as u64).read_to_string(&mut to)?;
+            target.link(&path, Path::new(&to))?;
+        } else {
+            let changed = entry.last_modified().and_then(moment);
+            target.write_file(&path, entry, mode, changed)?;
+        }
+    }
+    Ok(())
+}
+
+/// A zip does not say in which time zone it was made: UTC is taken.
+fn moment(time: zip::DateTime) -> Option<SystemTime> {
+    let day = format!("{}-{:02}-{:02}", time.year(), time.month(), time.day());
+    let text = format!("{day}T{:02}:{:02}:{:02}Z", time.hour(), time.minute(), time.second());
+    humantime::parse_rfc3339(&text).ok()
+}

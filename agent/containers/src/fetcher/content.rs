@@ -1,0 +1,213 @@
+//! What a URI leads to, open to be read: a file of this machine, or one that comes from a server.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use agent_sys::disk_queue::reach;
+use agent_sys::disk_space::SpaceCheckedWriter;
+use agent_sys::file::proc_fd_path;
+use agent_sys::impersonate::{Credentials, as_user};
+use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
+
+use super::download::Download;
+use super::{Hadoop, digest, run_blocking, run_in_turn};
+use crate::download::DownloadError;
+use crate::download::client::HttpClient;
+use crate::storage::agent_directories::AgentDirectories;
+
+/// Files up to this size wait for nobody.
+const SMALL_BYTES: u64 = 1 << 20;
+
+/// See the module.
+pub(super) enum Content {
+    File(File),
+    Download(Download),
+}
+
+/// What brings files that are not here.
+#[derive(Debug, Clone)]
+pub struct Sources {
+    pub web: HttpClient,
+    pub hadoop: Hadoop,
+    /// Directories in which nobody finds anything but the agent.
+    pub hidden: AgentDirectories,
+}
+
+/// Why there is nothing to be had of a URI.
+#[derive(Debug, thiserror::Error)]
+pub enum ContentError {
+    #[error("it is neither a whole path nor a URI of a scheme that can be fetched")]
+    Scheme,
+    #[error("cannot read it")]
+    Read(#[source] io::Error),
+    #[error("cannot write it")]
+    Write(#[source] io::Error),
+    #[error("its content has another SHA-256 digest: {0}")]
+    Digest(String),
+    #[error("Hadoop's client {0}")]
+    Client(String),
+    #[error(transparent)]
+    Download(#[from] DownloadError),
+}
+
+impl Content {
+    /// Opens what `reader` may read: the agent, which may read all, must not lend its rights.
+    pub(super) async fn open(
+        uri: &str,
+        reader: Option<&Credentials>,
+        sources: &Sources,
+    ) -> Result<Self, ContentError> {
+        let (uri, _) = digest::split(uri);
+        match source(uri).ok_or(ContentError::Scheme)? {
+            Source::Server(address) => {
+                Ok(Self::Download(Download::open(address, &sources.web).await?))
+            }
+            Source::Other(uri) => sources.hadoop.fetch(uri, reader).await.map(Self::File),
+            Source::File(path) => {
+                let user = reader.map_or(0, |reader| reader.user).to_string();
+                reach(&user, path.clone()).await;
+                let (reader, hidden) = (reader.cloned(), sources.hidden.clone());
+                let open = move || {
+                    let file = open(&path, reader.as_ref())?;
+                    let real = proc_fd_path(&file).read_link()?;
+                    if hidden.places()?.iter().any(|hidden| real.starts_with(hidden)) {
+                        return Err(io::Error::other("it belongs to the agent"));
+                    }
+                    Ok(file)
+                };
+                let opened = run_blocking(open).await;
+                opened.map(Self::File).map_err(ContentError::Read)
+            }
+        }
+    }
+
+    /// As far as that is known before all has come.
+    pub(super) fn size_bytes(&self) -> Option<u64> {
+        match self {
+            Self::File(file) => file.metadata().ok().map(|metadata| metadata.len()),
+            Self::Download(download) => download.size_bytes,
+        }
+    }
+
+    /// Brings all of it, with the rights that a file of this machine has.
+    pub(super) async fn write(self, to: File) -> Result<(), ContentError> {
+        match self {
+            Self::Download(download) => download.write(to).await,
+            Self::File(mut from) => {
+                let size = from.metadata().map_or(u64::MAX, |metadata| metadata.len());
+                let copy = move || {
+                    io::copy(&mut from, &mut SpaceCheckedWriter(&to))?;
+                    let mode = from.metadata()?.permissions().mode() & 0o777;
+                    to.set_permissions(fs::Permissions::from_mode(mode))
+                };
+                let copied = if size <= SMALL_BYTES {
+                    run_blocking(copy).await
+                } else {
+                    run_in_turn(copy).await
+                };
+                copied.map_err(ContentError::Write)
+            }
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Source<'a> {
+    File(PathBuf),
+    Server(&'a str),
+    /// What Hadoop's client may know.
+    Other(&'a str),
+}
+
+fn source(uri: &str) -> Option<Source<'_>> {
+    if let Some(rest) = uri.strip_prefix("file://") {
+        // `file://localhost/path` and `file:///path` are the same file.
+        let path = rest.strip_prefix("localhost").unwrap_or(rest);
+        return Some(Source::File(Path::new("/").join(path)));
+    }
+    if uri.starts_with('/') {
+        return Some(Source::File(PathBuf::from(uri)));
+    }
+    let (scheme, _) = uri.split_once("://")?;
+    // Nothing that the client would take for a flag.
+    let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic());
+    match scheme {
+        "http" | "https" | "ftp" => Some(Source::Server(uri)),
+        "ftps" => None,
+        _ => is_scheme.then_some(Source::Other(uri)),
+    }
+}
+
+pub(super) fn open(path: &Path, reader: Option<&Credentials>) -> io::Result<File> {
+    // A fifo in its place must not be waited for. What the agent has open, or is, in `/proc` is not the reader's.
+    let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
+    let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
+    let file = as_user(reader, || Ok(File::from(openat2(AT_FDCWD, path, how)?)))?;
+    if !file.metadata()?.is_file() || fstatfs(&file)?.filesystem_type() == PROC_SUPER_MAGIC {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
+    }
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::chown;
+
+    use super::*;
+
+    #[test]
+    fn only_known_schemes_are_fetched() {
+        assert_eq!(source("file:///a"), Some(Source::File("/a".into())));
+        assert_eq!(source("/a"), Some(Source::File("/a".into())));
+        assert_eq!(source("file://a"), Some(Source::File("/a".into())));
+        for uri in ["http://h/a", "https://h/a", "ftp://h/a"] {
+            assert_eq!(source(uri), Some(Source::Server(uri)));
+        }
+        for uri in ["hdfs://h/a", "s3a://b/a"] {
+            assert_eq!(source(uri), Some(Source::Other(uri)));
+        }
+        for uri in ["ftps://h/a", "-D://a", "://a", "a", ""] {
+            assert_eq!(source(uri), None, "{uri}");
+        }
+    }
+
+    /// Needs root, and says so.
+    #[test]
+    fn users_fetch_only_what_they_may_read() {
+        if !agent_sys::testing::is_root() {
+            return;
+        }
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("file");
+        let kept = File::create(&file).expect("made");
+        chown(directory.path(), None, Some(1001)).expect("changed");
+        chown(&file, None, Some(1001)).expect("changed");
+        let permit = |path: &Path, mode| {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("changed");
+        };
+        let may_open = |path: &Path, groups: &[u32]| {
+            let reader = Credentials { user: 1000, group: 1000, groups: groups.to_vec() };
+            open(path, Some(&reader)).is_ok()
+        };
+        for (above, mode, by_stranger, by_member) in [
+            (0o755, 0o600, false, false),
+            (0o755, 0o640, false, true),
+            (0o755, 0o604, true, false),
+            (0o755, 0o644, true, true),
+            (0o710, 0o644, false, true),
+            (0o700, 0o644, false, false),
+        ] {
+            permit(directory.path(), above);
+            permit(&file, mode);
+            assert_eq!(may_open(&file, &[]), by_stranger, "{above:o} {mode:o}");
+            assert_eq!(may_open(&file, &[1001]), by_member, "{above:o} {mode:o}");
+        }
+        // Nobody else comes to it by what this process has open.
+        for path in [&proc_fd_path(&kept), Path::new("/proc/self/maps")] {
+            assert!(!may_open(path, &[]), "{}", path.display());
+        }
+    }
+}

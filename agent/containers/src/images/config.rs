@@ -1,0 +1,120 @@
+//! What an image says of itself: its layers, and how it wants to be run.
+
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+
+/// How an image wants to be run, where a task says nothing else.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Runtime {
+    #[serde(deserialize_with = "or_nothing")]
+    pub entrypoint: Vec<String>,
+    #[serde(deserialize_with = "or_nothing")]
+    pub cmd: Vec<String>,
+    /// `NAME=value`
+    #[serde(deserialize_with = "or_nothing")]
+    pub env: Vec<String>,
+    #[serde(deserialize_with = "or_nothing")]
+    pub working_dir: String,
+    /// `<user>[:<group>]`, each a name or a number.
+    #[serde(deserialize_with = "or_nothing")]
+    pub user: String,
+    /// A number, or a name with or without `SIG`.
+    #[serde(deserialize_with = "or_nothing")]
+    pub stop_signal: String,
+}
+
+/// What matters of an image's configuration.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Config {
+    /// Digests of the layers' content, the lowest first.
+    pub(super) layers: Vec<String>,
+    pub(super) runtime: Runtime,
+}
+
+/// Values are left out, empty or null, as their writers like.
+fn or_nothing<'de, T: Default + Deserialize<'de>, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+pub(super) fn parse(text: &[u8]) -> Result<Config, serde_json::Error> {
+    #[derive(Deserialize)]
+    struct Whole {
+        config: Option<Runtime>,
+        rootfs: Layers,
+    }
+    #[derive(Deserialize)]
+    struct Layers {
+        diff_ids: Vec<String>,
+    }
+    let whole: Whole = serde_json::from_slice(text)?;
+    Ok(Config { layers: whole.rootfs.diff_ids, runtime: whole.config.unwrap_or_default() })
+}
+
+impl Runtime {
+    /// Program and arguments of a task that names no program itself; empty if the image has none either.
+    pub(crate) fn arguments(&self, own: &[String]) -> Vec<String> {
+        let (first, rest): (&[String], &[String]) = match (&self.entrypoint[..], own) {
+            ([], []) => (&self.cmd, &[]),
+            ([], own) => (self.cmd.get(..1).unwrap_or_default(), own),
+            (entrypoint, []) => (entrypoint, &self.cmd),
+            (entrypoint, own) => (entrypoint, own),
+        };
+        if first.is_empty() { Vec::new() } else { [first, rest].concat() }
+    }
+
+    /// The signal by which it wants to be ended, if it names one of the standard ones.
+    pub(crate) fn stop_signal(&self) -> Option<i32> {
+        let name = format!("SIG{}", self.stop_signal.to_uppercase().trim_start_matches("SIG"));
+        let by_number = || Signal::try_from(self.stop_signal.parse::<i32>().ok()?).ok();
+        name.parse().ok().or_else(by_number).map(|signal| signal as i32)
+    }
+
+    pub fn environment(&self) -> impl Iterator<Item = (String, String)> {
+        let pairs = self.env.iter().filter_map(|variable| variable.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn the_entrypoint_runs_the_command_or_what_the_task_says() {
+        let check = |entrypoint, cmd, own, expected| {
+            let (entrypoint, cmd) = (words(entrypoint), words(cmd));
+            let runtime = Runtime { entrypoint, cmd, ..Runtime::default() };
+            assert_eq!(runtime.arguments(&words(own)), words(expected));
+        };
+        check("", "", "", "");
+        check("", "", "a", "");
+        check("", "sh -c", "", "sh -c");
+        check("", "sh -c", "a", "sh a");
+        check("run", "x y", "", "run x y");
+        check("run -q", "x y", "a b", "run -q a b");
+    }
+
+    #[test]
+    fn signals_have_names_and_numbers() {
+        let texts = ["SIGQUIT", "quit", "3", "", "SIGRTMIN+3"].map(str::to_owned);
+        let found =
+            texts.map(|stop_signal| Runtime { stop_signal, ..Runtime::default() }.stop_signal());
+        assert_eq!(found, [Some(3), Some(3), Some(3), None, None]);
+    }
+
+    #[test]
+    fn values_may_be_null() {
+        let text = br#"{"config":{"Env":["A=1"],"Cmd":null,"User":null},"rootfs":{"diff_ids":["sha256:0"]}}"#;
+        let config = parse(text).expect("a configuration");
+        assert_eq!(config.layers, ["sha256:0"]);
+        assert_eq!(config.runtime.environment().collect::<Vec<_>>(), [("A".into(), "1".into())]);
+        assert!(parse(b"{}").is_err());
+    }
+}

@@ -1,0 +1,168 @@
+//! Images in a directory of this machine: archives as `docker save` writes them, `<repository>:<tag>.tar`, and OCI
+//! layouts, `<repository>/index.json` with all that it names.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::path::Path;
+
+use agent_config::image_reference::Reference;
+use serde::Deserialize;
+
+use super::store::{Blob, PulledImage};
+use super::{ImageError, failed};
+
+/// What is searched for a name.
+pub(super) fn find(directory: &Path, reference: &Reference) -> Result<PulledImage, ImageError> {
+    let Reference { repository, version, .. } = reference;
+    let untagged = (version == "latest").then(|| format!("{repository}.tar"));
+    let names = [format!("{repository}:{version}.tar")].into_iter().chain(untagged);
+    if let Some(archive) = names.map(|name| directory.join(name)).find(|it| it.exists()) {
+        return read_archive(&archive);
+    }
+    let layout = directory.join(repository);
+    if layout.join("index.json").exists() {
+        return read_layout(&layout, version);
+    }
+    let place = directory.display();
+    Err(ImageError::Fetch(format!("there is no {repository}:{version}.tar in {place}")))
+}
+
+fn read_archive(archive: &Path) -> Result<PulledImage, ImageError> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Manifest {
+        config: String,
+        layers: Vec<String>,
+    }
+    let pieces = pieces(archive).map_err(failed("read", archive))?;
+    let piece = |name: &str| {
+        pieces.get(name).cloned().ok_or_else(|| {
+            ImageError::Fetch(format!("there is no {name} in {}", archive.display()))
+        })
+    };
+    let read = |name: &str| piece(name)?.read().map_err(failed("read", archive));
+    let manifests: Vec<Manifest> = serde_json::from_slice(&read("manifest.json")?)?;
+    let [manifest] = &manifests[..] else {
+        let (archive, count) = (archive.display(), manifests.len());
+        return Err(ImageError::Fetch(format!("{archive} holds {count} images, and not one")));
+    };
+    let layers = manifest.layers.iter().map(|name| piece(name)).collect::<Result<_, _>>()?;
+    PulledImage::whole(&read(&manifest.config)?, layers)
+}
+
+/// Where each file is in an archive. Links, by which old archives name a layer twice, lead to the same place.
+fn pieces(archive: &Path) -> std::io::Result<HashMap<String, Blob>> {
+    let mut found: HashMap<String, Blob> = HashMap::new();
+    let mut links = Vec::new();
+    for entry in tar::Archive::new(File::open(archive)?).entries_with_seek()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        if let Some(target) = entry.link_name()? {
+            let target = path.parent().unwrap_or(Path::new("")).join(target);
+            links.push((path.to_string_lossy().into_owned(), normal(&target)));
+            continue;
+        }
+        let blob = Blob {
+            file: archive.to_owned(),
+            offset: entry.raw_file_position(),
+            size: entry.size(),
+        };
+        found.insert(path.to_string_lossy().into_owned(), blob);
+    }
+    for (name, target) in links {
+        if let Some(blob) = found.get(&target).cloned() {
+            found.insert(name, blob);
+        }
+    }
+    Ok(found)
+}
+
+/// A path without `..`.
+fn normal(path: &Path) -> String {
+    let mut parts = Vec::new();
+    for part in path.components() {
+        match part {
+            std::path::Component::ParentDir => drop(parts.pop()),
+            part => parts.push(part.as_os_str().to_string_lossy()),
+        }
+    }
+    parts.join("/")
+}
+
+/// A part of an OCI image, by the digest of its content.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Descriptor {
+    pub(super) digest: String,
+    #[serde(default)]
+    pub(super) annotations: HashMap<String, String>,
+    pub(super) platform: Option<Platform>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(super) struct Platform {
+    pub(super) architecture: String,
+    pub(super) os: String,
+}
+
+/// An image, or a list of them for several kinds of machines.
+#[derive(Debug, Deserialize)]
+pub(super) struct Manifest {
+    #[serde(default)]
+    pub(super) manifests: Vec<Descriptor>,
+    pub(super) config: Option<Descriptor>,
+    #[serde(default)]
+    pub(super) layers: Vec<Descriptor>,
+}
+
+impl Manifest {
+    /// The one of several images that runs on this machine.
+    pub(super) fn for_this_machine(&self) -> Result<&Descriptor, ImageError> {
+        let ours = match std::env::consts::ARCH {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        };
+        let fits = |it: &&Descriptor| {
+            it.platform.as_ref().is_none_or(|it| it.architecture == ours && it.os == "linux")
+        };
+        self.manifests.iter().find(fits).ok_or_else(|| {
+            ImageError::Fetch(format!("there is no image for linux on {ours} under this name"))
+        })
+    }
+}
+
+fn read_layout(layout: &Path, version: &str) -> Result<PulledImage, ImageError> {
+    let read = |path: &Path| fs::read(path).map_err(failed("read", path));
+    let blob = |it: &Descriptor| match it.digest.split_once(':') {
+        Some((kind, digits)) if !digits.contains(['/', '.']) && !kind.contains(['/', '.']) => {
+            Ok(layout.join("blobs").join(kind).join(digits))
+        }
+        _ => Err(ImageError::Fetch(format!("'{}' is no digest", it.digest))),
+    };
+    let index: Manifest = serde_json::from_slice(&read(&layout.join("index.json"))?)?;
+    let name = "org.opencontainers.image.ref.name";
+    let is_named = |it: &&Descriptor| {
+        it.digest == version || it.annotations.get(name).is_some_and(|known| known == version)
+    };
+    // Who asks for no version may have the only image there is, if that has no name.
+    let only = match &index.manifests[..] {
+        [only] if version == "latest" && !only.annotations.contains_key(name) => Some(only),
+        _ => None,
+    };
+    let chosen = index.manifests.iter().find(is_named).or(only).ok_or_else(|| {
+        ImageError::Fetch(format!("{} has no image '{version}'", layout.display()))
+    })?;
+    let mut manifest: Manifest = serde_json::from_slice(&read(&blob(chosen)?)?)?;
+    if !manifest.manifests.is_empty() {
+        manifest = serde_json::from_slice(&read(&blob(manifest.for_this_machine()?)?)?)?;
+    }
+    let config = manifest.config.as_ref();
+    let config = config.ok_or_else(|| ImageError::Fetch("the image has no config".to_owned()))?;
+    let layers = manifest.layers.iter().map(|layer| {
+        let file = blob(layer)?;
+        let size = fs::metadata(&file).map_err(failed("read", &file))?.len();
+        Ok(Blob { file, offset: 0, size })
+    });
+    PulledImage::whole(&read(&blob(config)?)?, layers.collect::<Result<_, ImageError>>()?)
+}

@@ -1,0 +1,91 @@
+//! Descriptions of images as registries give those that were pushed before 2016 ("schema 1"): layers by the digests of
+//! their archives, the newest first, and beside each how the image was to be run when that was added.
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::Runtime;
+
+/// See the module.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Description {
+    fs_layers: Vec<Layer>,
+    history: Vec<Step>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Layer {
+    #[serde(rename = "blobSum")]
+    digest: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct Step {
+    #[serde(rename = "v1Compatibility")]
+    text: String,
+}
+
+impl Description {
+    /// Digests of the layers' archives, the lowest first. Steps that change no file have the same, empty one.
+    pub(super) fn layers(&self) -> Vec<String> {
+        self.fs_layers.iter().rev().map(|layer| layer.digest.clone()).collect()
+    }
+
+    pub(super) fn runtime(&self) -> serde_json::Result<Runtime> {
+        #[derive(Deserialize)]
+        struct Newest {
+            config: Option<Runtime>,
+        }
+        let Some(newest) = self.history.first() else { return Ok(Runtime::default()) };
+        let newest: Newest = serde_json::from_str(&newest.text)?;
+        Ok(newest.config.unwrap_or_default())
+    }
+}
+
+/// What was signed of a description: its digest is of this, and signatures were put in afterwards. They are not checked.
+pub(super) fn signed(text: &[u8]) -> Option<Vec<u8>> {
+    let decode = |text: &Value| BASE64_URL_SAFE_NO_PAD.decode(text.as_str()?).ok();
+    let whole: Value = serde_json::from_slice(text).ok()?;
+    let how = decode(&whole["signatures"][0]["protected"])?;
+    let how: Value = serde_json::from_slice(&how).ok()?;
+    let length = usize::try_from(how["formatLength"].as_u64()?).ok()?;
+    Some([text.get(..length)?, &decode(&how["formatTail"])?].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_newest_is_first() {
+        let text = json!({
+            "schemaVersion": 1,
+            "fsLayers": [{ "blobSum": "sha256:b" }, { "blobSum": "sha256:a" }],
+            "history": [
+                { "v1Compatibility": r#"{"id":"2","config":{"Cmd":["b"],"Env":null}}"# },
+                { "v1Compatibility": r#"{"id":"1","config":{"Cmd":["a"]}}"# },
+            ],
+        });
+        let description: Description = serde_json::from_value(text).expect("a description");
+        assert_eq!(description.layers(), ["sha256:a", "sha256:b"]);
+        assert_eq!(description.runtime().expect("JSON").cmd, ["b"]);
+    }
+
+    #[test]
+    fn signatures_are_left_out() {
+        let plain = "{\n   \"name\": \"a\"\n}";
+        let how = json!({ "formatLength": plain.len() - 2, "formatTail": "Cn0" }).to_string();
+        let how = BASE64_URL_SAFE_NO_PAD.encode(how);
+        let whole =
+            plain.replace("\n}", &format!(",\"signatures\":[{{\"protected\":\"{how}\"}}]}}"));
+        assert_eq!(signed(whole.as_bytes()).as_deref(), Some(plain.as_bytes()));
+        for text in ["", "{}", r#"{"signatures":[{"protected":"e30"}]}"#] {
+            assert_eq!(signed(text.as_bytes()), None);
+        }
+    }
+}

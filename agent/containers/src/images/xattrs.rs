@@ -1,0 +1,92 @@
+//! Extended attributes of an image's files (xattr(7)): which capabilities a program has for whoever runs it, and what users
+//! have noted. No others: those of `trusted` are the kernel's own, for layers.
+
+use std::ffi::OsStr;
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::buffer::spare_capacity;
+use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lsetxattr};
+use rustix::io::Errno;
+
+/// How archives name them (PAX records).
+const RECORD: &[u8] = b"SCHILY.xattr.";
+/// Longest value, and longest list of names (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
+const BYTES_MAX: usize = 64 << 10;
+
+fn is_kept(name: &[u8]) -> bool {
+    name == b"security.capability" || name.starts_with(b"user.")
+}
+
+/// Gives a file what its entry in an archive says. This comes last: a new owner takes capabilities away.
+pub(super) fn set<R: Read>(entry: &mut tar::Entry<'_, R>, path: &Path) -> io::Result<()> {
+    for record in entry.pax_extensions()?.into_iter().flatten() {
+        let record = record?;
+        if let Some(name) = record.key_bytes().strip_prefix(RECORD).filter(|name| is_kept(name)) {
+            set_one(path, name, record.value_bytes())?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives a file those that another one has.
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let mut names = Vec::with_capacity(BYTES_MAX);
+    match llistxattr(from, spare_capacity(&mut names)) {
+        Err(Errno::NOTSUP) => return Ok(()),
+        listed => listed?,
+    };
+    for name in names.split(|byte| *byte == 0).filter(|name| is_kept(name)) {
+        let mut value = Vec::with_capacity(BYTES_MAX);
+        lgetxattr(from, OsStr::from_bytes(name), spare_capacity(&mut value))?;
+        set_one(to, name, &value)?;
+    }
+    Ok(())
+}
+
+fn set_one(path: &Path, name: &[u8], value: &[u8]) -> io::Result<()> {
+    match lsetxattr(path, OsStr::from_bytes(name), value, XattrFlags::empty()) {
+        // Some file systems have none, and only root gives capabilities. Links have none of either kind.
+        Err(Errno::NOTSUP | Errno::PERM) => Ok(()),
+        done => Ok(done?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_keep_what_is_theirs() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let [unpacked, copied] = ["unpacked", "copied"].map(|name| work.path().join(name));
+        let mut builder = tar::Builder::new(Vec::new());
+        let records = [("user.note", "x"), ("trusted.overlay.opaque", "y")];
+        let names = records.map(|(name, _)| format!("SCHILY.xattr.{name}"));
+        let records =
+            names.iter().zip(records).map(|(name, (_, value))| (&**name, value.as_bytes()));
+        builder.append_pax_extensions(records).expect("packed");
+        let mut header = tar::Header::new_ustar();
+        header.set_size(0);
+        header.set_mode(0o644);
+        builder.append_data(&mut header, "file", &[][..]).expect("packed");
+        let packed = builder.into_inner().expect("packed");
+        let mut archive = tar::Archive::new(&packed[..]);
+        let mut entry = archive.entries().expect("entries").next().expect("one").expect("read");
+        entry.unpack(&unpacked).expect("unpacked");
+        set(&mut entry, &unpacked).expect("set");
+        std::fs::write(&copied, "").expect("written");
+        copy(&unpacked, &copied).expect("copied");
+        if lsetxattr(work.path(), "user.note", b"x", XattrFlags::empty()) == Err(Errno::NOTSUP) {
+            return agent_sys::testing::skip("this file system has no such attributes");
+        }
+        let mut found = [0; 64];
+        let length = llistxattr(&copied, &mut found[..]).expect("listed");
+        let own =
+            found[..length].split(|byte| *byte == 0).filter(|name| !name.starts_with(b"security."));
+        assert_eq!(own.collect::<Vec<_>>().concat(), b"user.note");
+        let length = lgetxattr(&copied, "user.note", &mut found[..]).expect("read");
+        assert_eq!(&found[..length], b"x");
+    }
+}

@@ -1,0 +1,209 @@
+//! Which devices may be used, and how: as lines for cgroups of v1, and as a program that the kernel runs for those of v2.
+
+use std::fmt;
+use std::fs;
+use std::io;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::Path;
+
+use nix::sys::stat::{major, minor};
+use protocol::v1::DeviceAccess;
+
+/// Ways to use a device, as bits of the kernel's (`BPF_DEVCG_ACC_*`), with their letters.
+const WAYS: [(u32, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MAKE_NODE, 'm')];
+const MAKE_NODE: u32 = 1;
+const READ: u32 = 2;
+const WRITE: u32 = 4;
+const ALL_WAYS: u32 = MAKE_NODE | READ | WRITE;
+
+/// Devices of one kind that may be used in some ways.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Rule {
+    is_block: bool,
+    /// Any when unset.
+    major: Option<u32>,
+    /// Any when unset.
+    minor: Option<u32>,
+    ways: u32,
+}
+
+const fn usable(major: u32, minor: Option<u32>) -> Rule {
+    Rule { is_block: false, major: Some(major), minor, ways: ALL_WAYS }
+}
+
+const fn nodes(is_block: bool) -> Rule {
+    Rule { is_block, major: None, minor: None, ways: MAKE_NODE }
+}
+
+/// What every container may do: make nodes of any device, which opens none, and use these.
+pub(super) const HARMLESS: [Rule; 14] = [
+    nodes(false),
+    nodes(true),
+    usable(1, Some(3)),    // null
+    usable(1, Some(5)),    // zero
+    usable(1, Some(7)),    // full
+    usable(1, Some(8)),    // random
+    usable(1, Some(9)),    // urandom
+    usable(5, Some(0)),    // tty
+    usable(5, Some(1)),    // console
+    usable(5, Some(2)),    // ptmx
+    usable(4, Some(0)),    // tty0
+    usable(4, Some(1)),    // tty1
+    usable(136, None),     // pts/*
+    usable(10, Some(200)), // net/tun
+];
+
+impl Rule {
+    /// All use of one device.
+    pub(super) fn of_device(path: &Path) -> io::Result<Self> {
+        let device = fs::metadata(path)?.rdev();
+        Ok(usable(major(device) as u32, Some(minor(device) as u32)))
+    }
+
+    /// A device by its number. Errors say in words what is wrong with it.
+    pub(super) fn of(allowed: &DeviceAccess) -> Result<Self, String> {
+        let path = allowed.device.path();
+        let wrong = |why: &str| format!("--allowed-devices names '{path}', which {why}");
+        let device =
+            fs::metadata(path).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
+        let kind = device.file_type();
+        if !kind.is_block_device() && !kind.is_char_device() {
+            return Err(wrong("is no device"));
+        }
+        let access = &allowed.access;
+        let ways = [(access.read(), READ), (access.write(), WRITE), (access.mknod(), MAKE_NODE)];
+        let ways = ways.iter().filter(|(is_allowed, _)| *is_allowed).map(|(_, way)| way).sum();
+        if ways == 0 {
+            return Err(wrong("may be used in no way"));
+        }
+        let number = |part: u64| Some(part as u32);
+        let (major, minor) = (number(major(device.rdev())), number(minor(device.rdev())));
+        Ok(Self { is_block: kind.is_block_device(), major, minor, ways })
+    }
+}
+
+/// As `devices.allow` wants it.
+impl fmt::Display for Rule {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = if self.is_block { 'b' } else { 'c' };
+        let number = |part: Option<u32>| part.map_or("*".to_owned(), |part| part.to_string());
+        let ways = WAYS.iter().filter(|(way, _)| self.ways & way != 0).map(|(_, letter)| letter);
+        let ways: String = ways.collect();
+        write!(formatter, "{kind} {}:{} {ways}", number(self.major), number(self.minor))
+    }
+}
+
+/// An instruction for the kernel's own machine (RFC 9669).
+pub(super) type Instruction = [u8; 8];
+
+/// Registers of the program: what the kernel gives it, what is asked for, and the ways that a rule does not allow.
+const GIVEN: u8 = 1;
+const KIND: u8 = 2;
+const ASKED: u8 = 3;
+const MAJOR: u8 = 4;
+const MINOR: u8 = 5;
+const REFUSED: u8 = 6;
+
+/// A program that answers 1 if a rule allows what is asked, and 0 if none does.
+pub(super) fn program(rules: &[Rule]) -> Vec<Instruction> {
+    let instruction = |code: u8, target: u8, source: u8, offset: i16, number: i32| {
+        let [low, high] = offset.to_le_bytes();
+        let [a, b, c, d] = number.to_le_bytes();
+        [code, source << 4 | target, low, high, a, b, c, d]
+    };
+    let load = |target, offset| instruction(0x61, target, GIVEN, offset, 0);
+    let and = |target, bits| instruction(0x57, target, 0, 0, bits);
+    let skip_unless = |target, number, count| instruction(0x55, target, 0, count, number);
+    let answer = |number| [instruction(0xb7, 0, 0, 0, number), instruction(0x95, 0, 0, 0, 0)];
+    let shift = instruction(0x77, ASKED, 0, 0, 16);
+    // It is given ways << 16 | kind, the major number and the minor one, four bytes each.
+    let mut program = vec![load(KIND, 0), load(ASKED, 0), load(MAJOR, 4), load(MINOR, 8)];
+    program.extend([and(KIND, 0xffff), shift]);
+    for rule in rules {
+        let number = |register, number: Option<u32>| number.map(|number| (register, number as i32));
+        let kind = if rule.is_block { 1 } else { 2 };
+        let tests = [Some((KIND, kind)), number(MAJOR, rule.major), number(MINOR, rule.minor)];
+        let tests: Vec<_> = tests.into_iter().flatten().chain([(REFUSED, 0)]).collect();
+        program.push(instruction(0xbf, REFUSED, ASKED, 0, 0));
+        program.push(and(REFUSED, !(rule.ways as i32)));
+        // From the first that fails it goes on behind the answer.
+        for (left, (register, number)) in (1..=tests.len() as i16).rev().zip(tests) {
+            program.push(skip_unless(register, number, left + 1));
+        }
+        program.extend(answer(1));
+    }
+    program.extend(answer(0));
+    program
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::v1::Device;
+    use protocol::v1::device_access::Access;
+
+    use super::*;
+
+    fn check(path: &str, (read, write): (bool, bool), expected: Result<&str, &str>) {
+        let device = Device { path: Some(path.to_owned()), number: None };
+        let access = Access { read: Some(read), write: Some(write), mknod: None };
+        let rule = Rule::of(&DeviceAccess { device, access }).map(|rule| rule.to_string());
+        match (rule, expected) {
+            (Err(error), Err(text)) => assert!(error.contains(text), "{error}"),
+            (rule, expected) => assert_eq!(rule.as_deref().map_err(String::as_str), expected),
+        }
+    }
+
+    #[test]
+    fn devices_are_named_by_their_numbers() {
+        check("/dev/null", (true, true), Ok("c 1:3 rw"));
+        check("/dev/zero", (true, false), Ok("c 1:5 r"));
+        check("/dev/null", (false, false), Err("in no way"));
+        check("/etc/passwd", (true, true), Err("is no device"));
+        check("/dev/no-such", (true, true), Err("cannot be read"));
+        assert_eq!(nodes(true).to_string(), "b *:* m");
+        assert_eq!(usable(136, None).to_string(), "c 136:* rwm");
+    }
+
+    /// Runs a program as the kernel does.
+    fn run(program: &[Instruction], kind: u32, ways: u32, major: u32, minor: u32) -> i64 {
+        let given = [ways << 16 | kind, major, minor];
+        let (mut registers, mut next) = ([0_i64; 11], 0);
+        loop {
+            let [code, pair, low, high, a, b, c, d] = program[next];
+            let (target, source) = ((pair & 15) as usize, (pair >> 4) as usize);
+            let offset = i16::from_le_bytes([low, high]);
+            let number = i64::from(i32::from_le_bytes([a, b, c, d]));
+            next += 1;
+            match code {
+                0x61 => registers[target] = given[offset as usize / 4].into(),
+                0x57 => registers[target] &= number,
+                0x77 => registers[target] >>= number,
+                0xb7 => registers[target] = number,
+                0xbf => registers[target] = registers[source],
+                0x55 if registers[target] != number => next += offset as usize,
+                0x55 => {}
+                0x95 => return registers[0],
+                _ => panic!("no such instruction: {code:x}"),
+            }
+        }
+    }
+
+    #[test]
+    fn the_program_says_what_the_rules_say() {
+        let zero_to_read = Rule { ways: READ, ..usable(1, Some(5)) };
+        let program = program(&[nodes(false), zero_to_read, usable(136, None)]);
+        let check = |(kind, ways, major, minor), expected| {
+            let answer = run(&program, kind, ways, major, minor);
+            assert_eq!(answer == 1, expected, "{kind} {ways} {major}:{minor}");
+        };
+        let (block, character) = (1, 2);
+        check((character, MAKE_NODE, 8, 0), true);
+        check((block, MAKE_NODE, 8, 0), false);
+        check((character, READ, 1, 5), true);
+        check((character, READ | WRITE, 1, 5), false);
+        check((character, READ, 1, 6), false);
+        check((character, READ, 2, 5), false);
+        check((character, ALL_WAYS, 136, 77), true);
+        check((block, READ, 136, 77), false);
+    }
+}

@@ -1,0 +1,120 @@
+//! Isolator `cgroups/devices`: containers reach no devices but the harmless ones and those that the operator allows,
+//! whoever they run as.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use agent_model::allocation::Allocation;
+use agent_model::launch::IsolateError;
+use agent_shim::cgroups::{Cgroups, Subsystem};
+use agent_shim::container::spec::Spec;
+use agent_sys::kernel;
+use protocol::v1::DeviceAccess;
+
+use super::device_rule::{self, HARMLESS, Rule};
+use super::{failed, prepare};
+use crate::container::Container;
+use crate::isolators::Isolator;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Devices {
+    cgroups: Arc<Cgroups>,
+    /// What all containers may use.
+    rules: Vec<Rule>,
+    /// Those that the operator allows.
+    named: Vec<PathBuf>,
+    /// The same as a program that the kernel runs whenever a device is used (v2).
+    program: Option<OwnedFd>,
+}
+
+impl Devices {
+    /// Errors say in words what is missing or wrong.
+    pub(crate) fn new(cgroups: Arc<Cgroups>, allowed: &[DeviceAccess]) -> Result<Self, String> {
+        cgroups.open(Subsystem::Devices)?;
+        let named = allowed.iter().map(Rule::of).collect::<Result<Vec<_>, _>>()?;
+        let rules = [&HARMLESS[..], &named].concat();
+        let named = allowed.iter().map(|it| it.device.path().into()).collect();
+        let load = || kernel::load_device_program(&device_rule::program(&rules));
+        let program = cgroups.is_unified().then(load).transpose();
+        let program = program.map_err(|error| format!("the kernel takes no program: {error}"))?;
+        Ok(Self { cgroups, rules, named, program })
+    }
+
+    /// Has a cgroup use some devices beside what all may, and others no more.
+    pub(crate) fn change(
+        &self,
+        directory: &Path,
+        allowed: &[&Path],
+        others: &[&Path],
+    ) -> Result<(), IsolateError> {
+        let rules = |paths: &[&Path]| paths.iter().map(|it| Rule::of_device(it)).collect();
+        let (allowed, others): (io::Result<Vec<_>>, io::Result<Vec<_>>) =
+            (rules(allowed), rules(others));
+        let (allowed, others) = (
+            allowed.map_err(not_set(directory, "look at them"))?,
+            others.map_err(not_set(directory, "look at them"))?,
+        );
+        if self.program.is_some() {
+            let program = device_rule::program(&[&self.rules[..], &allowed].concat());
+            let program = kernel::load_device_program(&program);
+            return attach(directory, &program.map_err(not_set(directory, "program"))?);
+        }
+        say(directory, "devices.deny", &others)?;
+        say(directory, "devices.allow", &allowed)
+    }
+
+    /// Forbids all but what is allowed. What was said before does not count any more.
+    fn apply(&self, directory: &Path) -> Result<(), IsolateError> {
+        if let Some(program) = &self.program {
+            return attach(directory, program);
+        }
+        fs::write(directory.join("devices.deny"), "a").map_err(not_set(directory, "deny all"))?;
+        say(directory, "devices.allow", &self.rules)
+    }
+}
+
+fn attach(directory: &Path, program: &OwnedFd) -> Result<(), IsolateError> {
+    let cgroup = File::open(directory).map_err(not_set(directory, "open"))?;
+    kernel::attach_device_program(&cgroup, program).map_err(not_set(directory, "program"))
+}
+
+/// Tells the kernel one rule after another (v1).
+fn say(directory: &Path, file: &str, rules: &[Rule]) -> Result<(), IsolateError> {
+    rules.iter().map(Rule::to_string).try_for_each(|rule| {
+        fs::write(directory.join(file), &rule).map_err(not_set(directory, &rule))
+    })
+}
+
+fn not_set(directory: &Path, what: &str) -> impl FnOnce(io::Error) -> IsolateError + use<> {
+    let doing = format!("cannot set the devices of {} ({what})", directory.display());
+    |source| IsolateError::Io { doing, source }
+}
+
+impl Isolator for Devices {
+    fn name(&self) -> &'static str {
+        "cgroups/devices"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if let Some(file_system) = spec.file_system.as_mut().filter(|it| it.is_image()) {
+            self.named.iter().for_each(|device| file_system.show(device, device, false));
+        }
+        match prepare(&self.cgroups, Subsystem::Devices, container, spec)? {
+            Some(directory) => self.apply(&directory),
+            None => Ok(()),
+        }
+    }
+
+    fn share(&self, container_id: &str, _: &Allocation) -> Result<(), IsolateError> {
+        if self.cgroups.own(Subsystem::Devices, container_id).is_some() {
+            return Ok(());
+        }
+        let directory = self.cgroups.directory(Subsystem::Devices, container_id);
+        self.cgroups.make(Subsystem::Devices, container_id).map_err(failed(&directory))?;
+        self.apply(&directory)
+    }
+}

@@ -1,0 +1,52 @@
+//! Limits that an earlier agent has set by isolators which this one is without. They hold for as long as their containers
+//! run: so they grow with those, and who reaches one is told.
+
+use agent_model::allocation::Allocation;
+use agent_model::exit::Limitation;
+use agent_model::launch::IsolateError;
+use futures::future::BoxFuture;
+
+use super::cpu::Cpu;
+use super::mem::Memory;
+use crate::isolators::Isolator;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct InheritedLimits {
+    pub(crate) cpu: Option<Cpu>,
+    pub(crate) memory: Option<Memory>,
+}
+
+impl InheritedLimits {
+    /// In v2 those that were launched without may have the files for a limit, too.
+    fn memory(&self, container_id: &str) -> Option<&Memory> {
+        self.memory.as_ref().filter(|memory| memory.limits(container_id))
+    }
+}
+
+impl Isolator for InheritedLimits {
+    fn name(&self) -> &'static str {
+        "cgroups/former"
+    }
+
+    fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
+        self.memory(container_id)?.watch(container_id)
+    }
+
+    fn overstepped(&self, container_id: &str) -> Option<Limitation> {
+        self.memory(container_id)?.overstepped(container_id)
+    }
+
+    fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        self.update(container_id, share)
+    }
+
+    fn update(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        self.cpu.as_ref().map_or(Ok(()), |cpu| cpu.update(container_id, share))?;
+        self.memory(container_id).map_or(Ok(()), |memory| memory.update(container_id, share))
+    }
+
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        self.memory.as_ref().map_or(Ok(()), |memory| memory.cleanup(container_id))
+    }
+}

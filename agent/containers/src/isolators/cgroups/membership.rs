@@ -1,0 +1,48 @@
+//! Isolators `cgroups/cpuset`, `cgroups/hugetlb` and `cgroups/perf_event`: containers have cgroups to themselves there, for
+//! operators and their tools to set limits and to count events. The agent does neither: no task can ask for it.
+
+use std::sync::Arc;
+
+use agent_model::allocation::Allocation;
+use agent_model::launch::IsolateError;
+use agent_shim::cgroups::{Cgroups, Subsystem};
+use agent_shim::container::spec::Spec;
+
+use super::{failed, prepare};
+use crate::container::Container;
+use crate::isolators::Isolator;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct CgroupMembership {
+    cgroups: Arc<Cgroups>,
+    subsystem: Subsystem,
+    name: &'static str,
+}
+
+impl CgroupMembership {
+    /// Errors say in words what is missing.
+    pub(crate) fn new(
+        cgroups: Arc<Cgroups>,
+        subsystem: Subsystem,
+        name: &'static str,
+    ) -> Result<Self, String> {
+        cgroups.open(subsystem)?;
+        Ok(Self { cgroups, subsystem, name })
+    }
+}
+
+impl Isolator for CgroupMembership {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        prepare(&self.cgroups, self.subsystem, container, spec).map(drop)
+    }
+
+    fn share(&self, container_id: &str, _: &Allocation) -> Result<(), IsolateError> {
+        let directory = self.cgroups.directory(self.subsystem, container_id);
+        self.cgroups.make(self.subsystem, container_id).map(drop).map_err(failed(&directory))
+    }
+}

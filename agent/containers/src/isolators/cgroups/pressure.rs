@@ -1,0 +1,68 @@
+//! How often the kernel looked for memory to take back within a container's limit (v1), and how hard that was.
+//!
+//! The kernel adds these events up by itself, and nobody wakes for them. Each agent process begins anew.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use agent_shim::cgroups::files;
+use nix::sys::eventfd::EventFd;
+use protocol::v1;
+
+/// Each counts with those after it. What happens in groups below counts, too, whoever listens there.
+const LEVELS: [&str; 3] = ["low,hierarchy", "medium,hierarchy", "critical,hierarchy"];
+
+/// Events of containers, by level.
+#[derive(Debug, Default)]
+pub(super) struct Pressure(Mutex<HashMap<String, Vec<Counter>>>);
+
+#[derive(Debug)]
+struct Counter {
+    /// Those that were not read yet.
+    events: EventFd,
+    read: u64,
+}
+
+impl Counter {
+    fn read(&mut self) -> u64 {
+        // None is an error, too.
+        self.read += self.events.read().unwrap_or(0);
+        self.read
+    }
+}
+
+impl Pressure {
+    /// A panic elsewhere leaves the map whole: every change to it is one call.
+    fn counters(&self) -> MutexGuard<'_, HashMap<String, Vec<Counter>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has the kernel count from now on, unless it does already.
+    pub(super) fn count(&self, container_id: &str, directory: &Path) {
+        if self.counters().contains_key(container_id) {
+            return;
+        }
+        match files::events(directory, "memory.pressure_level", &LEVELS) {
+            Ok(events) => {
+                let counters = events.into_iter().map(|events| Counter { events, read: 0 });
+                self.counters().insert(container_id.to_owned(), counters.collect());
+            }
+            Err(error) => tracing::debug!(container_id, %error, "cannot count memory pressure"),
+        }
+    }
+
+    pub(super) fn read(&self, container_id: &str, statistics: &mut v1::ResourceStatistics) {
+        if let Some([low, medium, critical]) =
+            self.counters().get_mut(container_id).map(Vec::as_mut_slice)
+        {
+            statistics.mem_low_pressure_counter = Some(low.read());
+            statistics.mem_medium_pressure_counter = Some(medium.read());
+            statistics.mem_critical_pressure_counter = Some(critical.read());
+        }
+    }
+
+    pub(super) fn forget(&self, container_id: &str) {
+        self.counters().remove(container_id);
+    }
+}

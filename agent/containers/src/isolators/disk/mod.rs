@@ -1,0 +1,4 @@
+//! The `disk/*` isolators.
+
+pub(crate) mod du;
+pub(crate) mod xfs;

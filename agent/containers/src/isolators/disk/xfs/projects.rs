@@ -1,0 +1,141 @@
+//! Projects of a file system: directories for which the kernel counts all that is in them, and holds it to a limit.
+//!
+//! Only the kernel keeps which ids are in use: those that files have. So an agent that starts has nothing to find again, and
+//! an id is free once the last of its files is gone, whoever removed it.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use agent_config::xfs::ProjectIds;
+use agent_sys::du::BLOCK;
+use agent_sys::{kernel, walk};
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::{Mode, SFlag};
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Projects {
+    ids: ProjectIds,
+    /// The id that was given last. Held until a directory has it: only then the kernel counts it.
+    last: Mutex<u32>,
+}
+
+impl Projects {
+    pub(super) fn new(ids: ProjectIds) -> Self {
+        Self { ids, last: Mutex::new(0) }
+    }
+
+    /// The project of a directory, if it has one of ours.
+    pub(super) fn find(&self, directory: &Path) -> io::Result<Option<u32>> {
+        let project = kernel::project_of(&open(directory)?)?;
+        Ok(Some(project).filter(|project| self.ids.contains(*project)))
+    }
+
+    /// The same; a directory without gets one, together with all that is in it.
+    pub(super) fn find_or_make(&self, directory: &Path) -> io::Result<u32> {
+        let opened = open(directory)?;
+        let project = {
+            let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+            // Asked only now: tasks of one executor come at the same time.
+            if let Some(project) = self.find(directory)? {
+                return Ok(project);
+            }
+            let project = self.free(&opened, *last)?;
+            // Who had the id before may have left its limit.
+            kernel::limit_blocks(&opened, project, 0)?;
+            kernel::set_project(&opened, project, true)?;
+            *last = project;
+            project
+        };
+        join(directory, project)?;
+        Ok(project)
+    }
+
+    /// An id that no file has, the lowest after `last` if there is one.
+    fn free(&self, directory: &File, last: u32) -> io::Result<u32> {
+        let from = |id: u32| {
+            let mut next = self.ids.from(id);
+            while let Some(id) = next {
+                match kernel::next_quota(directory, id)? {
+                    Some(quota) if quota.project == id && quota.files > 0 => {
+                        next = id.checked_add(1).and_then(|id| self.ids.from(id));
+                    }
+                    _ => return Ok(Some(id)),
+                }
+            }
+            Ok::<_, io::Error>(None)
+        };
+        let later = last.checked_add(1).map_or(Ok(None), from)?;
+        let free = later.map_or_else(|| from(0), |id| Ok(Some(id)))?;
+        let text = || format!("all projects of --xfs-project-range={} are in use", self.ids);
+        free.ok_or_else(|| io::Error::other(text()))
+    }
+
+    /// Takes the limits away that nobody has any more; how many.
+    pub(super) fn clear(&self, directory: &Path) -> io::Result<u32> {
+        let (opened, mut count) = (open(directory)?, 0);
+        let mut next = self.ids.from(0);
+        while let Some(id) = next {
+            let Some(quota) = kernel::next_quota(&opened, id)? else { break };
+            if self.ids.contains(quota.project) && quota.files == 0 && quota.blocks_max > 0 {
+                kernel::limit_blocks(&opened, quota.project, 0)?;
+                count += 1;
+            }
+            next = quota.project.checked_add(1).and_then(|id| self.ids.from(id));
+        }
+        Ok(count)
+    }
+}
+
+/// Has a directory, with all that is in it, count for a project on the same file system.
+pub(super) fn join(directory: &Path, project: u32) -> io::Result<()> {
+    kernel::set_project(&open(directory)?, project, true)?;
+    let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+    walk::walk(directory, |above, name, stat| {
+        let is_directory = walk::is_directory(stat);
+        // Others take no room, and to open them may do something.
+        if !is_directory && stat.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFREG.bits() {
+            return;
+        }
+        let opened = openat(above, name, flags, Mode::empty()).map_err(io::Error::from);
+        let joined = opened.and_then(|file| kernel::set_project(&file, project, is_directory));
+        if let Err(error) = joined {
+            tracing::debug!(directory = %directory.display(), ?name, %error, "not counted");
+        }
+    })?;
+    Ok(())
+}
+
+/// Bytes that a project has on the file system of a directory.
+pub(super) fn used(directory: &Path, project: u32) -> io::Result<u64> {
+    let quota = kernel::next_quota(&open(directory)?, project)?;
+    Ok(quota.filter(|it| it.project == project).map_or(0, |quota| quota.blocks * BLOCK))
+}
+
+/// Has a project get no more than these bytes on the file system of a directory; 0 is no limit.
+pub(super) fn limit(directory: &Path, project: u32, bytes: u64) -> io::Result<()> {
+    kernel::limit_blocks(&open(directory)?, project, bytes.div_ceil(BLOCK))
+}
+
+/// Says in words what is missing for the kernel to count, and to hold to limits if that `is_enforced`.
+pub(super) fn check(directory: &Path, is_enforced: bool) -> Result<(), String> {
+    let place = directory.display();
+    let quotas = open(directory).and_then(|opened| kernel::project_quotas(&opened));
+    match quotas {
+        Ok((true, holds)) if holds || !is_enforced => Ok(()),
+        Ok((true, _)) => Err(format!("{place} is mounted with pqnoenforce, not prjquota")),
+        Ok(_) => Err(format!("{place} is not on an XFS that is mounted with prjquota")),
+        Err(error) => Err(format!(
+            "{place} is not on an XFS that is mounted with prjquota, or the kernel has no quotas of XFS, or is older than \
+             Linux 5.14: {error}"
+        )),
+    }
+}
+
+fn open(directory: &Path) -> io::Result<File> {
+    let flags = (OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits();
+    File::options().read(true).custom_flags(flags).open(directory)
+}

@@ -1,0 +1,139 @@
+//! Isolators of the operator's own: programs that `--isolation` names by their paths. Each is run with one word, reads a JSON
+//! object, and refuses or fails by ending with another status than 0; what it writes to its standard error is then told.
+//!
+//! | word | what it reads | when |
+//! |---|---|---|
+//! | `recover` | `containers` | the agent has started: what other containers left is to go |
+//! | `prepare` | its id, `sandbox`, `user`, `resources`, `command`, `container` | nothing of it runs; may print an [`Addition`] |
+//! | `isolate` | `container_id`, `pid` | its first process runs; said again by each agent that takes it over |
+//! | `cleanup` | `container_id` | it has ended, or was never prepared; may be said again |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use agent_model::launch::{IsolateError, Process};
+use agent_shim::container::spec::Spec;
+use agent_sys::subprocess::ask;
+use protocol::v1::volume::Mode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::process::Command;
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
+
+use super::Isolator;
+use super::filesystem::linux::MountTarget;
+use crate::container::Container;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct ExternalIsolator(PathBuf);
+
+/// What a container is to have beside what it asked for.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Addition {
+    /// Variables, in place of others of their names.
+    environment: BTreeMap<String, String>,
+    /// Files (`cgroup.procs`) by which it enters cgroups before its program starts.
+    cgroups: Vec<PathBuf>,
+    /// What else of the machine it finds, as by volumes of the type `HOST_PATH`.
+    mounts: Vec<Mount>,
+}
+
+/// Why an answer is none.
+#[derive(Debug, thiserror::Error)]
+#[error("prints something else than a container can have: {0}")]
+struct NoAddition(serde_json::Error);
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Mount {
+    source: PathBuf,
+    target: String,
+    #[serde(default)]
+    read_only: bool,
+}
+
+impl ExternalIsolator {
+    /// Errors say in words why it cannot be one.
+    pub(super) fn new(path: &Path) -> Result<Self, String> {
+        match fs::metadata(path) {
+            Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => {
+                Ok(Self(path.to_owned()))
+            }
+            Ok(_) => Err("it is no program".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Waits for the answer; whoever else uses this thread goes on in another.
+    fn ask(&self, word: &str, question: &Value) -> Result<Vec<u8>, IsolateError> {
+        let mut command = Command::new(&self.0);
+        command.arg(word);
+        let question = question.to_string();
+        let answer =
+            block_in_place(|| Handle::current().block_on(ask(command, question.as_bytes())));
+        answer.map_err(|error| self.refused(&error))
+    }
+
+    fn refused(&self, why: &dyn std::error::Error) -> IsolateError {
+        IsolateError::Refused(format!("{} {why}", self.0.display()))
+    }
+}
+
+impl Isolator for ExternalIsolator {
+    fn name(&self) -> &'static str {
+        "program"
+    }
+
+    fn recover(&self, known: &BTreeSet<String>) {
+        if let Err(error) = self.ask("recover", &json!({ "containers": known })) {
+            tracing::warn!(%error, "an isolator does not recover");
+        }
+    }
+
+    /// Nobody knows what it gives out.
+    fn needs_leftovers_gone(&self, _: &Container) -> bool {
+        true
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let question = json!({
+            "container_id": container.id,
+            "sandbox": container.sandbox,
+            "user": container.user,
+            "resources": container.share.resources,
+            "command": container.command,
+            "container": container.info,
+        });
+        let answer = self.ask("prepare", &question)?;
+        if answer.trim_ascii().is_empty() {
+            return Ok(());
+        }
+        let addition: Addition =
+            serde_json::from_slice(&answer).map_err(|error| self.refused(&NoAddition(error)))?;
+        spec.environment.retain(|(name, _)| !addition.environment.contains_key(name));
+        spec.environment.extend(addition.environment);
+        spec.cgroups.extend(addition.cgroups);
+        for mount in &addition.mounts {
+            let mode = if mount.read_only { Mode::Ro } else { Mode::Rw };
+            let place = MountTarget::new(&container.sandbox, &mount.target, mode);
+            let doing = || format!("cannot find {}", mount.source.display());
+            let source = fs::canonicalize(&mount.source)
+                .map_err(|source| IsolateError::Io { doing: doing(), source })?;
+            place.mount_covered(&source, spec)?;
+        }
+        Ok(())
+    }
+
+    fn isolate(&self, container_id: &str, process: Process) -> Result<(), IsolateError> {
+        self.ask("isolate", &json!({ "container_id": container_id, "pid": process.pid })).map(drop)
+    }
+
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        self.ask("cleanup", &json!({ "container_id": container_id })).map(drop)
+    }
+}

@@ -1,0 +1,140 @@
+//! Where containers have what they change of their images: in the work directory, since it may be much, and a runtime directory
+//! that is elsewhere may be small.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use agent_config::Config;
+use agent_model::container_id;
+use agent_model::error_text::error_chain;
+use agent_model::launch::IsolateError;
+use agent_model::layout::RUN;
+use agent_shim::container::spec::Spec;
+use agent_sys::remove::remove;
+
+use crate::container::Container;
+use crate::isolators::Isolator;
+
+/// A container's changes, in its directory there.
+const ROOT: &str = "root";
+/// A file beside them, if a client has named the container: by its name nobody could tell that it is one.
+const MARK: &str = "mesolith-container";
+
+/// Where those of a container are.
+pub(crate) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
+    work_dir.join(RUN).join(container_id).join(ROOT)
+}
+
+/// Makes the place for all of them. Errors say in words what is wrong.
+pub(crate) fn make_place(work_dir: &Path) -> Result<(), String> {
+    let run = work_dir.join(RUN);
+    // There may be setuid programs among the changes.
+    fs::create_dir_all(&run)
+        .and_then(|()| fs::set_permissions(&run, Permissions::from_mode(0o700)))
+        .map_err(|error| format!("cannot make {}: {error}", run.display()))
+}
+
+/// Removes them, also if it was an earlier agent with other isolators that gave the container an image.
+#[derive(Debug)]
+pub(crate) struct ImageChanges {
+    run: PathBuf,
+}
+
+impl ImageChanges {
+    /// Nothing if they are in the runtime directories of their containers, with which they go.
+    pub(crate) fn new(config: &Config) -> Option<Self> {
+        let run = config.work_dir.join(RUN);
+        let run = run.canonicalize().unwrap_or(run);
+        (run != config.runtime_dir()).then_some(Self { run })
+    }
+
+    /// The directory may be a link or a mount, and hold what is somebody else's.
+    fn is_containers(&self, name: &str) -> bool {
+        container_id::is_one(name) || self.run.join(name).join(MARK).exists()
+    }
+}
+
+impl Isolator for ImageChanges {
+    fn name(&self) -> &'static str {
+        "filesystem/changes"
+    }
+
+    fn recover(&self, known: &BTreeSet<String>) {
+        let all = fs::read_dir(&self.run).into_iter().flatten().flatten();
+        let all = all.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        let ids = all.filter_map(|entry| entry.file_name().into_string().ok());
+        for container_id in ids.filter(|id| !known.contains(id)) {
+            if let Err(error) = self.cleanup(&container_id) {
+                tracing::warn!(container_id, error = error_chain(&error), "cannot clean up");
+            }
+        }
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if !(container.has_images() || spec.is_sealed()) || self.is_containers(&container.id) {
+            return Ok(());
+        }
+        let own = self.run.join(&container.id);
+        // `disk/xfs` may have made an empty one. What is in any other would go with the container.
+        let is_free = fs::read_dir(own.join(ROOT))
+            .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut it| it.next().is_none());
+        if !is_free {
+            let why = format!("{} is in the way, and no container's", own.join(ROOT).display());
+            return Err(IsolateError::Refused(why));
+        }
+        let marked = fs::create_dir_all(&own).and_then(|()| fs::write(own.join(MARK), ""));
+        marked.map_err(|source| IsolateError::Io {
+            doing: format!("cannot make {}", own.display()),
+            source,
+        })
+    }
+
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        if !self.is_containers(container_id) {
+            return Ok(());
+        }
+        let own = self.run.join(container_id);
+        let all = if container_id::is_one(container_id) { own.clone() } else { own.join(ROOT) };
+        let doing = || format!("cannot remove {}", all.display());
+        remove(&all).map_err(|source| IsolateError::Io { doing: doing(), source })?;
+        // It is gone already, or holds what is not ours.
+        let _ = fs::remove_file(own.join(MARK)).and_then(|()| fs::remove_dir(own));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::images::Image;
+
+    /// Launches and removes a container, in whose place these directories are. Tells whether it is let in, and what is left.
+    fn check(image: Option<Image>, there: &str, expected: (bool, bool)) {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let isolator = ImageChanges { run: work.path().join(RUN) };
+        fs::create_dir_all(isolator.run.join(there)).expect("made");
+        let container = Container { id: "named".to_owned(), image, ..Container::default() };
+        // It can be repeated.
+        let is_let_in = (0..2).all(|_| isolator.prepare(&container, &mut Spec::default()).is_ok());
+        if is_let_in && container.has_images() {
+            fs::create_dir_all(changes(work.path(), "named").join("upper")).expect("made");
+        }
+        isolator.recover(&BTreeSet::new());
+        assert_eq!((is_let_in, changes(work.path(), "named").exists()), expected);
+    }
+
+    #[test]
+    fn changes_of_a_container_with_a_name_go_with_it() {
+        check(Some(Image::default()), "", (true, false));
+        check(Some(Image::default()), "named/root", (true, false));
+    }
+
+    #[test]
+    fn what_is_somebody_elses_goes_with_no_container_of_its_name() {
+        check(Some(Image::default()), "named/root/precious", (false, true));
+        check(None, "named/root/precious", (true, true));
+    }
+}

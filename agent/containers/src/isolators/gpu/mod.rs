@@ -1,0 +1,3 @@
+//! The `gpu/*` isolators.
+
+pub mod nvidia;

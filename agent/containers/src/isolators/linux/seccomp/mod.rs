@@ -1,0 +1,124 @@
+//! Isolator `linux/seccomp`: containers can make the system calls that a profile lets them make.
+
+mod profile;
+
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use agent_config::linux::LinuxFlags;
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+use protocol::v1::SeccompInfo;
+
+use self::profile::Profile;
+use crate::container::Container;
+use crate::isolators::Isolator;
+
+/// For containers that name no profile, if the operator names none either.
+const DEFAULT: &[u8] = include_bytes!("default.json");
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Seccomp {
+    /// Where the profiles are that containers and operators name.
+    directory: Option<PathBuf>,
+    default: Profile,
+}
+
+impl Seccomp {
+    /// Errors say in words what is missing or wrong.
+    pub(crate) fn new(flags: &LinuxFlags) -> Result<Self, String> {
+        if !fs::exists("/proc/sys/kernel/seccomp").unwrap_or(false) {
+            return Err("the kernel filters no system calls".to_owned());
+        }
+        let directory = flags.seccomp_config_dir.clone();
+        let default = match &flags.seccomp_profile_name {
+            Some(name) => read(directory.as_deref(), name)?,
+            None => Profile::parse(DEFAULT)?,
+        };
+        default.compile(0)?;
+        Ok(Self { directory, default })
+    }
+}
+
+impl Isolator for Seccomp {
+    fn name(&self) -> &'static str {
+        "linux/seccomp"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let asked = container.linux().and_then(|linux| linux.seccomp.as_ref());
+        spec.seccomp_profile = match asked {
+            None => None,
+            Some(SeccompInfo { profile_name: None, unconfined: Some(true) }) => return Ok(()),
+            Some(SeccompInfo { profile_name: Some(name), unconfined: None | Some(false) }) => {
+                Some(name.clone())
+            }
+            Some(_) => {
+                let why = "either the name of a seccomp profile or 'unconfined'".to_owned();
+                return Err(IsolateError::Refused(why));
+            }
+        };
+        self.filter(spec)
+    }
+
+    fn admit(&self, spec: &mut Spec) -> Result<(), IsolateError> {
+        if spec.seccomp.is_empty() { Ok(()) } else { self.filter(spec) }
+    }
+}
+
+impl Seccomp {
+    /// Makes the filters of a profile for who has the rights in `spec`.
+    fn filter(&self, spec: &mut Spec) -> Result<(), IsolateError> {
+        let held = match &spec.capabilities {
+            Some(capabilities) => capabilities.effective,
+            None if spec.is_root() => u64::MAX,
+            None => 0,
+        };
+        let filters = match &spec.seccomp_profile {
+            None => self.default.compile(held),
+            Some(name) => {
+                read(self.directory.as_deref(), name).and_then(|profile| profile.compile(held))
+            }
+        };
+        spec.seccomp = filters.map_err(IsolateError::Refused)?;
+        Ok(())
+    }
+}
+
+fn read(directory: Option<&Path>, name: &str) -> Result<Profile, String> {
+    let Some(directory) = directory else {
+        return Err(format!("no --seccomp-config-dir holds the seccomp profile '{name}'"));
+    };
+    let is_inside = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
+    if !is_inside {
+        return Err(format!("the name '{name}' leads out of --seccomp-config-dir"));
+    }
+    fs::read(directory.join(name))
+        .map_err(|error| error.to_string())
+        .and_then(|text| Profile::parse(&text))
+        .map_err(|error| format!("cannot use the seccomp profile '{name}': {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn profiles_are_in_their_directory() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        fs::write(directory.path().join("open"), r#"{"defaultAction":"SCMP_ACT_ALLOW"}"#)
+            .expect("written");
+        fs::write(directory.path().join("broken"), "{").expect("written");
+        let check = |name: &str, expected: Option<&str>| {
+            let error = read(Some(directory.path()), name).err().unwrap_or_default();
+            assert!(error.contains(expected.unwrap_or_default()), "{error}");
+            assert_eq!(error.is_empty(), expected.is_none(), "{error}");
+        };
+        check("open", None);
+        check("broken", Some("cannot use the seccomp profile 'broken'"));
+        check("missing", Some("No such file"));
+        check("../open", Some("leads out of"));
+        assert!(read(None, "open").is_err());
+    }
+}

@@ -1,0 +1,313 @@
+//! Seccomp profiles in the format that Docker made common, compiled for the kernel.
+//!
+//! A kernel's filter does one thing with the calls that it names and another with all others. A profile may want more
+//! things done, and becomes several filters, of which the strictest has its way.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use agent_shim::container::seccomp::Filter;
+use agent_sys::capabilities::members;
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule,
+};
+use serde::Deserialize;
+use syscalls::Sysno;
+
+/// A profile as it is written.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Profile {
+    default_action: Action,
+    default_errno_ret: Option<u32>,
+    syscalls: Option<Vec<Rule>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Rule {
+    #[serde(default)]
+    names: Vec<String>,
+    /// The old way to name one.
+    name: Option<String>,
+    action: Action,
+    errno_ret: Option<u32>,
+    args: Option<Vec<Argument>>,
+    #[serde(default)]
+    includes: Circumstances,
+    #[serde(default)]
+    excludes: Circumstances,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+enum Action {
+    #[serde(rename = "SCMP_ACT_ALLOW")]
+    Allow,
+    #[serde(rename = "SCMP_ACT_ERRNO")]
+    Errno,
+    #[serde(rename = "SCMP_ACT_KILL", alias = "SCMP_ACT_KILL_THREAD")]
+    KillThread,
+    #[serde(rename = "SCMP_ACT_KILL_PROCESS")]
+    KillProcess,
+    #[serde(rename = "SCMP_ACT_TRAP")]
+    Trap,
+    #[serde(rename = "SCMP_ACT_LOG")]
+    Log,
+}
+
+/// What one argument of a call must be for a rule to be about that call.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Argument {
+    index: u8,
+    value: u64,
+    #[serde(default)]
+    value_two: u64,
+    op: Operator,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+enum Operator {
+    #[serde(rename = "SCMP_CMP_NE")]
+    Ne,
+    #[serde(rename = "SCMP_CMP_LT")]
+    Lt,
+    #[serde(rename = "SCMP_CMP_LE")]
+    Le,
+    #[serde(rename = "SCMP_CMP_EQ")]
+    Eq,
+    #[serde(rename = "SCMP_CMP_GE")]
+    Ge,
+    #[serde(rename = "SCMP_CMP_GT")]
+    Gt,
+    #[serde(rename = "SCMP_CMP_MASKED_EQ")]
+    MaskedEq,
+}
+
+/// Where a rule counts, or does not.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Circumstances {
+    caps: Vec<String>,
+    arches: Vec<String>,
+    /// `4.8`
+    min_kernel: Option<String>,
+}
+
+/// Calls by their numbers, each with the conditions of which one must hold; without any it always is meant.
+#[derive(Debug, Default)]
+struct Calls(BTreeMap<i64, Vec<SeccompRule>>);
+
+impl Profile {
+    pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(text).map_err(|error| error.to_string())
+    }
+
+    /// Makes filters for a container that holds these capabilities.
+    pub(super) fn compile(&self, held: u64) -> Result<Vec<Filter>, String> {
+        let default = self.default_action.seccomp(self.default_errno_ret);
+        let mut named = Calls::default();
+        let mut by_action: Vec<(SeccompAction, Calls)> = Vec::new();
+        for rule in self.syscalls.iter().flatten().filter(|rule| rule.counts(held)) {
+            let action = rule.action.seccomp(rule.errno_ret);
+            if action == default {
+                continue;
+            }
+            let conditions = rule.conditions()?;
+            // Names that this machine does not have are of other machines.
+            let numbers = rule.names.iter().chain(&rule.name);
+            let numbers = numbers.filter_map(|name| name.parse::<Sysno>().ok());
+            for number in numbers.map(|call| i64::from(call.id())) {
+                named.add(number, &conditions);
+                if action != SeccompAction::Allow {
+                    group(&mut by_action, &action).add(number, &conditions);
+                }
+            }
+        }
+        if default != SeccompAction::Allow {
+            let filter = named.compile(default, SeccompAction::Allow)?;
+            let others = by_action.into_iter();
+            let others = others.map(|(action, calls)| calls.compile(SeccompAction::Allow, action));
+            return std::iter::once(Ok(filter)).chain(others).collect();
+        }
+        let all = by_action.into_iter();
+        all.map(|(action, calls)| calls.compile(SeccompAction::Allow, action)).collect()
+    }
+}
+
+fn group<'a>(groups: &'a mut Vec<(SeccompAction, Calls)>, action: &SeccompAction) -> &'a mut Calls {
+    let known = groups.iter().position(|(known, _)| known == action);
+    let index = known.unwrap_or_else(|| {
+        groups.push((action.clone(), Calls::default()));
+        groups.len() - 1
+    });
+    &mut groups[index].1
+}
+
+impl Calls {
+    fn add(&mut self, number: i64, conditions: &[SeccompRule]) {
+        match self.0.entry(number) {
+            Entry::Vacant(entry) => {
+                entry.insert(conditions.to_vec());
+            }
+            Entry::Occupied(mut entry) if conditions.is_empty() => entry.get_mut().clear(),
+            Entry::Occupied(entry) if entry.get().is_empty() => {}
+            Entry::Occupied(mut entry) => entry.get_mut().extend_from_slice(conditions),
+        }
+    }
+
+    fn compile(self, others: SeccompAction, these: SeccompAction) -> Result<Filter, String> {
+        let compile = || {
+            let machine = std::env::consts::ARCH.try_into()?;
+            BpfProgram::try_from(SeccompFilter::new(self.0, others, these, machine)?)
+        };
+        compile().map(Filter::new).map_err(|error| error.to_string())
+    }
+}
+
+impl Action {
+    /// `errno` is what a call that fails by it says; EPERM if nothing is.
+    fn seccomp(self, errno: Option<u32>) -> SeccompAction {
+        match self {
+            Self::Allow => SeccompAction::Allow,
+            Self::Errno => SeccompAction::Errno(errno.unwrap_or(libc::EPERM as u32)),
+            Self::KillThread => SeccompAction::KillThread,
+            Self::KillProcess => SeccompAction::KillProcess,
+            Self::Trap => SeccompAction::Trap,
+            Self::Log => SeccompAction::Log,
+        }
+    }
+}
+
+impl Rule {
+    fn counts(&self, held: u64) -> bool {
+        let held: Vec<String> = members(held).iter().map(ToString::to_string).collect();
+        let has = |name: &String| held.contains(name);
+        let Circumstances { caps, arches, min_kernel } = &self.includes;
+        caps.iter().all(has)
+            && !self.excludes.caps.iter().any(has)
+            && (arches.is_empty() || arches.iter().any(|name| is_this_machine(name)))
+            && !self.excludes.arches.iter().any(|name| is_this_machine(name))
+            && min_kernel.as_deref().is_none_or(|least| kernel() >= version(least))
+    }
+
+    fn conditions(&self) -> Result<Vec<SeccompRule>, String> {
+        let arguments = self.args.as_deref().unwrap_or_default();
+        let conditions: Vec<_> =
+            arguments.iter().map(Argument::condition).collect::<Result<_, _>>()?;
+        let has_alternatives = arguments.iter().enumerate().any(|(position, argument)| {
+            arguments[..position].iter().any(|earlier| earlier.index == argument.index)
+        });
+        let rules = if has_alternatives {
+            conditions.into_iter().map(|condition| SeccompRule::new(vec![condition])).collect()
+        } else if conditions.is_empty() {
+            Ok(Vec::new())
+        } else {
+            SeccompRule::new(conditions).map(|rule| vec![rule])
+        };
+        rules.map_err(|error| error.to_string())
+    }
+}
+
+impl Argument {
+    fn condition(&self) -> Result<SeccompCondition, String> {
+        let (operator, value) = match self.op {
+            Operator::Ne => (SeccompCmpOp::Ne, self.value),
+            Operator::Lt => (SeccompCmpOp::Lt, self.value),
+            Operator::Le => (SeccompCmpOp::Le, self.value),
+            Operator::Eq => (SeccompCmpOp::Eq, self.value),
+            Operator::Ge => (SeccompCmpOp::Ge, self.value),
+            Operator::Gt => (SeccompCmpOp::Gt, self.value),
+            // the first value is the mask
+            Operator::MaskedEq => (SeccompCmpOp::MaskedEq(self.value), self.value_two),
+        };
+        SeccompCondition::new(self.index, SeccompCmpArgLen::Qword, operator, value)
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Whether a machine is of this kind, as Docker calls kinds.
+fn is_this_machine(name: &str) -> bool {
+    let ours = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    name == ours
+}
+
+fn kernel() -> (u32, u32) {
+    nix::sys::utsname::uname().map_or((0, 0), |name| version(&name.release().to_string_lossy()))
+}
+
+/// The first two numbers of a kernel's version.
+fn version(text: &str) -> (u32, u32) {
+    let mut numbers = text.split(|character: char| !character.is_ascii_digit());
+    let mut next = || numbers.next().and_then(|number| number.parse().ok()).unwrap_or(0);
+    (next(), next())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many filters a profile becomes.
+    fn check(profile: &str, held: u64, expected: Result<usize, &str>) {
+        let compiled = Profile::parse(profile.as_bytes()).and_then(|profile| profile.compile(held));
+        match (compiled.map(|filters| filters.len()), expected) {
+            (Err(error), Err(text)) => assert!(error.contains(text), "{error}"),
+            (compiled, expected) => {
+                assert_eq!(compiled, expected.map_err(str::to_owned), "{profile}");
+            }
+        }
+    }
+
+    #[test]
+    fn each_thing_that_is_done_is_a_filter() {
+        let rule = |names: &str, action: &str| {
+            format!(r#"{{"names":[{names}],"action":"SCMP_ACT_{action}","args":null}}"#)
+        };
+        let profile = |default: &str, rules: &[String]| {
+            format!(r#"{{"defaultAction":"SCMP_ACT_{default}","syscalls":[{}]}}"#, rules.join(","))
+        };
+        check(&profile("ALLOW", &[]), 0, Ok(0));
+        let [read, write] = [rule(r#""read""#, "ALLOW"), rule(r#""write","moon""#, "KILL")];
+        check(&profile("ALLOW", &[read.clone(), write.clone()]), 0, Ok(1));
+        check(&profile("ERRNO", &[read.clone(), write]), 0, Ok(2));
+        check(&profile("ERRNO", &[read]), 0, Ok(1));
+        check(&profile("MOON", &[]), 0, Err("unknown variant"));
+        check("{}", 0, Err("defaultAction"));
+    }
+
+    #[test]
+    fn rules_count_where_they_say() {
+        let profile = |circumstances: &str| {
+            format!(
+                r#"{{"defaultAction":"SCMP_ACT_ALLOW",
+                "syscalls":[{{"name":"mount","action":"SCMP_ACT_ERRNO",{circumstances}}}]}}"#
+            )
+        };
+        let sys_admin = 1 << 21;
+        check(&profile(r#""excludes":{"caps":["CAP_SYS_ADMIN"]}"#), 0, Ok(1));
+        check(&profile(r#""excludes":{"caps":["CAP_SYS_ADMIN"]}"#), sys_admin, Ok(0));
+        check(&profile(r#""includes":{"caps":["CAP_SYS_ADMIN"]}"#), 0, Ok(0));
+        check(&profile(r#""includes":{"arches":["s390x"]}"#), 0, Ok(0));
+        check(&profile(r#""includes":{"minKernel":"4.8"}"#), 0, Ok(1));
+        check(&profile(r#""includes":{"minKernel":"999.1"}"#), 0, Ok(0));
+        assert!(version("6.18.44-fc") > version("6.2"));
+    }
+
+    #[test]
+    fn what_always_counts_needs_no_conditions() {
+        let condition =
+            SeccompCondition::new(0, SeccompCmpArgLen::Qword, SeccompCmpOp::Eq, 1).expect("one");
+        let rule = [SeccompRule::new(vec![condition]).expect("a rule")];
+        for (first, second, left) in [(&rule[..], &[][..], 0), (&[], &rule, 0), (&rule, &rule, 2)] {
+            let mut calls = Calls::default();
+            calls.add(1, first);
+            calls.add(1, second);
+            assert_eq!(calls.0[&1].len(), left);
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Isolator: what a container writes takes no more room than its files are given.
+
+use agent_model::launch::IsolateError;
+use agent_shim::container::log::Rotations;
+use agent_shim::container::spec::{Spec, Streams};
+
+use super::Isolator;
+use crate::container::Container;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct LogRotation(pub Rotations);
+
+impl Isolator for LogRotation {
+    fn name(&self) -> &'static str {
+        "logrotate"
+    }
+
+    fn prepare(&self, _: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        spec.rotations = self.0;
+        // Its program must not write to the files itself.
+        spec.streams.get_or_insert(Streams::OUTPUT);
+        Ok(())
+    }
+}

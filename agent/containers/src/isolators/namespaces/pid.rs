@@ -1,0 +1,57 @@
+//! Isolator `namespaces/pid`: a container sees no processes but its own, and all of them end with its
+//! first one, however they fork.
+
+use agent_config::linux::LinuxFlags;
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+use protocol::v1;
+
+use crate::container::{Container, namespaces};
+use crate::isolators::Isolator;
+
+/// Gives containers process ids of their own.
+#[derive(Debug)]
+pub(crate) struct PidNamespace {
+    /// Whether containers may see the machine's processes.
+    may_share: bool,
+}
+
+impl PidNamespace {
+    /// Errors say in words what is missing.
+    pub(crate) fn new(flags: &LinuxFlags) -> Result<Self, String> {
+        namespaces::check("pid")?;
+        Ok(Self { may_share: !flags.disallow_sharing_agent_pid_namespace })
+    }
+}
+
+impl Isolator for PidNamespace {
+    fn name(&self) -> &'static str {
+        "namespaces/pid"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let is_shared = shares(container.info.as_ref());
+        let of_executor = container.parent.as_ref().map(|parent| shares(parent.info.as_ref()));
+        if is_shared && of_executor == Some(false) {
+            return Err(IsolateError::Refused(
+                "the executor has no processes to share its namespace with, unless it shares the machine's"
+                    .to_owned(),
+            ));
+        }
+        if is_shared && container.host.is_none() && !self.may_share {
+            let why = "this agent does not share its process ids".to_owned();
+            return Err(IsolateError::Refused(why));
+        }
+        let host = container.host.as_ref().filter(|_| is_shared);
+        spec.has_own_pids = host.map_or(!is_shared, |host| host.spec.has_own_pids);
+        if let Some(above) = &mut spec.ends_with {
+            above.shares_pids = is_shared;
+        }
+        Ok(())
+    }
+}
+
+fn shares(info: Option<&v1::ContainerInfo>) -> bool {
+    let linux = info.and_then(|info| info.linux_info.as_ref());
+    linux.is_some_and(v1::LinuxInfo::share_pid_namespace)
+}

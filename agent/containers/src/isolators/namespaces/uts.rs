@@ -1,0 +1,58 @@
+//! Isolator: a container that asks for it, or whose default executor does, has another name for the machine.
+
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+
+use crate::container::{Container, namespaces};
+use crate::isolators::Isolator;
+
+/// Longest name that the kernel takes.
+const LENGTH_LIMIT: usize = 64;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Hostname;
+
+impl Isolator for Hostname {
+    fn name(&self) -> &'static str {
+        "namespaces/uts"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let name =
+            container.infos().find_map(|info| info.hostname.clone().filter(|it| !it.is_empty()));
+        let Some(name) = name else { return Ok(()) };
+        if !is_one(&name) {
+            return Err(IsolateError::Refused(format!("'{name}' is no host name")));
+        }
+        namespaces::check("uts")
+            .map_err(|why| IsolateError::Refused(format!("no host name of its own: {why}")))?;
+        spec.hostname = Some(name);
+        Ok(())
+    }
+}
+
+fn is_one(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label
+                .chars()
+                .all(|character| character.is_ascii_alphanumeric() || "-_".contains(character))
+    };
+    name.len() <= LENGTH_LIMIT && name.strip_suffix('.').unwrap_or(name).split('.').all(is_label)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_names_are_labels_between_dots() {
+        for name in ["a", "web-1.example", "1", "my_app.example."] {
+            assert!(is_one(name), "{name}");
+        }
+        for name in ["", "a b", "a..b", "a/b", "a\n", &"a".repeat(65)] {
+            assert!(!is_one(name), "{name}");
+        }
+    }
+}

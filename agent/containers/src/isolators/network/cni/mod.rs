@@ -1,0 +1,426 @@
+//! Isolator `network/cni`: containers join the networks that they name, with addresses of their own.
+//!
+//! What is needed to leave them again is in `<work_dir>/networks/<container>`, so that it survives the agent and the
+//! machine: `ns` stands for the network namespace, `<interface>.json` is an [`Attachment`], and `hosts` and
+//! `resolv.conf` are the container's. `lock` is held while plugins run.
+
+mod attachment;
+mod config;
+mod conntrack;
+mod detach;
+mod host_ports;
+mod remap;
+mod traffic;
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs::{self, File};
+use std::io;
+use std::iter::successors;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Instant;
+
+use agent_config::network::NetworkFlags;
+use agent_model::allocation::{Allocation, ports};
+use agent_model::container_id;
+use agent_model::launch::IsolateError;
+use agent_model::layout::NETWORKS;
+use agent_shim::container::spec::Spec;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use nix::sched::CloneFlags;
+use protocol::v1;
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use self::attachment::{Attachment, Mapped, PAUSE, PLUGIN_LIMIT, Site};
+use self::config::Network;
+use self::host_ports::{HostPorts, port_of};
+use crate::container::{Container, namespaces};
+use crate::isolators::Isolator;
+
+/// What a container names that is to have no other interface, unless the operator means something else by it.
+const NONE: &str = "none";
+/// The interface that every namespace has.
+const LOOPBACK: &str = "lo";
+
+/// See the module.
+#[derive(Debug, Clone)]
+pub(crate) struct Networks {
+    directory: PathBuf,
+    plugins: Vec<PathBuf>,
+    config_dir: PathBuf,
+    /// Whether it is told what containers receive and send.
+    has_metrics: bool,
+    /// See [`Self::turn`].
+    turns: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
+    ports: Arc<HostPorts>,
+    /// Cancelled when nothing is left of containers that ended under an earlier agent.
+    recovered: CancellationToken,
+}
+
+impl Networks {
+    /// Errors say in words what is missing.
+    pub(crate) fn new(flags: &NetworkFlags, work_dir: &Path) -> Result<Self, String> {
+        namespaces::check("net")?;
+        let Some(config_dir) = flags.network_cni_config_dir.clone() else {
+            return Err("it needs --network-cni-config-dir".to_owned());
+        };
+        let plugins = std::env::split_paths(&flags.network_cni_plugins_dir).collect();
+        Ok(Self {
+            directory: work_dir.join(NETWORKS),
+            plugins,
+            config_dir,
+            has_metrics: flags.network_cni_metrics,
+            turns: Arc::default(),
+            ports: Arc::default(),
+            recovered: CancellationToken::new(),
+        })
+    }
+
+    fn place(&self, container_id: &str) -> PathBuf {
+        self.directory.join(container_id)
+    }
+
+    /// The directory of the container's networks, or of those of what it lives in.
+    fn found(&self, container_id: &str) -> Option<PathBuf> {
+        let all = successors(Some(container_id), |id| container_id::parent(id));
+        all.map(|id| self.place(id)).find(|place| place.exists())
+    }
+
+    fn site<'a>(&'a self, id: &'a str, namespace: &'a Path, lock: &'a File) -> Site<'a> {
+        Site { plugins: &self.plugins, container_id: id, namespace, lock }
+    }
+
+    /// `hosts` is written last, and a reboot leaves nothing of the namespace.
+    fn has_joined(&self, id: &str) -> bool {
+        let place = self.place(id);
+        place.join("hosts").exists() && namespaces::is_kept(&place.join("ns"))
+    }
+
+    /// What is locked while the networks of a container are changed: tasks of one executor share theirs.
+    fn turn(&self, id: &str) -> Arc<Mutex<()>> {
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = turns.get(id).and_then(Weak::upgrade).unwrap_or_default();
+        turns.insert(id.to_owned(), Arc::downgrade(&turn));
+        turn
+    }
+
+    /// Joins all networks, unless another task of the executor did.
+    fn join(&self, id: &str, wanted: &[&v1::NetworkInfo], name: &str) -> Result<(), String> {
+        let turn = self.turn(id);
+        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.has_joined(id) {
+            return Ok(());
+        }
+        // An agent that was killed has begun it. What it has done cannot be done again.
+        self.undo_or_warn(id);
+        if self.place(id).exists() {
+            return Err("plugins have yet to undo what they did before".to_owned());
+        }
+        let joined = self.attach_all(id, wanted, name);
+        // An executor may live on, with tasks that have networks of their own.
+        if joined.is_ok() {
+            self.follow(id);
+        } else {
+            self.undo_or_warn(id);
+        }
+        joined
+    }
+
+    fn attach_all(&self, id: &str, wanted: &[&v1::NetworkInfo], name: &str) -> Result<(), String> {
+        let place = self.place(id);
+        let namespace = place.join("ns");
+        fs::create_dir_all(&place)
+            .and_then(|()| namespaces::keep(&namespace, "net", CloneFlags::CLONE_NEWNET))
+            .map_err(|error| format!("cannot make a network namespace: {error}"))?;
+        let lock = lock(&place)?;
+        let site = self.site(id, &namespace, &lock);
+        let loopback = json!({ "type": "loopback" });
+        let (name_of_it, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
+        let network = Network { name: name_of_it, version, plugins: vec![loopback] };
+        attach(site, &place, LOOPBACK, network, &v1::NetworkInfo::default())?;
+        let (mut hosts, mut resolver) = (String::new(), String::new());
+        let mut named = BTreeSet::new();
+        for (number, info) in wanted.iter().enumerate() {
+            let network = match Network::find(&self.config_dir, info.name()) {
+                Err(_) if info.name() == NONE && info.port_mappings.is_empty() => continue,
+                found => found?,
+            };
+            if !named.insert(info.name()) {
+                return Err(format!("the network '{}' is named twice", info.name()));
+            }
+            if !info.port_mappings.is_empty() && !network.maps_ports() {
+                return Err(format!("the network '{}' passes no ports on", info.name()));
+            }
+            info.port_mappings.iter().try_for_each(|it| self.ports.take(id, port_of(it)))?;
+            let joined = attach(site, &place, &format!("eth{number}"), network, info)?;
+            hosts.extend(joined.addresses().iter().map(|address| format!("{address} {name}\n")));
+            resolver.push_str(&resolv_conf(&joined.result["dns"]));
+        }
+        let write = |file: &str, text: &str| {
+            write_whole(&place.join(file), text.as_bytes())
+                .map_err(|error| format!("cannot write {file}: {error}"))
+        };
+        if !resolver.is_empty() {
+            write("resolv.conf", &resolver)?;
+        }
+        write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))
+    }
+}
+
+impl Isolator for Networks {
+    fn name(&self) -> &'static str {
+        "network/cni"
+    }
+
+    fn recover(&self, known: &BTreeSet<String>) {
+        let joined = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let joined = joined.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        let joined: Vec<_> = joined.collect();
+        for id in &joined {
+            let attachments = attachments(&self.place(id));
+            self.ports.note(id, attachments.iter().flat_map(Attachment::ports).collect());
+        }
+        let is_known = |id: &String| known.iter().any(|known| container_id::belongs(known, id));
+        let (known, unknown): (Vec<_>, Vec<_>) = joined.into_iter().partition(is_known);
+        let (whole, half): (Vec<_>, Vec<_>) = known.into_iter().partition(|id| self.has_joined(id));
+        for id in whole {
+            self.follow(&id);
+        }
+        let this = self.clone();
+        // Each plugin may take its time.
+        tokio::task::spawn_blocking(move || {
+            for id in unknown {
+                if let Err(error) = this.leave(&id) {
+                    tracing::warn!(container_id = id, error, "cannot leave the networks of nobody");
+                }
+            }
+            for id in half {
+                this.tidy(&id);
+            }
+            this.recovered.cancel();
+        });
+    }
+
+    fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        self.update(container_id, share)
+    }
+
+    fn update(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        self.ports.allow(container_id, ports(&share.resources));
+        Ok(())
+    }
+
+    fn needs_leftovers_gone(&self, container: &Container) -> bool {
+        let mut wanted = container.networks().into_iter().flat_map(|(_, wanted)| wanted);
+        wanted.any(|info| !info.ip_addresses.is_empty())
+    }
+
+    fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
+        let (id, wanted) = container.networks().unwrap_or((&container.id, Vec::new()));
+        let to_map = wanted.iter().flat_map(|info| &info.port_mappings).map(port_of).collect();
+        let mut own = ports(&container.share.resources);
+        own.extend(container.above().into_iter().flat_map(|(_, resources)| ports(resources)));
+        let free = self.ports.free(id.to_owned(), own, to_map);
+        let recovered = self.needs_leftovers_gone(container).then(|| self.recovered.clone());
+        let reached = async move {
+            if let Some(recovered) = recovered {
+                let _ = timeout(PLUGIN_LIMIT, recovered.cancelled()).await;
+            }
+            free.await;
+        };
+        Some(reached.boxed())
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        self.ports.allow_at_first(&container.id, ports(&container.share.resources));
+        let place = if let Some((id, wanted)) = container.networks() {
+            let name =
+                spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
+            self.join(id, &wanted, &name).map_err(IsolateError::Refused)?;
+            self.place(id)
+        } else {
+            let host = container.host.as_ref().and_then(|_| self.found(&container.id));
+            let Some(place) = host else { return Ok(()) };
+            place
+        };
+        spec.network = Some(place.join("ns"));
+        if let Some(file_system) = &mut spec.file_system {
+            for file in ["hosts", "resolv.conf"] {
+                let path = Path::new("/etc").join(file);
+                let target = if file_system.is_image() { Ok(path) } else { fs::canonicalize(path) };
+                if let (Ok(target), true) = (target, place.join(file).exists()) {
+                    file_system.show_own(&place.join(file), &target);
+                }
+            }
+        }
+        let address = attachments(&place).iter().flat_map(Attachment::addresses).next();
+        let Some(address) = address else { return Ok(()) };
+        for (name, value) in &mut spec.environment {
+            let of_agent = container.environment.iter().any(|it| it.0 == *name && it.1 == *value);
+            if of_agent && matches!(name.as_str(), "LIBPROCESS_IP" | "MESOS_CONTAINER_IP") {
+                *value = address.to_string();
+            }
+        }
+        Ok(())
+    }
+
+    fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo> {
+        let Some(place) = self.found(container_id) else { return Vec::new() };
+        let attachments = attachments(&place);
+        let joined = attachments.iter().filter(|attachment| attachment.interface != LOOPBACK);
+        joined.map(told).collect()
+    }
+
+    /// One that shares the networks of what it lives in is counted with that.
+    fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
+        let place = self.place(container_id);
+        if !self.has_metrics || !place.exists() {
+            return;
+        }
+        let joined = attachments(&place).into_iter().map(|attachment| attachment.interface);
+        let joined: Vec<_> = joined.filter(|interface| interface != LOOPBACK).collect();
+        if let Err(error) = traffic::measure(&place.join("ns"), &joined, statistics) {
+            tracing::debug!(container_id, %error, "cannot count what a container receives and sends");
+        }
+    }
+
+    fn release(&self, container_id: &str) {
+        self.ports.release(container_id);
+    }
+
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        self.leave(container_id).map_err(IsolateError::Refused)
+    }
+}
+
+/// What is to be undone is written down before it is done.
+fn attach(
+    site: Site<'_>,
+    place: &Path,
+    interface: &str,
+    network: Network,
+    info: &v1::NetworkInfo,
+) -> Result<Attachment, String> {
+    let ports = info.port_mappings.iter().map(|mapping| {
+        let (port, protocol) = port_of(mapping);
+        json!({
+            "hostPort": port,
+            "containerPort": mapping.container_port,
+            "protocol": protocol,
+        })
+    });
+    let mut attachment = Attachment {
+        network,
+        interface: interface.to_owned(),
+        runtime: json!({ "portMappings": ports.collect::<Vec<_>>() }),
+        labels: serde_json::from_slice(&protocol::json::to_vec(info)).unwrap_or_default(),
+        result: Value::Null,
+        mapped: Mapped::All,
+    };
+    keep(place, &attachment)?;
+    attachment.add(site)?;
+    keep(place, &attachment)?;
+    Ok(attachment)
+}
+
+fn keep(place: &Path, attachment: &Attachment) -> Result<(), String> {
+    let file = place.join(format!("{}.json", attachment.interface));
+    serde_json::to_vec(attachment)
+        .map_err(io::Error::other)
+        .and_then(|text| write_whole(&file, &text))
+        .map_err(|error| format!("cannot write {}: {error}", file.display()))
+}
+
+/// An agent that is killed meanwhile leaves the file as it was, and never an empty one.
+fn write_whole(file: &Path, content: &[u8]) -> io::Result<()> {
+    let draft = file.with_file_name("draft");
+    fs::write(&draft, content)?;
+    fs::rename(&draft, file)
+}
+
+/// Waits until no plugin works for a container any more, also none of an agent that was killed.
+fn lock(place: &Path) -> Result<File, String> {
+    let path = place.join("lock");
+    let cannot = |error: io::Error| format!("cannot lock {}: {error}", path.display());
+    let mut options = File::options();
+    // nobody else is to lock it
+    let file = options.append(true).create(true).mode(0o600).open(&path).map_err(cannot)?;
+    let started = Instant::now();
+    while let Err(error) = flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        if error != Errno::WOULDBLOCK {
+            return Err(cannot(error.into()));
+        }
+        if started.elapsed() > PLUGIN_LIMIT {
+            tracing::warn!(place = %place.display(), "a plugin of an agent before still runs");
+            break;
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Ok(file)
+}
+
+/// What was asked for, with the addresses that came of it.
+fn told(attachment: &Attachment) -> v1::NetworkInfo {
+    let asked = protocol::json::from_slice(attachment.labels.to_string().as_bytes());
+    let addresses = attachment.addresses().into_iter().map(|address| {
+        let protocol = if address.is_ipv4() {
+            v1::network_info::Protocol::IPv4
+        } else {
+            v1::network_info::Protocol::IPv6
+        };
+        v1::network_info::IpAddress {
+            protocol: Some(protocol.into()),
+            ip_address: Some(address.to_string()),
+        }
+    });
+    v1::NetworkInfo { ip_addresses: addresses.collect(), ..asked.unwrap_or_default() }
+}
+
+/// In the order of their interfaces. One that cannot be read was not made.
+fn attachments(place: &Path) -> Vec<Attachment> {
+    let mut files: Vec<_> =
+        fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    files.retain(|file| file.extension().is_some_and(|kind| kind == "json"));
+    files.sort_unstable();
+    let texts = files.iter().filter_map(|file| fs::read(file).ok());
+    texts.filter_map(|text| serde_json::from_slice(&text).ok()).collect()
+}
+
+/// What a plugin says of name servers, as the resolver reads it.
+fn resolv_conf(dns: &Value) -> String {
+    let words = |key: &str| -> Vec<&str> {
+        dns[key].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
+    };
+    let servers = words("nameservers").into_iter().map(|server| format!("nameserver {server}\n"));
+    let lists = [
+        ("domain", Vec::from_iter(dns["domain"].as_str())),
+        ("search", words("search")),
+        ("options", words("options")),
+    ];
+    let lists = lists.into_iter().filter(|(_, words)| !words.is_empty());
+    servers.chain(lists.map(|(name, words)| format!("{name} {}\n", words.join(" ")))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_servers_are_told_as_the_resolver_reads_them() {
+        let check = |dns: Value, expected: &str| assert_eq!(resolv_conf(&dns), expected);
+        check(Value::Null, "");
+        check(
+            json!({ "nameservers": ["10.0.0.1", "10.0.0.2"] }),
+            "nameserver 10.0.0.1\nnameserver 10.0.0.2\n",
+        );
+        check(json!({ "search": ["a.example", "example"] }), "search a.example example\n");
+        check(json!({ "domain": "a", "search": ["b"] }), "domain a\nsearch b\n");
+    }
+}

@@ -1,0 +1,74 @@
+//! What the interfaces of a container have received and sent, as the kernel counts it in the container's network.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use protocol::v1;
+
+use crate::container::namespaces;
+
+/// Adds up what these interfaces of a network have carried, seen from within.
+pub(super) fn measure(
+    namespace: &Path,
+    interfaces: &[String],
+    statistics: &mut v1::ResourceStatistics,
+) -> io::Result<()> {
+    let read = || fs::read_to_string("/proc/thread-self/net/dev");
+    add(&namespaces::in_network(namespace, read)?, interfaces, statistics);
+    Ok(())
+}
+
+/// Lines of `<interface>: <8 numbers of what was received> <8 of what was sent>`.
+fn add(text: &str, interfaces: &[String], statistics: &mut v1::ResourceStatistics) {
+    let it = statistics;
+    let received = [
+        &mut it.net_rx_bytes,
+        &mut it.net_rx_packets,
+        &mut it.net_rx_errors,
+        &mut it.net_rx_dropped,
+    ];
+    let sent = [
+        &mut it.net_tx_bytes,
+        &mut it.net_tx_packets,
+        &mut it.net_tx_errors,
+        &mut it.net_tx_dropped,
+    ];
+    let mut sums: Vec<_> = (0..).zip(received).chain((8..).zip(sent)).collect();
+    for line in text.lines() {
+        let Some((name, numbers)) = line.split_once(':') else { continue };
+        if !interfaces.iter().any(|interface| interface == name.trim()) {
+            continue;
+        }
+        let numbers: Vec<u64> = numbers.split_whitespace().flat_map(str::parse).collect();
+        for (place, sum) in &mut sums {
+            **sum = numbers.get(*place).map(|number| sum.unwrap_or(0) + number).or(**sum);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interfaces_of_the_networks_are_added_up() {
+        let text = "Inter-|   Receive                                                |  Transmit
+ face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed
+    lo:     900       9    0    0    0     0          0         0      900       9    0    0    0     0       0          0
+  eth0:    1000      10    1    2    0     0          0         0     2000      20    3    4    0     0       0          0
+  eth1:       1       1    1    1    7     7          7         7        1       1    1    1    7     7       7          7
+";
+        let mut told = v1::ResourceStatistics::default();
+        add(text, &["eth0".to_owned(), "eth1".to_owned()], &mut told);
+        let received =
+            [told.net_rx_bytes, told.net_rx_packets, told.net_rx_errors, told.net_rx_dropped];
+        let sent =
+            [told.net_tx_bytes, told.net_tx_packets, told.net_tx_errors, told.net_tx_dropped];
+        assert_eq!(received, [1001, 11, 2, 3].map(Some));
+        assert_eq!(sent, [2001, 21, 4, 5].map(Some));
+        let mut told = v1::ResourceStatistics::default();
+        add(text, &["eth2".to_owned()], &mut told);
+        assert_eq!(told, v1::ResourceStatistics::default());
+    }
+}

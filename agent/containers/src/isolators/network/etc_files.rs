@@ -1,0 +1,113 @@
+//! Isolator: a container with a file system to itself finds its name in `/etc/hostname`, and an address for it in
+//! `/etc/hosts`. Many programs, Java's among them, look that up before all else.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+
+use agent_model::launch::IsolateError;
+use agent_shim::container::filesystem::FileSystem;
+use agent_shim::container::spec::Spec;
+
+use crate::container::Container;
+use crate::isolators::Isolator;
+
+const HOSTS_BYTES_MAX: u64 = 8 << 20;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct EtcFiles {
+    pub(crate) runtime_dir: PathBuf,
+}
+
+impl EtcFiles {
+    /// Writes what a container of this name is to have in `/etc` to its own directory, with which it goes.
+    fn write(&self, id: &str, name: &str, spec: &Spec) -> io::Result<Vec<PathBuf>> {
+        let directory = self.runtime_dir.join(id);
+        fs::create_dir_all(&directory)?;
+        let write =
+            |file, text| fs::write(directory.join(file), text).map(|()| directory.join(file));
+        let mut files = vec![write("hostname", format!("{name}\n"))?];
+        let of_network = spec.network.as_ref().map(|namespace| namespace.with_file_name("hosts"));
+        let known = read(&of_network.unwrap_or("/etc/hosts".into()))?;
+        let known = String::from_utf8_lossy(&known);
+        let lines = known.lines().filter_map(|line| line.split('#').next());
+        if !lines.flat_map(str::split_whitespace).any(|word| word == name) {
+            let told = spec.environment.iter().find(|(name, _)| name == "MESOS_CONTAINER_IP");
+            let address = told.and_then(|(_, address)| address.parse().ok());
+            let address = address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+            files.push(write("hosts", format!("{}\n{address} {name}\n", known.trim_end()))?);
+        }
+        Ok(files)
+    }
+}
+
+/// Root in a network may have made its file as large as it likes.
+fn read(hosts: &Path) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    if let Ok(file) = File::open(hosts)
+        && file.take(HOSTS_BYTES_MAX).read_to_end(&mut text)? as u64 == HOSTS_BYTES_MAX
+    {
+        return Err(io::Error::other(format!("{} is too large", hosts.display())));
+    }
+    Ok(text)
+}
+
+impl Isolator for EtcFiles {
+    fn name(&self) -> &'static str {
+        "filesystem/names"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let Some(is_image) = spec.file_system.as_ref().map(FileSystem::is_image) else {
+            return Ok(());
+        };
+        let files = match &spec.hostname {
+            Some(name) => self.write(&container.id, name, spec).map_err(|source| {
+                IsolateError::Io { doing: "cannot write the container's name".to_owned(), source }
+            })?,
+            None => Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname"))),
+        };
+        let Some(file_system) = &mut spec.file_system else { return Ok(()) };
+        for file in files {
+            let path = Path::new("/etc").join(file.file_name().unwrap_or_default());
+            // An image that all have together may have been kept without a place for it, and none can be made.
+            let has_place = file_system.has_own_image() || path.ends_with("hosts");
+            let target =
+                if is_image { has_place.then_some(path) } else { path.canonicalize().ok() };
+            if let (Ok(source), Some(target)) = (file.canonicalize(), target) {
+                // As in Mesos, they are its own to change in a network that is not the machine's.
+                if spec.network.is_some() && source.starts_with(&self.runtime_dir) {
+                    file_system.show_own(&source, &target);
+                } else {
+                    file_system.show(&source, &target, true);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_added_to_those_that_are_known() {
+        let place = tempfile::tempdir().expect("a temporary directory");
+        let (names, known) =
+            (EtcFiles { runtime_dir: place.path().into() }, place.path().join("hosts"));
+        let spec = Spec { network: Some(place.path().join("ns")), ..Spec::default() };
+        let check = |text: &[u8], expected: Option<&str>| {
+            fs::write(&known, text).expect("written");
+            let files = names.write("c", "web", &spec).expect("written");
+            let hosts = files.get(1).map(|file| fs::read_to_string(file).expect("read"));
+            assert_eq!(hosts.as_deref(), expected);
+        };
+        check(b"10.0.0.2 web\n", None);
+        check(b"::1 localhost # web \xfc", Some("::1 localhost # web \u{fffd}\n127.0.0.1 web\n"));
+        File::create(&known).and_then(|file| file.set_len(1 << 30)).expect("made");
+        names.write("c", "web", &spec).expect_err("too large");
+    }
+}

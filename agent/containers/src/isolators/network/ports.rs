@@ -1,0 +1,161 @@
+//! Isolator `network/ports`: a container that shares the machine's network listens on no ports but those that it asked
+//! for. It is looked at from time to time, and ended if that is wanted.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use agent_config::network::NetworkFlags;
+use agent_model::allocation::{Allocation, Ranges, ports};
+use agent_model::container_id;
+use agent_model::exit::{Limitation, LimitedResource};
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+use agent_shim::runtime_directory::RuntimeDirectory;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use crate::container::Container;
+use crate::isolators::{Isolator, descriptors};
+
+/// How the kernel writes that a socket listens.
+const LISTENS: &str = "0A";
+
+/// See the module.
+#[derive(Debug, Clone)]
+pub(crate) struct Ports {
+    runtime_dir: PathBuf,
+    interval: Duration,
+    is_enforced: bool,
+    /// What each outermost container asked for: all that live in it may listen there, as in Mesos.
+    allowed: Arc<Mutex<HashMap<String, Ranges>>>,
+}
+
+impl Ports {
+    pub(crate) fn new(flags: &NetworkFlags, runtime_dir: PathBuf) -> Self {
+        let (interval, is_enforced) =
+            (flags.container_ports_watch_interval, flags.enforce_container_ports);
+        Self { runtime_dir, interval, is_enforced, allowed: Arc::default() }
+    }
+
+    fn allow(&self, container_id: &str, share: &Allocation) {
+        let mut allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
+        if container_id::parent(container_id).is_none() {
+            allowed.insert(container_id.to_owned(), ports(&share.resources));
+        }
+    }
+
+    /// Ports on which the container listens without having asked for them.
+    fn look(&self, container_id: &str) -> BTreeSet<u16> {
+        let containers = descriptors::with_guests(&self.runtime_dir, container_id);
+        let open = containers.iter().flat_map(descriptors::of);
+        let sockets: HashSet<_> = open.filter_map(|file| socket(&file.name)).collect();
+        let allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
+        let ranges =
+            allowed.get(container_id::outermost(container_id)).map_or(&[][..], Vec::as_slice);
+        let is_allowed = |port: u16| {
+            ranges.iter().any(|(begin, end)| (*begin..=*end).contains(&u64::from(port)))
+        };
+        let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
+        let tables = tables.iter().filter_map(|table| fs::read_to_string(table).ok());
+        let listening = tables.flat_map(|table| listening(&table));
+        let own = listening.filter(|(_, socket)| sockets.contains(socket)).map(|(port, _)| port);
+        own.filter(|port| !is_allowed(*port)).collect()
+    }
+}
+
+impl Isolator for Ports {
+    fn name(&self) -> &'static str {
+        "network/ports"
+    }
+
+    fn prepare(&self, container: &Container, _: &mut Spec) -> Result<(), IsolateError> {
+        self.allow(&container.id, &container.share);
+        Ok(())
+    }
+
+    fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        self.update(container_id, share)
+    }
+
+    fn update(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        self.allow(container_id, share);
+        Ok(())
+    }
+
+    fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
+        let directory = RuntimeDirectory(self.runtime_dir.join(container_id));
+        // In a network of its own all ports are its own. A guest is looked at with its host.
+        directory
+            .read_spec()
+            .ok()
+            .filter(|spec| spec.network.is_none() && spec.ends_with.is_none())?;
+        let (this, id) = (self.clone(), container_id.to_owned());
+        let watched = async move {
+            let mut told = BTreeSet::new();
+            loop {
+                tokio::time::sleep(this.interval).await;
+                let (looking, container_id) = (this.clone(), id.clone());
+                let look = tokio::task::spawn_blocking(move || looking.look(&container_id));
+                // A look that broke is made again.
+                let Ok(ports) = look.await else { continue };
+                if ports.is_empty() || ports == told {
+                    continue;
+                }
+                let limitation = overstepped(&ports);
+                if this.is_enforced {
+                    return limitation;
+                }
+                tracing::warn!(container_id = id, "{}", limitation.message);
+                told = ports;
+            }
+        };
+        Some(watched.boxed())
+    }
+
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        self.allowed.lock().unwrap_or_else(PoisonError::into_inner).remove(container_id);
+        Ok(())
+    }
+}
+
+fn overstepped(ports: &BTreeSet<u16>) -> Limitation {
+    let names: Vec<String> = ports.iter().map(ToString::to_string).collect();
+    let message =
+        format!("Container listens on ports that it did not ask for: {}", names.join(", "));
+    let ranges = ports.iter().map(|port| (u64::from(*port), u64::from(*port))).collect();
+    Limitation { resource: LimitedResource::Ports(ranges), message }
+}
+
+/// The number of what is open under this name, if it is a socket.
+fn socket(name: &Path) -> Option<u64> {
+    name.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+}
+
+/// Ports and sockets of those that listen, in a table of the kernel's.
+fn listening(table: &str) -> Vec<(u16, u64)> {
+    let read = |line: &str| {
+        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+        let (_, port) = fields.get(1)?.rsplit_once(':')?;
+        let port = u16::from_str_radix(port, 16).ok()?;
+        (*fields.get(3)? == LISTENS).then_some(())?;
+        Some((port, fields.get(9)?.parse().ok()?))
+    };
+    table.lines().skip(1).filter_map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_listens_is_read_from_the_kernels_tables() {
+        let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt uid timeout inode\n\
+            0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 777 1 0 100 0\n\
+            1: 0100007F:1F91 0100007F:C350 01 00000000:00000000 00:00000000 00000000 0 0 778 1 0 100 0\n\
+            2: broken\n";
+        assert_eq!(listening(table), [(8080, 777)]);
+    }
+}

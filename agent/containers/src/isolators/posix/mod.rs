@@ -1,0 +1,4 @@
+//! The `posix/*` isolators.
+
+pub(crate) mod rlimits;
+pub(crate) mod usage;

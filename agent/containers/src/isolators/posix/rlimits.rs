@@ -1,0 +1,112 @@
+//! Isolator: POSIX resource limits of `ContainerInfo.rlimit_info`.
+
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+use agent_sys::rlimit::{Limit, number};
+use nix::sys::resource::{Resource, getrlimit};
+use protocol::v1;
+use protocol::v1::r_limit_info::RLimit;
+
+use crate::container::Container;
+use crate::isolators::Isolator;
+
+/// Sets the limits that a container asks for.
+#[derive(Debug)]
+pub(crate) struct ResourceLimits {
+    /// One that containers have if they do not ask for another.
+    usual: Option<Limit>,
+}
+
+impl ResourceLimits {
+    pub(crate) fn new(usual: Option<Limit>) -> Self {
+        Self { usual }
+    }
+}
+
+impl Isolator for ResourceLimits {
+    fn name(&self) -> &'static str {
+        "posix/rlimits"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let info = container.info.as_ref().and_then(|info| info.rlimit_info.as_ref());
+        // The container's own come later, and count.
+        spec.limits = self.usual.into_iter().collect();
+        spec.limits.extend(info.map(resolve).transpose()?.into_iter().flatten());
+        if !spec.is_root() {
+            spec.limits.iter().try_for_each(check_priority)?;
+        }
+        Ok(())
+    }
+}
+
+/// These let a user take processors from others, whatever his cgroup may use: only root gives more than all have.
+fn check_priority(limit: &Limit) -> Result<(), IsolateError> {
+    let (resource, name) = match limit.resource {
+        libc::RLIMIT_NICE => (Resource::RLIMIT_NICE, "RLMT_NICE"),
+        libc::RLIMIT_RTPRIO => (Resource::RLIMIT_RTPRIO, "RLMT_RTPRIO"),
+        _ => return Ok(()),
+    };
+    match getrlimit(resource) {
+        Ok((_, most)) if limit.hard <= most => Ok(()),
+        Ok((_, most)) => Err(IsolateError::Refused(format!(
+            "{name}: the most that others than root may have is {most}"
+        ))),
+        Err(error) => {
+            Err(IsolateError::Io { doing: format!("cannot read {name}"), source: error.into() })
+        }
+    }
+}
+
+fn resolve(info: &v1::RLimitInfo) -> Result<Vec<Limit>, IsolateError> {
+    info.rlimits.iter().map(resolve_one).collect()
+}
+
+/// Both values or neither: without them the resource is unlimited.
+fn resolve_one(limit: &RLimit) -> Result<Limit, IsolateError> {
+    let resource = number(limit.r#type())
+        .ok_or_else(|| IsolateError::Refused("a resource limit has no known type".to_owned()))?;
+    let name = limit.r#type().as_str_name();
+    let (soft, hard) = match (limit.soft, limit.hard) {
+        (Some(soft), Some(hard)) if soft <= hard => (soft, hard),
+        (Some(_), Some(_)) => {
+            return Err(IsolateError::Refused(format!(
+                "{name}: the soft limit is above the hard one"
+            )));
+        }
+        (None, None) => (libc::RLIM_INFINITY, libc::RLIM_INFINITY),
+        _ => {
+            return Err(IsolateError::Refused(format!(
+                "{name}: either both a soft and a hard limit or none"
+            )));
+        }
+    };
+    Ok(Limit { resource, soft, hard })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::v1::r_limit_info::r_limit::Type;
+
+    use super::*;
+
+    fn check(soft: Option<u64>, hard: Option<u64>, expected: Option<(u64, u64)>) {
+        let limit = RLimit { r#type: Some(Type::RlmtNofile.into()), soft, hard };
+        let resolved = resolve_one(&limit).ok().map(|limit| (limit.soft, limit.hard));
+        assert_eq!(resolved, expected);
+    }
+
+    #[test]
+    fn limits_are_given_whole_or_not_at_all() {
+        check(Some(1), Some(2), Some((1, 2)));
+        check(None, None, Some((libc::RLIM_INFINITY, libc::RLIM_INFINITY)));
+        check(Some(3), Some(2), None);
+        check(Some(1), None, None);
+        check(None, Some(1), None);
+    }
+
+    #[test]
+    fn a_limit_without_a_known_type_is_refused() {
+        assert!(resolve_one(&RLimit::default()).is_err());
+    }
+}

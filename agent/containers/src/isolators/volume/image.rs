@@ -1,0 +1,56 @@
+//! Isolator `volume/image`: the files of an image appear somewhere in a container that has a file system of its own. What
+//! the container changes there goes with it.
+
+use std::path::PathBuf;
+
+use agent_config::Config;
+use agent_model::launch::IsolateError;
+use agent_shim::container::image_root::{Backend, ImageRoot};
+use agent_shim::container::spec::Spec;
+use protocol::v1;
+
+use crate::container::{Container, ImageVolume};
+use crate::images::{self, ImageRequest};
+use crate::isolators::Isolator;
+use crate::isolators::filesystem::image_changes::changes;
+use crate::isolators::filesystem::linux::MountTarget;
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct ImageVolumes {
+    layers: PathBuf,
+    backend: Backend,
+    work_dir: PathBuf,
+}
+
+/// The image that a volume is to hold.
+pub(crate) fn named_by(volume: &v1::Volume) -> Option<ImageRequest<'_>> {
+    ImageRequest::of(volume.image.as_ref()?)
+}
+
+impl ImageVolumes {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (layers, backend) = (images::layers(&config.work_dir), config.images.backend());
+        Self { layers, backend, work_dir: config.work_dir.clone() }
+    }
+}
+
+impl Isolator for ImageVolumes {
+    fn name(&self) -> &'static str {
+        "volume/image"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let volumes = container.info.as_ref().map_or(&[][..], |info| &info.volumes);
+        for ImageVolume { number, image } in &container.image_volumes {
+            let Some(volume) = volumes.get(*number) else { continue };
+            let changes = changes(&self.work_dir, &container.id).join(number.to_string());
+            let (store, layers) = (self.layers.clone(), image.layers.clone());
+            let (sandbox, inside) = (&container.sandbox, &volume.container_path);
+            let place = MountTarget::new(sandbox, inside, volume.mode());
+            let image = ImageRoot { store, layers, changes, backend: self.backend };
+            place.mount_image(image, spec)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,368 @@
+//! Isolator: volumes of type `SANDBOX_PATH`, which tasks of one executor share through its sandbox
+//! (PARENT), or which are directories of a sandbox under a second name (SELF).
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::chown;
+use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use agent_model::launch::IsolateError;
+use agent_model::volume::Volume;
+use agent_shim::container::filesystem::FileSystem;
+use agent_shim::container::spec::Spec;
+use agent_sys::file::{open, proc_fd_path};
+use agent_sys::impersonate::Credentials;
+use nix::fcntl::AtFlags;
+use nix::sys::stat::{fstat, fstatat};
+use protocol::v1;
+use protocol::v1::volume::Mode;
+use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
+use rustix::fs::{XattrFlags, removexattr, setxattr};
+
+use super::refuse_writes;
+use crate::container::Container;
+use crate::isolators::Isolator;
+use crate::isolators::filesystem::linux::{MountTarget, place};
+use crate::storage::confined_path::{is_below, open_below};
+use crate::storage::volume_paths::VolumePath;
+
+/// An extended attribute of directories, which only root can change (xattr(7)). See [`make_shared`].
+const MADE_FOR_ROOT: &str = "trusted.mesolith.made_for_root";
+/// Directories in the path of one volume. Others wait while they are made.
+const DEPTH_MAX: usize = 64;
+
+/// Shows directories of sandboxes in sandboxes.
+#[derive(Debug)]
+pub(crate) struct SandboxPaths {
+    work_dir: PathBuf,
+}
+
+/// The path in a sandbox that a volume names, in the new way or the old one.
+pub(crate) fn named_by(volume: &v1::Volume) -> Option<SandboxPath> {
+    let source = volume.source.as_ref().filter(|it| it.r#type() == source::Type::SandboxPath);
+    let new = source.and_then(|source| source.sandbox_path.clone());
+    let own = |path: &String| SandboxPath {
+        r#type: Some(sandbox_path::Type::Self_.into()),
+        path: path.clone(),
+    };
+    new.or_else(|| volume.host_path.as_ref().filter(|path| !path.starts_with('/')).map(own))
+}
+
+impl SandboxPaths {
+    pub(crate) fn new(work_dir: &Path) -> Self {
+        Self { work_dir: work_dir.to_owned() }
+    }
+
+    /// Where that lies which a volume is to show, if it is one of these.
+    fn source(
+        &self,
+        container: &Container,
+        volume: &v1::Volume,
+    ) -> Result<Option<Source>, IsolateError> {
+        let Some(wanted) = named_by(volume) else { return Ok(None) };
+        let (sandbox, resources) = match (wanted.r#type(), container.above()) {
+            (sandbox_path::Type::Self_, _) => (&*container.sandbox, &container.share.resources[..]),
+            (sandbox_path::Type::Parent, Some(above)) => above,
+            (sandbox_path::Type::Parent, None) => {
+                return Err(refuse(volume, "is of a parent that the container does not have"));
+            }
+            (sandbox_path::Type::Unknown, _) => return Err(refuse(volume, "has no type")),
+        };
+        let parts = Path::new(&wanted.path).components();
+        let path: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
+        if path.iter().count() > DEPTH_MAX {
+            return Err(refuse(
+                volume,
+                &format!("has more than {DEPTH_MAX} directories in its path"),
+            ));
+        }
+        if !path.as_os_str().is_empty() {
+            place(sandbox, &path.to_string_lossy())?;
+        } else if container.parent.is_some()
+            && sandbox != container.sandbox
+            && volume.mode() == Mode::Rw
+        {
+            // A task of root could put links where the agent has its own.
+            return Err(refuse(volume, "is its executor's whole sandbox, which can only be read"));
+        }
+        let own = || Source { root: sandbox.to_owned(), path: path.clone(), is_read_only: false };
+        Ok(Some(self.in_volume(resources, &path).unwrap_or_else(own)))
+    }
+
+    /// The same, if a path in a sandbox leads into a persistent volume among these resources.
+    fn in_volume(&self, resources: &[v1::Resource], path: &Path) -> Option<Source> {
+        resources.iter().find_map(|resource| {
+            let info = resource.disk.as_ref()?.volume.as_ref()?;
+            let path = path.strip_prefix(&info.container_path).ok()?.to_owned();
+            let root = Volume::of(resource)?.directory(&self.work_dir);
+            Some(Source { root, path, is_read_only: info.mode() == Mode::Ro })
+        })
+    }
+}
+
+/// A path below a sandbox or a persistent volume.
+#[derive(Debug, PartialEq)]
+struct Source {
+    root: PathBuf,
+    path: PathBuf,
+    is_read_only: bool,
+}
+
+impl Source {
+    /// Whether something that is fetched may be what it names: a file as well as a directory. A place in the sandbox has to be
+    /// made before that is known.
+    fn may_be_fetched(&self, container: &Container, volume: &v1::Volume) -> bool {
+        let is_mounted = Path::new(&volume.container_path).is_absolute();
+        is_mounted && self.root == container.sandbox && !container.command.uris.is_empty()
+    }
+
+    /// Makes it a directory, with the user's rights.
+    fn make(
+        &self,
+        container: &Container,
+        volume: &v1::Volume,
+        spec: &Spec,
+    ) -> Result<(), IsolateError> {
+        let is_agents = container.parent.as_ref().is_some_and(|parent| parent.sandbox == self.root);
+        let (user, is_written) = (spec.user.as_ref(), volume.mode() == Mode::Rw);
+        let made = open(&self.root).map_err(io::Error::other).and_then(|root| {
+            if is_agents {
+                make_shared(root, &self.path, user, is_written)
+            } else {
+                open_below(root, &self.path, user, false).map(drop)
+            }
+        });
+        made.map_err(|source| match source.kind() {
+            io::ErrorKind::NotADirectory => {
+                refuse(volume, "has a file, a link or another volume in its path")
+            }
+            _ => IsolateError::Io {
+                doing: format!("cannot make the volume '{}'", volume.container_path),
+                source,
+            },
+        })
+    }
+}
+
+/// Makes a directory in the sandbox of a default executor. What was made so for a task of root is given to the next task that
+/// is to write there: root can all the same, and which of them comes first is chance.
+fn make_shared(
+    mut directory: OwnedFd,
+    path: &Path,
+    user: Option<&Credentials>,
+    is_written: bool,
+) -> io::Result<()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    let _alone = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    // Root has to get past what was given away.
+    let user = user.filter(|user| user.user != 0);
+    for (depth, name) in path.iter().enumerate() {
+        let is_new = fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW).is_err();
+        directory = open_below(directory, Path::new(name), user, depth == 0)?;
+        let (itself, found) = (proc_fd_path(&directory), fstat(&directory)?);
+        // Root may have closed it, or given it to somebody.
+        let is_as_made = found.st_uid == 0 && found.st_mode & 0o7777 == 0o755;
+        match user {
+            // Not every file system takes it.
+            None if is_new => _ = setxattr(&itself, MADE_FOR_ROOT, &[], XattrFlags::empty()),
+            Some(user)
+                if is_written && is_as_made && removexattr(&itself, MADE_FOR_ROOT).is_ok() =>
+            {
+                chown(&itself, Some(user.user), Some(user.group))?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The mount would hide it.
+fn check_nothing_in(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
+    let own = Path::new(&volume.container_path);
+    let is_in_it = |other: &v1::Volume| is_below(Path::new(&other.container_path), own);
+    if own.is_relative() && container.volumes().any(is_in_it) {
+        return Err(refuse(volume, "is read-only, and another volume is to be in it"));
+    }
+    Ok(())
+}
+
+fn refuse(volume: &v1::Volume, why: &str) -> IsolateError {
+    IsolateError::Refused(format!("the volume '{}' {why}", volume.container_path))
+}
+
+impl Isolator for SandboxPaths {
+    fn name(&self) -> &'static str {
+        "volume/sandbox_path"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let mut all = Vec::new();
+        for volume in container.info.iter().flat_map(|info| &info.volumes) {
+            let Some(source) = self.source(container, volume)? else { continue };
+            let mode = if source.is_read_only {
+                refuse_writes(container, volume)?;
+                Mode::Ro
+            } else {
+                volume.mode()
+            };
+            all.push((volume, source.root.join(&source.path), source, mode));
+        }
+        for (volume, path, source, mode) in &all {
+            if !source.may_be_fetched(container, volume) {
+                source.make(container, volume, spec)?;
+            }
+            let place = MountTarget::new(&container.sandbox, &volume.container_path, *mode);
+            let place = MountTarget { from: Some(&source.root), ..place };
+            // What a link leads to is read-only by all its names.
+            let written =
+                all.iter().filter(|(.., mode)| *mode == Mode::Rw).map(|(_, path, ..)| &**path);
+            let shown = spec.file_system.iter().flat_map(FileSystem::written);
+            let overlaps = |other: &Path| other.starts_with(path) || path.starts_with(other);
+            let is_written = written.chain(shown).any(overlaps);
+            if *mode == Mode::Ro && is_written {
+                check_nothing_in(container, volume)?;
+                place.mount(path, spec)?;
+            } else {
+                place.link(path, spec)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+        for volume in container.info.iter().flat_map(|info| &info.volumes) {
+            if let Some(source) = self.source(container, volume)?
+                && source.may_be_fetched(container, volume)
+                && open(&source.root.join(&source.path)).is_err()
+            {
+                source.make(container, volume, spec)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use agent_model::launch::ParentExecutor;
+
+    use super::*;
+
+    /// Makes one volume, of its parent or of itself, in a container with a parent or without.
+    fn link(
+        work: &Path,
+        (r#type, path): (sandbox_path::Type, &str),
+        (mode, has_parent): (v1::volume::Mode, bool),
+    ) -> Result<(), IsolateError> {
+        let sandbox = work.join("containers/c");
+        fs::create_dir_all(&sandbox).expect("a sandbox");
+        let parent = has_parent.then(|| ParentExecutor {
+            sandbox: work.to_owned(),
+            task_id: "t".to_owned(),
+            ..ParentExecutor::default()
+        });
+        let container = Container { id: "p.c".to_owned(), sandbox, parent, ..Container::default() };
+        let sandbox_path = SandboxPath { r#type: Some(r#type.into()), path: path.to_owned() };
+        let source = v1::volume::Source {
+            r#type: Some(source::Type::SandboxPath.into()),
+            sandbox_path: Some(sandbox_path),
+            ..Default::default()
+        };
+        let volume = v1::Volume {
+            mode: mode.into(),
+            container_path: "seen/here".to_owned(),
+            source: Some(source),
+            ..Default::default()
+        };
+        let info = Some(v1::ContainerInfo { volumes: vec![volume], ..Default::default() });
+        SandboxPaths::new(work).prepare(&Container { info, ..container }, &mut Spec::default())
+    }
+
+    const PARENT: sandbox_path::Type = sandbox_path::Type::Parent;
+    const RW: v1::volume::Mode = v1::volume::Mode::Rw;
+
+    #[test]
+    fn volumes_are_directories_of_sandboxes() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        for _ in 0..2 {
+            link(work.path(), (PARENT, "shared/data"), (RW, true)).expect("linked");
+        }
+        let seen = work.path().join("containers/c/seen/here");
+        fs::write(seen.join("file"), "x").expect("written");
+        assert!(work.path().join("shared/data/file").exists());
+        let work = tempfile::tempdir().expect("a temporary directory");
+        link(work.path(), (sandbox_path::Type::Self_, "own"), (RW, false)).expect("linked");
+        assert!(work.path().join("containers/c/own").is_dir());
+    }
+
+    #[test]
+    fn what_cannot_be_held_to_is_refused() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let deep = "a/".repeat(DEPTH_MAX + 1);
+        let refused = |wanted, how| {
+            let error = link(work.path(), wanted, how).expect_err("refused");
+            assert!(matches!(error, IsolateError::Refused(_)), "{error}");
+        };
+        refused((PARENT, "shared"), (RW, false));
+        refused((PARENT, "shared"), (v1::volume::Mode::Ro, true));
+        refused((PARENT, "../shared"), (RW, true));
+        refused((PARENT, "/etc"), (RW, true));
+        refused((PARENT, &deep), (RW, true));
+        refused((PARENT, "."), (RW, true));
+        refused((sandbox_path::Type::Unknown, "shared"), (RW, true));
+    }
+
+    #[test]
+    fn a_path_that_is_relative_in_the_old_way_is_the_containers_own() {
+        let old = v1::Volume { host_path: Some("data".to_owned()), ..Default::default() };
+        let named = named_by(&old).expect("a path in the sandbox");
+        assert_eq!((named.r#type(), named.path.as_str()), (sandbox_path::Type::Self_, "data"));
+        let absolute = v1::Volume { host_path: Some("/data".to_owned()), ..Default::default() };
+        assert_eq!(named_by(&absolute), None);
+    }
+
+    #[test]
+    fn paths_may_lead_into_the_executors_persistent_volumes() {
+        let volume = serde_json::json!({
+            "name": "disk", "type": "SCALAR", "scalar": { "value": 1 },
+            "reservations": [{ "type": "DYNAMIC", "role": "r" }],
+            "disk": {
+                "persistence": { "id": "v" },
+                "volume": { "container_path": "kept", "mode": "RW" },
+            },
+        });
+        let volume = protocol::json::from_slice(volume.to_string().as_bytes()).expect("a volume");
+        let resources = [volume];
+        let paths = SandboxPaths::new(Path::new("/w"));
+        let check = |path: &str, expected: Option<(&str, &str)>| {
+            let found = paths.in_volume(&resources, Path::new(path)).map(|it| (it.root, it.path));
+            assert_eq!(found, expected.map(|(root, rest)| (root.into(), rest.into())));
+        };
+        check("kept", Some(("/w/volumes/roles/r/v", "")));
+        check("kept/a/b", Some(("/w/volumes/roles/r/v", "a/b")));
+        check("keptness", None);
+    }
+
+    /// What lies there the agent gives to whom it thinks it made it for.
+    #[test]
+    fn nothing_is_made_where_the_agent_has_its_own() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        for path in ["containers", "containers/next", "tasks/next", "stdout"] {
+            let error = link(work.path(), (PARENT, path), (RW, true)).expect_err("the agent's");
+            assert!(matches!(error, IsolateError::Io { .. }), "{path}: {error}");
+        }
+    }
+
+    #[test]
+    fn links_of_other_tasks_are_not_followed() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let outside = tempfile::tempdir().expect("a temporary directory");
+        symlink(outside.path(), work.path().join("shared")).expect("a link");
+        link(work.path(), (PARENT, "shared/data"), (RW, true)).expect_err("not followed");
+        assert_eq!(fs::read_dir(outside.path()).expect("a directory").count(), 0);
+    }
+}

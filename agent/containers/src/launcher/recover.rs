@@ -1,0 +1,161 @@
+//! After a restart of the agent: which containers still run, which ended meanwhile, which are
+//! nobody's.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use agent_model::container_id;
+use agent_model::exit::{Exit, KillReason};
+use agent_model::launch::{Process, RecoveredContainer};
+use agent_shim::runtime_directory::RuntimeDirectory;
+use agent_sys::kernel::is_shortage;
+use agent_sys::process::ProcessExt;
+use agent_sys::remove::remove;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::shim::end_orphans;
+
+/// Looks at one container. After this, no late shim can start it.
+pub fn recover(directory: &RuntimeDirectory, is_same_boot: bool) -> io::Result<RecoveredContainer> {
+    if !is_same_boot {
+        let why = "The machine was restarted, or the agent has another runtime directory";
+        let failure = Some(why.to_owned());
+        let lost = Exit { failure, killed: Some(KillReason::Reboot), ..Exit::default() };
+        // What was durable before the power went still is true.
+        return Ok(RecoveredContainer::Gone(directory.exit().ok().flatten().unwrap_or(lost)));
+    }
+    match take(directory) {
+        // Nobody has claimed it, which no full disk keeps this agent from seeing. Without its directory nobody will.
+        Err(error)
+            if error.kind() == io::ErrorKind::StorageFull && remove(&directory.0).is_ok() =>
+        {
+            Ok(RecoveredContainer::NeverRan)
+        }
+        Err(error) if !is_shortage(&error) => {
+            let failure = format!("What is known of its container cannot be read: {error}");
+            tracing::warn!(directory = %directory.0.display(), failure, "ending a container");
+            end(directory);
+            Ok(RecoveredContainer::Gone(Exit { failure: Some(failure), ..Exit::default() }))
+        }
+        taken => taken,
+    }
+}
+
+fn take(directory: &RuntimeDirectory) -> io::Result<RecoveredContainer> {
+    if directory.0.is_dir() {
+        let myself = Process::find(std::process::id() as i32)
+            .ok_or_else(|| io::Error::other("/proc does not show this process"))?;
+        // A shim that has been stopped may still hold the lock for that.
+        let is_taken = directory.has_claim() || !directory.claim(&myself, true)?;
+        // An agent before this one may have claimed it, and died before it could say so.
+        if is_taken && directory.claimant()?.is_some() {
+            return Ok(RecoveredContainer::Adopted { process: directory.started()? });
+        }
+    }
+    Ok(RecoveredContainer::NeverRan)
+}
+
+/// Ends and removes the containers that are in the runtime directory but not in `known`.
+pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Result<()> {
+    let entries = match fs::read_dir(runtime_dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let is_known = entry.file_name().to_str().is_some_and(|name| known.contains(name));
+        if is_known || !entry.file_type()?.is_dir() {
+            continue;
+        }
+        let directory = RuntimeDirectory(entry.path());
+        // Clients give names of their own. What else is there is somebody else's.
+        let has_our_name = entry.file_name().to_str().is_some_and(container_id::is_one);
+        if !has_our_name && !directory.control().exists() {
+            tracing::warn!(directory = %entry.path().display(), "leaving what is no container");
+            continue;
+        }
+        tracing::warn!(directory = %entry.path().display(), "removing an unknown container");
+        end(&directory);
+        if let Err(error) = remove(&directory.0) {
+            // No reason for an agent not to start: it is in nobody's way.
+            let directory = directory.0.display();
+            tracing::warn!(%directory, %error, "cannot remove what an unknown container left");
+        }
+    }
+    Ok(())
+}
+
+fn end(directory: &RuntimeDirectory) {
+    if let Some(shim) = directory.living_shim()
+        && shim.pid != std::process::id() as i32
+    {
+        // With its shim dies the container's first process; the rest of its session is ended below.
+        let _ = kill(Pid::from_raw(shim.pid), Signal::SIGKILL);
+    }
+    end_orphans(directory);
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn directory() -> (tempfile::TempDir, RuntimeDirectory) {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let directory = RuntimeDirectory(temporary.path().join("c"));
+        (temporary, directory)
+    }
+
+    #[test]
+    fn a_container_that_no_shim_claimed_never_ran_and_never_will() {
+        let (_temporary, directory) = directory();
+        assert_eq!(recover(&directory, true).expect("looked at"), RecoveredContainer::NeverRan);
+        fs::create_dir(&directory.0).expect("made");
+        assert_eq!(recover(&directory, true).expect("looked at"), RecoveredContainer::NeverRan);
+        let late = Process { pid: 1, start_time_ticks: 1 };
+        assert!(!directory.claim(&late, false).expect("claim"), "a late shim comes too late");
+    }
+
+    #[test]
+    fn a_claimed_container_is_adopted() {
+        let (_temporary, directory) = directory();
+        fs::create_dir(&directory.0).expect("made");
+        let shim = Process { pid: 1, start_time_ticks: 1 };
+        assert!(directory.claim(&shim, false).expect("claim"));
+        let held = directory.open_claim().expect("a file");
+        held.lock().expect("as by a shim that is stopped before it lets go");
+        let expected = RecoveredContainer::Adopted { process: None };
+        assert_eq!(recover(&directory, true).expect("looked at"), expected);
+    }
+
+    #[test]
+    fn a_reboot_leaves_what_was_durable() {
+        let (_temporary, directory) = directory();
+        fs::create_dir(&directory.0).expect("made");
+        let exit = Exit { status: Some(0), ..Exit::default() };
+        directory.record_exit(&exit).expect("written");
+        assert_eq!(recover(&directory, false).expect("looked at"), RecoveredContainer::Gone(exit));
+    }
+
+    #[test]
+    fn unknown_containers_are_removed() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let (known, unknown) = (Uuid::new_v4().to_string(), Uuid::new_v4().to_string());
+        let names = [
+            known.clone(),
+            unknown.clone(),
+            container_id::within(&unknown, &Uuid::new_v4().to_string()),
+            "docs".into(),
+        ];
+        for name in &names {
+            fs::create_dir(temporary.path().join(name)).expect("made");
+        }
+        remove_unknown(temporary.path(), &BTreeSet::from([known])).expect("removed");
+        let left = names.map(|name| temporary.path().join(name).exists());
+        assert_eq!(left, [true, false, false, true], "what is no container is left alone");
+    }
+}

@@ -1,0 +1,8 @@
+//! Sandboxes, persistent volumes and secrets on the host filesystem.
+
+pub(crate) mod agent_directories;
+pub(crate) mod confined_path;
+pub(crate) mod sandbox;
+pub mod secret_resolver;
+pub mod volume_directories;
+pub mod volume_paths;

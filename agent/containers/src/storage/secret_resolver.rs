@@ -1,0 +1,151 @@
+//! Secrets that tasks name and do not hold.
+
+use std::fmt;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+
+use agent_model::container_id::is_name;
+use agent_sys::subprocess::{SubprocessError, ask, read};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use protocol::v1::secret::Reference;
+use tokio::process::Command;
+
+/// Why a secret is not to be had. Never says what it is.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretError {
+    #[error("this agent resolves no secrets (--secret-resolver is not set)")]
+    NoResolver,
+    #[error("its name or key is no name of a file")]
+    Name,
+    #[error("its name or key would be an option of the resolver's")]
+    Option,
+    #[error("cannot read it")]
+    Read(#[from] io::Error),
+    #[error("the resolver {0}")]
+    Resolver(#[from] SubprocessError),
+}
+
+/// What knows secrets by their names.
+pub trait SecretResolver: fmt::Debug + Send + Sync {
+    fn resolve(&self, reference: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>>;
+}
+
+/// The resolver that an operator names by a path.
+pub fn resolver(path: Option<PathBuf>) -> io::Result<Box<dyn SecretResolver>> {
+    let Some(path) = path else { return Ok(Box::new(Nobody)) };
+    if fs::metadata(&path)?.is_dir() {
+        Ok(Box::new(Directory(path)))
+    } else {
+        Ok(Box::new(Program(path)))
+    }
+}
+
+#[derive(Debug)]
+struct Nobody;
+
+/// A file for each secret: `<name>`, or `<name>/<key>`.
+#[derive(Debug)]
+struct Directory(PathBuf);
+
+/// Run as `<program> <name> [<key>]`, it prints the secret.
+#[derive(Debug)]
+struct Program(PathBuf);
+
+impl SecretResolver for Nobody {
+    fn resolve(&self, _: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {
+        async { Err(SecretError::NoResolver) }.boxed()
+    }
+}
+
+impl SecretResolver for Directory {
+    fn resolve(&self, reference: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {
+        let mut file = self.0.clone();
+        async move {
+            for part in std::iter::once(reference.name).chain(reference.key) {
+                if !is_name(&part) {
+                    return Err(SecretError::Name);
+                }
+                file.push(part);
+            }
+            Ok(read(tokio::fs::File::open(file).await?).await?)
+        }
+        .boxed()
+    }
+}
+
+impl SecretResolver for Program {
+    fn resolve(&self, reference: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {
+        let words: Vec<_> = std::iter::once(reference.name).chain(reference.key).collect();
+        // A task chooses the words, and no more of what the program does.
+        if words.iter().any(|word| word.starts_with('-')) {
+            return async { Err(SecretError::Option) }.boxed();
+        }
+        let mut command = Command::new(&self.0);
+        command.args(words);
+        async move { Ok(ask(command, b"").await?) }.boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    async fn check(
+        resolver: &dyn SecretResolver,
+        wanted: (&str, Option<&str>),
+        expected: Result<&str, &str>,
+    ) {
+        let reference = Reference { name: wanted.0.to_owned(), key: wanted.1.map(str::to_owned) };
+        let found = resolver.resolve(reference).await.map_err(|error| error.to_string());
+        match (found, expected) {
+            (Err(error), Err(text)) => assert!(error.contains(text), "{error}"),
+            (found, expected) => {
+                let expected = expected.map(|secret| secret.as_bytes().to_vec());
+                assert_eq!(found, expected.map_err(str::to_owned), "{wanted:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn secrets_are_files() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        fs::write(directory.path().join("plain"), "a\n").expect("written");
+        fs::create_dir(directory.path().join("of")).expect("made");
+        fs::write(directory.path().join("of/key"), "b").expect("written");
+        let large = vec![0; 2 << 20];
+        fs::write(directory.path().join("large"), large).expect("written");
+        let resolver = resolver(Some(directory.path().to_owned())).expect("a directory");
+        check(&*resolver, ("plain", None), Ok("a\n")).await;
+        check(&*resolver, ("of", Some("key")), Ok("b")).await;
+        check(&*resolver, ("moon", None), Err("cannot read it")).await;
+        check(&*resolver, ("of", None), Err("cannot read it")).await;
+        check(&*resolver, ("..", None), Err("no name")).await;
+        check(&*resolver, ("of", Some("../plain")), Err("no name")).await;
+        check(&*resolver, ("large", None), Err("cannot read it")).await;
+    }
+
+    /// gaps 72
+    #[tokio::test]
+    async fn secrets_are_printed() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let program = directory.path().join("resolve");
+        let script = "#!/bin/sh\nif [ \"$1\" = moon ]; then echo no $1 >&2; exit 3; fi\nprintf '%s/%s' \"$1\" \"$2\"\n";
+        fs::write(&program, script).expect("written");
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("changed");
+        let resolver = resolver(Some(program)).expect("a program");
+        check(&*resolver, ("a b", None), Ok("a b/")).await;
+        check(&*resolver, ("a", Some("--all")), Err("an option")).await;
+        check(&*resolver, ("a", Some("$k")), Ok("a/$k")).await;
+        check(&*resolver, ("moon", None), Err("ended with exit status: 3: no moon")).await;
+    }
+
+    #[tokio::test]
+    async fn nobody_knows_any() {
+        check(&*resolver(None).expect("nobody"), ("a", None), Err("--secret-resolver")).await;
+        resolver(Some("/no/such/file".into())).expect_err("it is not there");
+    }
+}

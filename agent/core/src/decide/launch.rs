@@ -1,0 +1,417 @@
+//! The master wants a task to run.
+
+use agent_model::check::Check;
+use agent_model::container_id::is_name;
+use agent_model::error_text::shorten;
+use agent_model::keys::{ExecutorKey, TaskKey};
+use protocol::access::Rights;
+use protocol::agents::Launch;
+use protocol::v1;
+use protocol::v1::task_status::Reason;
+
+use super::container::UNKNOWN_STATUS;
+use super::live::LiveExecutor;
+use super::status::StatusReport;
+use super::{Effect, Shortage, Transition};
+use crate::state::Executor;
+use crate::state::apply::framework_id;
+use crate::state::event::{Event, TaskLaunched};
+use crate::state::wire::Wire;
+
+/// Longest text of a command in an executor's name; a longer one is cut.
+const SHOWN_COMMAND: usize = 15;
+
+/// What the container of a command task has beyond what the task asked for. In Mesos it is for the task's executor, and
+/// tasks that just fit there count on it. It is not taken from what the agent offers.
+const ALLOWANCE: [(&str, f64); 2] = [("cpus", 0.1), ("mem", 32.0)];
+
+/// What is said, for the reason that Mesos gives, of a limit that nothing here would hold a task to (semantics 153).
+const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
+
+const NO_ROOM: &str = "The agent's disk has no room to remember it";
+const NO_SHARE: &str = "The agent remembers as much for this framework as it can: \
+    its tasks have to end, and their updates to be acknowledged";
+
+/// Why a task is not launched (semantics 259).
+pub(super) type Rejection = (Reason, &'static str);
+
+/// What is to be launched.
+#[derive(Debug)]
+pub(super) struct LaunchRequest<'a> {
+    pub(super) framework: &'a v1::FrameworkInfo,
+    pub(super) executor: &'a v1::ExecutorInfo,
+    pub(super) key: ExecutorKey,
+    pub(super) kind: Kind,
+    pub(super) tasks: Vec<&'a v1::TaskInfo>,
+    pub(super) starts_executor: Option<bool>,
+}
+
+/// What kind of executor runs a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Command,
+    Custom,
+    Default,
+}
+
+impl Kind {
+    fn of(executor: &Executor) -> Self {
+        if executor.is_command {
+            Self::Command
+        } else if executor.is_default() {
+            Self::Default
+        } else {
+            Self::Custom
+        }
+    }
+}
+
+impl Transition<'_> {
+    pub(super) fn launch(&mut self, launch: Launch) {
+        let Launch { index, framework: Some(framework), task: Some(task), starts_executor } =
+            launch
+        else {
+            return;
+        };
+        let task_key = TaskKey {
+            framework_id: framework_id(&framework).to_owned(),
+            task_id: task.task_id.value.clone(),
+        };
+        if !self.was_launched(index, &task_key) {
+            let launched = describe(index, framework, task, self.new_container_id());
+            let order = LaunchRequest {
+                framework: &launched.framework,
+                executor: &launched.executor,
+                key: executor_key(&launched.framework, &launched.executor),
+                kind: if launched.is_command { Kind::Command } else { Kind::Custom },
+                tasks: vec![&launched.task],
+                starts_executor,
+            };
+            let is_default = launched.executor.r#type() == v1::executor_info::Type::Default;
+            let alone = (Reason::TaskInvalid, "A default executor takes only task groups");
+            let refusal = self.refusal(&order).or(is_default.then_some(alone));
+            match refusal {
+                None => self.accept(launched),
+                Some(refusal) => self.refuse(index, &launched.framework, &order, refusal),
+            }
+        }
+        self.confirm(index);
+    }
+
+    /// Whether this launch is a repetition: nothing ever runs twice.
+    pub(super) fn was_launched(&self, index: u64, task: &TaskKey) -> bool {
+        let is_old = index < self.state.last_launch_index;
+        let is_last = index == self.state.last_launch_index;
+        is_old
+            || (is_last && self.state.last_launches.contains(task))
+            || self.state.tasks.contains_key(task)
+    }
+
+    /// Why nothing of this can be launched, if it cannot (semantics 259).
+    pub(super) fn refusal(&self, order: &LaunchRequest<'_>) -> Option<Rejection> {
+        let key = &order.key;
+        let task_ids = order.tasks.iter().map(|task| &task.task_id.value);
+        let mut ids = [&key.framework_id, &key.executor_id].into_iter().chain(task_ids);
+        if !ids.all(|id| is_name(id)) {
+            return Some((Reason::TaskInvalid, "An id of the task cannot be part of a path"));
+        }
+        let principal = order.framework.principal.as_deref().map(Into::into);
+        let rights = Rights::new(self.settings.acls.clone(), principal);
+        let user = &order.framework.user;
+        let program = order.executor.command.as_ref();
+        let executor = program.map_or(Ok(()), |it| rights.check_command(user, Some(it)));
+        if executor.is_err() || order.tasks.iter().any(|it| rights.check_task(user, it).is_err()) {
+            return Some((Reason::TaskUnauthorized, "Not authorized on this agent: 'run_tasks'"));
+        }
+        if self.live.leaving.is_some() {
+            return Some((Reason::AgentRemovedByOperator, "The agent is shutting down"));
+        }
+        match self.live.shortage {
+            Some(Shortage::Disk) => return Some((Reason::GcError, NO_ROOM)),
+            Some(Shortage::Share) => return Some((Reason::GcError, NO_SHARE)),
+            None => {}
+        }
+        let of_tasks = order.tasks.iter().flat_map(|task| &task.resources);
+        if self.awaits_volume(of_tasks.chain(&order.executor.resources)) {
+            return Some((Reason::GcError, "The agent's disk has no room to remember its volume"));
+        }
+        if order.kind != Kind::Custom
+            && let Some(problem) = order.tasks.iter().find_map(|task| Check::all_of(task).err())
+        {
+            return Some((Reason::TaskInvalid, problem));
+        }
+        let mut limits = order.tasks.iter().flat_map(|task| task.limits.keys());
+        if limits.any(|name| !self.settings.limited.contains(&name.as_str())) {
+            return Some((Reason::GcError, NO_LIMITS));
+        }
+        let Some(known) = self.running(key) else {
+            // It ended while the task was on its way: started anew, it would run without the
+            // master's knowledge.
+            let is_missing = order.starts_executor == Some(false);
+            return is_missing.then_some((Reason::ExecutorTerminated, "The executor has ended"));
+        };
+        if order.kind == Kind::Command || order.kind != Kind::of(known) {
+            return Some((Reason::TaskInvalid, "The executor's id is already that of another"));
+        }
+        if order.starts_executor == Some(true) {
+            return Some((Reason::ExecutorTerminated, "The executor runs already"));
+        }
+        known
+            .is_shut_down
+            .then_some((Reason::ExecutorTerminated, "The executor is being shut down"))
+    }
+
+    pub(super) fn running(&self, key: &ExecutorKey) -> Option<&Executor> {
+        self.state.executors.get(key).filter(|executor| !executor.has_ended)
+    }
+
+    pub(super) fn refuse(
+        &mut self,
+        index: u64,
+        framework: &Wire<v1::FrameworkInfo>,
+        order: &LaunchRequest<'_>,
+        (reason, message): Rejection,
+    ) {
+        let key = &order.key;
+        // What is needed to tell it. All else is not to be written for each of thousands of tasks.
+        let framework = Wire(v1::FrameworkInfo {
+            id: framework.id.clone(),
+            user: framework.user.clone(),
+            name: shorten(framework.name.clone()),
+            capabilities: framework.capabilities.clone(),
+            checkpoint: framework.checkpoint,
+            ..v1::FrameworkInfo::default()
+        });
+        for task in &order.tasks {
+            let task = task_key(key, task);
+            if self.live.shortage.is_some() {
+                // A group is known by any of its tasks.
+                self.record(Event::LaunchPassed { index, task });
+                break;
+            }
+            self.record(Event::LaunchRefused { index, framework: framework.clone(), task });
+        }
+        let is_forbidden =
+            matches!(reason, Reason::TaskUnauthorized | Reason::TaskGroupUnauthorized);
+        let lost = lost_state(Some(&framework));
+        let state = if is_forbidden { v1::TaskState::TaskError } else { lost };
+        for task in &order.tasks {
+            let news = StatusReport::of_agent(state, reason, message);
+            self.report(&task_key(key, task), Some(&key.executor_id), news);
+        }
+        // The master holds resources for an executor that never starts.
+        if order.kind != Kind::Command
+            && order.starts_executor == Some(true)
+            && self.running(key).is_none()
+        {
+            self.send_exited(key, UNKNOWN_STATUS);
+        }
+    }
+
+    /// How a task that the agent gave up is called: as the framework is ready to hear it.
+    pub(super) fn gone_state(&self, framework_id: &str) -> v1::TaskState {
+        use v1::framework_info::capability::Type;
+        if self.state.has_capability(framework_id, Type::PartitionAware) {
+            v1::TaskState::TaskGone
+        } else {
+            v1::TaskState::TaskLost
+        }
+    }
+
+    /// See [`lost_state`].
+    pub(super) fn lost_state(&self, framework_id: &str) -> v1::TaskState {
+        lost_state(self.state.frameworks.get(framework_id))
+    }
+
+    fn accept(&mut self, launched: Box<TaskLaunched>) {
+        let key = executor_key(&launched.framework, &launched.executor);
+        let task_id = launched.task.task_id.value.clone();
+        let container_id = launched.container_id.clone();
+        let is_new = self.running(&key).is_none();
+        self.record(Event::TaskLaunched(launched));
+        if is_new {
+            self.live.executors.insert(key.clone(), LiveExecutor::default());
+            self.launch_container(&key, &container_id);
+            return;
+        }
+        self.live.resized.insert(key.clone());
+        self.deliver(&key, &[task_id]);
+    }
+
+    /// Has made what the containers of a default executor share; they are launched after.
+    pub(super) fn share(&mut self, key: &ExecutorKey) {
+        let Some(executor) = self.state.executors.get(key) else { return };
+        let container_id = executor.container_id.clone();
+        let share = self.state.share_of(key);
+        self.effect(Effect::Share { container_id, share });
+    }
+
+    /// Tells each container that got or lost tasks in this turn what it has now. Once for all of them:
+    /// thousands of tasks for one executor come together (semantics 328). Executors hear of their tasks
+    /// when there is room for them (semantics 255).
+    pub fn resize(&mut self) {
+        let resized = std::mem::take(&mut self.live.resized);
+        if resized.is_empty() {
+            return;
+        }
+        let is_told = |effect: &mut Effect| matches!(effect, Effect::Tell { .. });
+        let told: Vec<Effect> = self.effects.extract_if(.., is_told).collect();
+        for key in resized {
+            let share = self.state.share_of(&key);
+            if let Some(executor) = self.running(&key) {
+                let container_id = executor.container_id.clone();
+                self.effect(Effect::Update { container_id: container_id.clone(), share });
+                self.resize_guests_in(&container_id);
+                self.change_volumes(&key);
+            }
+        }
+        self.effects.extend(told);
+    }
+}
+
+/// How a task that never ran here is called: as its framework is ready to hear it.
+fn lost_state(framework: Option<&Wire<v1::FrameworkInfo>>) -> v1::TaskState {
+    use v1::framework_info::capability::Type;
+    let mut capabilities = framework.into_iter().flat_map(|framework| &framework.capabilities);
+    if capabilities.any(|capability| capability.r#type() == Type::PartitionAware) {
+        v1::TaskState::TaskDropped
+    } else {
+        v1::TaskState::TaskLost
+    }
+}
+
+fn describe(
+    index: u64,
+    framework: v1::FrameworkInfo,
+    task: v1::TaskInfo,
+    container_id: String,
+) -> Box<TaskLaunched> {
+    let is_command = task.executor.is_none();
+    let executor = task.executor.clone().unwrap_or_else(|| command_executor(&framework, &task));
+    Box::new(TaskLaunched {
+        index,
+        framework: Wire(framework),
+        task: Wire(task),
+        executor: Wire(executor),
+        is_command,
+        container_id,
+    })
+}
+
+pub(super) fn executor_key(
+    framework: &v1::FrameworkInfo,
+    executor: &v1::ExecutorInfo,
+) -> ExecutorKey {
+    ExecutorKey {
+        framework_id: framework_id(framework).to_owned(),
+        executor_id: executor.executor_id.value.clone(),
+    }
+}
+
+pub(super) fn task_key(executor: &ExecutorKey, task: &v1::TaskInfo) -> TaskKey {
+    let framework_id = executor.framework_id.clone();
+    TaskKey { framework_id, task_id: task.task_id.value.clone() }
+}
+
+/// The executor that a command task has in name.
+fn command_executor(framework: &v1::FrameworkInfo, task: &v1::TaskInfo) -> v1::ExecutorInfo {
+    let command = task.command.clone().unwrap_or_default();
+    let mut executor = v1::ExecutorInfo {
+        executor_id: task.task_id.value.as_str().into(),
+        framework_id: framework.id.clone(),
+        name: Some(format!(
+            "Command Executor (Task: {}) (Command: {})",
+            task.task_id.value,
+            shown(&command)
+        )),
+        command: Some(command),
+        resources: ALLOWANCE.map(|(name, amount)| allowed(task, name, amount)).into(),
+        container: task.container.clone(),
+        discovery: task.discovery.clone(),
+        labels: task.labels.clone(),
+        shutdown_grace_period: task.kill_policy.as_ref().and_then(|policy| policy.grace_period),
+        ..Default::default()
+    };
+    #[expect(deprecated, reason = "clients still read it")]
+    {
+        executor.source = Some(task.task_id.value.clone());
+    }
+    executor
+}
+
+/// Part of the allowance for a task. It can be taken back if what the task asked for can: firm processors weigh more.
+fn allowed(task: &v1::TaskInfo, name: &str, amount: f64) -> v1::Resource {
+    let asked = task.resources.iter().find(|resource| resource.name == name);
+    let allocation = task.resources.iter().find_map(|resource| resource.allocation_info.as_ref());
+    v1::Resource {
+        revocable: asked.and_then(|asked| asked.revocable),
+        allocation_info: allocation.cloned(),
+        ..v1::Resource::scalar(name, amount)
+    }
+}
+
+/// A command in a few words, as Mesos names its command executors.
+fn shown(command: &v1::CommandInfo) -> String {
+    let value = command.value.as_deref().unwrap_or_default();
+    if command.shell() {
+        return format!("sh -c '{}'", cut(value));
+    }
+    let whole = std::iter::once(value).chain(command.arguments.iter().map(String::as_str));
+    format!("[{}]", cut(&whole.collect::<Vec<_>>().join(", ")))
+}
+
+fn cut(text: &str) -> String {
+    if text.chars().count() <= SHOWN_COMMAND {
+        return text.to_owned();
+    }
+    text.chars().take(SHOWN_COMMAND - 3).chain("...".chars()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+    use crate::decide::live::LiveState;
+    use crate::decide::tests::settings;
+    use crate::state::State;
+
+    /// semantics 153
+    #[test]
+    fn limits_are_for_agents_that_hold_tasks_to_them() {
+        let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
+        let turn = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
+        for (name, is_taken) in [("mem", true), ("cpus", false)] {
+            let limits = [(name.to_owned(), v1::value::Scalar { value: 1.0 })].into();
+            let task = v1::TaskInfo { task_id: "t".into(), limits, ..Default::default() };
+            let order = LaunchRequest {
+                framework: &v1::FrameworkInfo::default(),
+                executor: &v1::ExecutorInfo::default(),
+                key: ExecutorKey { framework_id: "f".into(), executor_id: "t".into() },
+                kind: Kind::Command,
+                tasks: vec![&task],
+                starts_executor: None,
+            };
+            let expected = (!is_taken).then_some((Reason::GcError, NO_LIMITS));
+            assert_eq!(turn.refusal(&order), expected, "{name}");
+        }
+    }
+
+    fn check(shell: bool, value: &str, arguments: &[&str], expected: &str) {
+        let command = v1::CommandInfo {
+            shell: Some(shell),
+            value: Some(value.to_owned()),
+            arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
+            ..Default::default()
+        };
+        assert_eq!(shown(&command), expected);
+    }
+
+    #[test]
+    fn command_executors_are_named_as_mesos_names_them() {
+        check(true, "echo hello; sleep 1", &[], "sh -c 'echo hello; ...'");
+        check(true, "sleep 1000", &[], "sh -c 'sleep 1000'");
+        check(true, "/no/such/binary", &[], "sh -c '/no/such/binary'");
+        check(false, "/bin/echo", &["echo", "a"], "[/bin/echo, e...]");
+    }
+}

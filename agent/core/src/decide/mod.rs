@@ -1,0 +1,205 @@
+//! What the agent does about what happens: inputs are decided into events and effects.
+//!
+//! Nothing here touches the disk, a socket or a process, and nothing waits. The loop in
+//! the runtime hands in inputs, writes the events, and only then carries out the effects.
+
+mod acknowledge;
+mod call;
+mod check;
+mod client_container;
+mod container;
+mod discard;
+mod effect;
+mod group;
+mod group_call;
+mod input;
+mod kill;
+mod launch;
+mod leave;
+pub mod live;
+mod oversubscribe;
+mod reconcile;
+mod recover;
+mod resources;
+mod session;
+mod shutdown;
+mod status;
+mod subscribe;
+mod termination;
+#[cfg(test)]
+mod tests;
+mod timer;
+mod update;
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agent_model::tokens::Tokens;
+use protocol::access::Acls;
+use protocol::agents::{from_agent, to_agent};
+use uuid::Uuid;
+
+pub use self::call::{ExecutorCall, ExecutorRequest, ExecutorResponse};
+pub use self::client_container::{ContainerCall, ContainerResponse};
+pub use self::effect::{Effect, StopReason};
+pub use self::input::{Correction, Input, Shortage};
+use self::live::LiveState;
+pub(crate) use self::live::Timer;
+pub use self::session::CAPABILITIES;
+use crate::state::State;
+use crate::state::apply::{PrunedEntries, apply};
+use crate::state::event::Event;
+
+/// What decisions need to know that never changes while the agent runs.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub work_dir: PathBuf,
+    pub ip: String,
+    /// ip:port under which executors reach the agent.
+    pub address: String,
+    /// The Unix socket by which they do, too, if there is one.
+    pub socket: Option<PathBuf>,
+    /// Whether TLS is spoken there.
+    pub speaks_tls: bool,
+    pub registration_timeout: Duration,
+    pub reregistration_timeout: Duration,
+    pub shutdown_grace: Duration,
+    pub recovery_timeout: Duration,
+    /// Variables that all executors and tasks have.
+    pub environment: Vec<(String, String)>,
+    pub session_id: String,
+    /// Resources of which containers get no more than they are to: tasks may have limits for these.
+    pub limited: Vec<&'static str>,
+    /// Signs what executors prove by who they are, if they are to.
+    pub tokens: Option<Tokens>,
+    /// Who may run tasks as whom, if somebody may not.
+    pub acls: Option<Arc<Acls>>,
+    pub uuids: Arc<dyn UuidSource>,
+}
+
+/// Supplies container ids and status update UUIDs: random in production, reproducible in tests.
+pub trait UuidSource: std::fmt::Debug + Send + Sync {
+    /// Returns a UUID that has not been used before, even by an earlier run of the agent.
+    fn generate(&self) -> Uuid;
+}
+
+/// One input's way from question to decision: the state it changes, and what comes out.
+#[derive(Debug)]
+pub struct Transition<'a> {
+    pub state: &'a mut State,
+    pub live: &'a mut LiveState,
+    pub settings: &'a Settings,
+    pub now: Instant,
+    /// Seconds since the epoch, for statuses.
+    pub clock: f64,
+    pub events: Vec<Event>,
+    pub effects: Vec<Effect>,
+    pub forgotten: Vec<PrunedEntries>,
+    /// What updates take that a framework has not acknowledged, in bytes, once somebody has asked: there may be many tasks, and
+    /// as many updates at once.
+    waiting_bytes: BTreeMap<String, usize>,
+}
+
+impl<'a> Transition<'a> {
+    pub fn new(
+        state: &'a mut State,
+        live: &'a mut LiveState,
+        settings: &'a Settings,
+        now: Instant,
+        clock: f64,
+    ) -> Self {
+        let (events, effects, forgotten) = (Vec::new(), Vec::new(), Vec::new());
+        let waiting_bytes = BTreeMap::new();
+        Self { state, live, settings, now, clock, events, effects, forgotten, waiting_bytes }
+    }
+
+    /// Decides one input.
+    pub fn take(&mut self, input: Input) {
+        match input {
+            Input::Greeting { reply } => self.greet(reply),
+            Input::Welcomed { welcome, outbound, reply } => self.welcome(welcome, outbound, reply),
+            Input::Disconnected => self.disconnect(),
+            Input::Directive(message) => self.direct(*message),
+            Input::Started { executor, container_id, process, networks } => {
+                self.container_started(&executor, &container_id, process, networks);
+            }
+            Input::NotLaunched { executor, container_id, error } => {
+                self.container_not_launched(&executor, &container_id, &error);
+            }
+            Input::Checked { executor, container_id, result, reply } => {
+                self.checked(&executor, &container_id, result, reply);
+            }
+            Input::Exited { executor, container_id, exit } => {
+                self.container_exited(&executor, &container_id, &exit);
+            }
+            Input::VolumesChanged { executor, container_id, outcomes } => {
+                self.volumes_changed(&executor, &container_id, outcomes);
+            }
+            Input::Call { call, reply } => self.call(*call, reply),
+            Input::Guest { container_id, call, reply } => {
+                self.guest_call(container_id, call, reply);
+            }
+            Input::GuestStarted { container_id, started } => {
+                self.guest_started(container_id, started);
+            }
+            Input::GuestExited { container_id, exit } => self.guest_exited(&container_id, &exit),
+            Input::Discarded { container_id } => self.discarded(&container_id),
+            Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
+            Input::Estimated(estimate) => self.estimated(estimate),
+            Input::Corrected(corrections) => self.corrected(&corrections),
+            Input::Unregister => self.unregister(),
+            Input::Due(timer) => self.due(timer),
+        }
+    }
+
+    fn direct(&mut self, message: to_agent::Message) {
+        use to_agent::Message as M;
+        match message {
+            M::Launch(launch) => self.launch(*launch),
+            M::LaunchGroup(launch) => self.launch_group(*launch),
+            M::Kill(kill) => self.kill(kill),
+            M::Acknowledge(acknowledge) => self.acknowledge(acknowledge),
+            M::FrameworkMessage(message) => self.framework_message(message),
+            M::ShutdownExecutor(shutdown) => self.shutdown_executor(&shutdown),
+            M::ShutdownFramework(shutdown) => self.shutdown_framework(&shutdown),
+            M::Reconcile(reconcile) => self.reconcile(reconcile),
+            M::Resources(resources) => self.resources(resources),
+            M::Draining(draining) => self.drain(draining),
+            M::FrameworkInfoChanged(changed) => self.framework_changed(*changed),
+            M::Ping(_) => self.send(from_agent::Message::Pong(protocol::agents::Pong {})),
+            M::Refused(refused) => self.refused(&refused),
+            M::Unregistered(_) => self.farewell(live::Unregistration::Taken),
+            // The session deals with these two before anything comes here.
+            M::Welcome(_) | M::NotLeader(_) => {}
+        }
+    }
+
+    /// Makes an event so: in the state at once, on disk before the effects of this turn.
+    fn record(&mut self, event: Event) {
+        let forgotten = apply(self.state, &event);
+        if forgotten != PrunedEntries::default() {
+            self.forgotten.push(forgotten);
+        }
+        self.events.push(event);
+    }
+
+    fn new_container_id(&self) -> String {
+        self.settings.uuids.generate().to_string()
+    }
+
+    fn effect(&mut self, effect: Effect) {
+        self.effects.push(effect);
+    }
+
+    fn send(&mut self, message: from_agent::Message) {
+        self.effect(Effect::Send(Box::new(message)));
+    }
+
+    fn confirm(&mut self, index: u64) {
+        let index = self.done_with(index);
+        self.send(from_agent::Message::Confirm(protocol::agents::Confirm { index }));
+    }
+}

@@ -1,0 +1,99 @@
+//! The master's view of reservations and volumes changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use agent_model::volume::{Volume, VolumeGenerations};
+use protocol::agents::{Resources, to_agent};
+use protocol::v1;
+
+use super::{Effect, Timer, Transition};
+use crate::state::event::Event;
+use crate::state::wire::Wire;
+
+/// Pause between two tries to find room for it.
+const POSTPONEMENT: Duration = Duration::from_secs(1);
+
+impl Transition<'_> {
+    pub(super) fn resources(&mut self, resources: Resources) {
+        let index = resources.index;
+        if self.live.postponed.as_ref().is_some_and(|newer| newer.index > index) {
+            return;
+        }
+        if index > self.state.last_directive_index {
+            let (after, staying) = self.volumes_after(&resources);
+            if self.live.shortage.is_some() {
+                return self.postpone(resources, &staying);
+            }
+            let total = resources.total.into_iter().map(Wire).collect();
+            let renewed = after.difference(&staying).cloned().collect();
+            self.record(Event::ResourcesChanged { total, directive_index: index, renewed });
+            self.effect(Effect::Volumes(self.volumes_since()));
+            self.live.postponed = None;
+        }
+        self.confirm(index);
+    }
+
+    /// The volumes that there are to be, and those of them that the agent has already.
+    fn volumes_after(&self, resources: &Resources) -> (BTreeSet<Volume>, BTreeSet<Volume>) {
+        let after: BTreeSet<_> = resources.total.iter().filter_map(Volume::of).collect();
+        // some may be there again, by the same name: an agent that was away hears only of what came of it
+        let news =
+            resources.destroyed.iter().filter(|it| it.index > self.state.last_directive_index);
+        let destroyed: BTreeSet<_> = news.map(|it| (&it.role, &it.id)).collect();
+        let mut staying = self.volumes();
+        staying.retain(|it| after.contains(it) && !destroyed.contains(&(&it.role, &it.id)));
+        (after, staying)
+    }
+
+    /// It cannot be refused, and there is no room for it: its operations stay pending until there is. What was destroyed goes at
+    /// once, which may be what makes room.
+    fn postpone(&mut self, resources: Resources, staying: &BTreeSet<Volume>) {
+        let volumes = &self.volumes() - staying;
+        if !volumes.is_empty() {
+            self.record(Event::VolumesDestroyed { volumes });
+            self.effect(Effect::Volumes(self.volumes_since()));
+        }
+        if self.live.postponed.replace(resources).is_none() {
+            self.live.timers.set(self.now + POSTPONEMENT, Timer::Postponed);
+        }
+    }
+
+    pub(super) fn try_postponed(&mut self) {
+        let Some(resources) = self.live.postponed.clone() else { return };
+        self.effect(Effect::Again(Box::new(to_agent::Message::Resources(resources))));
+        self.live.timers.set(self.now + POSTPONEMENT, Timer::Postponed);
+    }
+
+    /// Whether there is a volume among these that the agent has had no room to remember.
+    pub(super) fn awaits_volume<'r>(
+        &self,
+        resources: impl Iterator<Item = &'r v1::Resource>,
+    ) -> bool {
+        if self.live.postponed.is_none() {
+            return false;
+        }
+        let wanted: BTreeSet<_> = resources.filter_map(Volume::of).collect();
+        !wanted.is_empty() && !wanted.is_subset(&self.volumes())
+    }
+
+    /// Up to where all directives are done, once this one is.
+    pub(super) fn done_with(&self, index: u64) -> u64 {
+        if self.live.postponed.is_some() { self.state.last_directive_index } else { index }
+    }
+
+    /// The persistent volumes that the agent has, with the directive that each began with. One that is new must not show what
+    /// an earlier one of its name may have left.
+    pub(super) fn volumes_since(&self) -> VolumeGenerations {
+        let mut all: VolumeGenerations =
+            self.volumes().into_iter().map(|volume| (volume, 0)).collect();
+        // Only those that it has are among these.
+        all.extend(self.state.renewed.iter().cloned());
+        all
+    }
+
+    /// The persistent volumes that the agent has.
+    pub(super) fn volumes(&self) -> BTreeSet<Volume> {
+        self.state.total.iter().filter_map(|resource| Volume::of(resource)).collect()
+    }
+}

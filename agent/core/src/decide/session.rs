@@ -1,0 +1,138 @@
+//! Streams to masters come and go.
+
+use std::sync::Arc;
+
+use agent_model::keys::{ExecutorKey, TaskKey};
+use futures::channel::oneshot;
+use protocol::agents::{Draining, ExecutorReport, FromAgent, Hello, TaskReport, Welcome};
+use protocol::v1::agent_info::capability::Type as Capability;
+use protocol::{rpc, v1};
+
+use super::live::UPDATE_RETRY_FIRST;
+use super::{Effect, Transition};
+use crate::outlet::Outlet;
+use crate::state::Identity;
+use crate::state::event::Event;
+
+/// What every agent can do, as Mesos names it.
+pub const CAPABILITIES: [Capability; 7] = [
+    Capability::MultiRole,
+    Capability::HierarchicalRole,
+    Capability::ReservationRefinement,
+    Capability::ResizeVolume,
+    Capability::AgentOperationFeedback,
+    // the master kills the tasks one by one, with what it leaves them of their grace periods
+    Capability::AgentDraining,
+    // one without cgroups says so when it is sent a task with limits (semantics 153)
+    Capability::TaskResourceLimits,
+];
+
+impl Transition<'_> {
+    pub(super) fn greet(&mut self, reply: oneshot::Sender<Box<Hello>>) {
+        let hello = Box::new(self.hello());
+        self.live.told_estimate.clone_from(&self.live.estimate);
+        self.effect(Effect::Greet(reply, hello));
+    }
+
+    fn hello(&self) -> Hello {
+        let identity = self.state.identity.clone();
+        let (cluster_id, agent_id) = identity
+            .map_or_else(Default::default, |identity| (identity.cluster_id, identity.agent_id));
+        // under a known id the master knows better
+        let checkpointed = self.state.total.iter().filter(|_| agent_id.is_empty());
+        let checkpointed_resources = checkpointed.map(|resource| resource.0.clone()).collect();
+        let capability =
+            |kind: &Capability| v1::agent_info::Capability { r#type: Some((*kind).into()) };
+        Hello {
+            version: rpc::VERSION,
+            cluster_id,
+            agent_id,
+            info: self.state.info.as_ref().map(|info| info.0.clone()),
+            agent_version: env!("CARGO_PKG_VERSION").to_owned(),
+            capabilities: CAPABILITIES.iter().map(capability).collect(),
+            tasks: self.task_reports(),
+            executors: self.executor_reports(),
+            last_launch_index: self.state.last_launch_index,
+            session_id: self.settings.session_id.clone(),
+            last_directive_index: self.state.last_directive_index,
+            ip: self.settings.ip.clone(),
+            speaks_tls: self.settings.speaks_tls,
+            oversubscribed: self.live.estimate.clone(),
+            tells_stops: true,
+            running_frameworks: self.running_frameworks(),
+            checkpointed_resources,
+        }
+    }
+
+    fn task_reports(&self) -> Vec<TaskReport> {
+        let report = |(key, task): (&TaskKey, &crate::state::Task)| TaskReport {
+            framework_id: key.framework_id.clone(),
+            task_id: key.task_id.clone(),
+            executor_id: task.executor_id.clone().filter(|_| !task.is_command).unwrap_or_default(),
+            state: task.state().into(),
+        };
+        self.state.tasks.iter().map(report).collect()
+    }
+
+    fn executor_reports(&self) -> Vec<ExecutorReport> {
+        let running = self.state.executors.iter();
+        let running = running.filter(|(_, executor)| !executor.has_ended && !executor.is_command);
+        let report = |(key, executor): (&ExecutorKey, &crate::state::Executor)| ExecutorReport {
+            framework_id: key.framework_id.clone(),
+            executor_id: key.executor_id.clone(),
+            container_id: executor.container_id.clone(),
+        };
+        running.map(report).collect()
+    }
+
+    /// Those of which a container has not ended, or is being made: one that is shut down goes on to be
+    /// named here while its tasks and its command executors no longer are.
+    fn running_frameworks(&self) -> Vec<String> {
+        let executors = self.state.executors.iter();
+        let running = executors.filter(|(_, executor)| !executor.has_ended);
+        let mut running: Vec<_> = running.map(|(key, _)| key.framework_id.clone()).collect();
+        running.dedup();
+        running
+    }
+
+    /// A leader takes the agent in. One of an older term, or of another cluster, is not listened
+    /// to.
+    pub(super) fn welcome(
+        &mut self,
+        welcome: Welcome,
+        outbound: Arc<dyn Outlet<FromAgent>>,
+        reply: oneshot::Sender<bool>,
+    ) {
+        let known = self.state.identity.as_ref();
+        let is_ours = known.is_none_or(|known| known.cluster_id == welcome.cluster_id);
+        if !is_ours || welcome.term < self.state.term {
+            self.effect(Effect::ConfirmWelcome(reply, false));
+            return;
+        }
+        let Welcome { cluster_id, agent_id, term, hostname, .. } = welcome;
+        let identity = Identity { cluster_id: cluster_id.clone(), agent_id: agent_id.clone() };
+        let is_known = self.state.identity.as_ref() == Some(&identity) && self.state.term == term;
+        if !is_known || self.state.taken != self.state.info {
+            self.record(Event::Welcomed { cluster_id, agent_id, term });
+        }
+        self.live.is_connected = true;
+        // who is being emptied hears of it next
+        self.live.draining = Draining::default();
+        self.live.master_hostname = Some(hostname).filter(|hostname| !hostname.is_empty());
+        self.effect(Effect::Attach(outbound));
+        self.effect(Effect::ConfirmWelcome(reply, true));
+        self.say_farewell();
+        self.tell_estimate();
+        let owed: Vec<TaskKey> = self.state.tasks.keys().cloned().collect();
+        for task in owed {
+            self.live.retries.insert(task.clone(), UPDATE_RETRY_FIRST);
+            self.send_oldest(&task);
+        }
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        self.live.is_connected = false;
+        self.live.master_hostname = None;
+        self.effect(Effect::Detach);
+    }
+}

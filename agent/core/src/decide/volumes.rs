@@ -1,0 +1,128 @@
+//! The volumes of a custom executor come and go with its tasks. It hears of a task when those of the task are there
+//! (semantics 255).
+
+use agent_model::keys::{ExecutorKey, TaskKey};
+use agent_model::launch::{LaunchFailure, VolumeOutcome};
+use agent_model::volume::Volume;
+use protocol::v1;
+
+use super::termination::not_launched;
+use super::{Effect, Transition};
+
+/// The persistent volumes in the container of one executor.
+#[derive(Debug, Default)]
+pub(super) struct LiveVolumes {
+    /// Unknown if an earlier run of the agent has launched it.
+    there: Option<Vec<v1::Resource>>,
+    /// Whether there are others, too, that are to go.
+    has_lost_any: bool,
+    /// While a change is under way: those that it brings, as far as they have been wanted ever since.
+    coming: Option<Vec<v1::Resource>>,
+    /// Those that could not be brought. They are tried again for the next task that has one.
+    failed: Vec<v1::Resource>,
+}
+
+impl LiveVolumes {
+    /// Those of a container that is made with these resources.
+    pub(super) fn of(resources: &[v1::Resource]) -> Self {
+        Self { there: Some(volumes_in(resources)), ..Self::default() }
+    }
+
+    /// Whether a task with these resources has to wait.
+    pub(super) fn lack_any(&mut self, resources: &[v1::Resource]) -> bool {
+        self.failed.retain(|volume| !resources.contains(volume));
+        !self.missing(resources).is_empty()
+    }
+
+    /// Those among resources that are not known to be there.
+    fn missing(&self, resources: &[v1::Resource]) -> Vec<v1::Resource> {
+        let mut volumes = volumes_in(resources);
+        volumes.retain(|volume| !self.there.iter().flatten().any(|there| there == volume));
+        volumes
+    }
+}
+
+/// The persistent volumes among resources, each once.
+pub(super) fn volumes_in(resources: &[v1::Resource]) -> Vec<v1::Resource> {
+    let mut volumes = Vec::new();
+    for resource in resources {
+        if resource.disk.is_some() && Volume::of(resource).is_some() && !volumes.contains(resource)
+        {
+            volumes.push(resource.clone());
+        }
+    }
+    volumes
+}
+
+impl Transition<'_> {
+    /// Has an executor that runs get the volumes that it is to have, and lose the others. One change is made at a time.
+    pub(super) fn change_volumes(&mut self, key: &ExecutorKey) {
+        let Some(executor) = self.running(key).filter(|it| it.is_custom()) else { return };
+        let container_id = executor.container_id.clone();
+        let runs = self.live.containers.get(&container_id).is_some_and(|it| it.process.is_some());
+        let Some(live) = self.live.executors.get_mut(key) else { return };
+        let (live, all) = (&mut live.volumes, volumes_in(&self.state.resources_of(key)));
+        for known in live.there.iter_mut().chain(&mut live.coming).chain([&mut live.failed]) {
+            // At once: one that comes back may be another of the same name.
+            live.has_lost_any |= known.extract_if(.., |it| !all.contains(it)).count() > 0;
+        }
+        let mut new = live.missing(&all);
+        new.retain(|volume| !live.failed.contains(volume));
+        let is_due = live.has_lost_any || live.there.is_none() || !new.is_empty();
+        if is_due && runs && live.coming.is_none() {
+            (live.coming, live.has_lost_any) = (Some(new.clone()), false);
+            let mut staying = all;
+            staying.retain(|volume| live.there.is_none() || !new.contains(volume));
+            self.effect(Effect::ChangeVolumes {
+                executor: key.clone(),
+                container_id,
+                staying,
+                new,
+            });
+        }
+    }
+
+    pub(super) fn volumes_changed(
+        &mut self,
+        key: &ExecutorKey,
+        container_id: &str,
+        outcomes: Vec<VolumeOutcome>,
+    ) {
+        let is_current = self.current(key, container_id).is_some();
+        let Some(live) = self.live.executors.get_mut(key).filter(|_| is_current) else { return };
+        let (live, mut errors) = (&mut live.volumes, Vec::new());
+        let (coming, there) =
+            (live.coming.take().unwrap_or_default(), live.there.get_or_insert_default());
+        for (volume, outcome) in outcomes.into_iter().filter(|(volume, _)| coming.contains(volume))
+        {
+            match outcome {
+                Ok(()) => there.push(volume),
+                Err(error) => errors.push((volume, error)),
+            }
+        }
+        live.failed.extend(errors.iter().map(|(volume, _)| volume.clone()));
+        for (volume, error) in errors {
+            self.fail_tasks_with(key, &volume, &error);
+        }
+        self.deliver_all(key);
+        self.change_volumes(key);
+    }
+
+    /// Ends those that wait for a volume, with their groups.
+    fn fail_tasks_with(&mut self, key: &ExecutorKey, volume: &v1::Resource, error: &LaunchFailure) {
+        let live = self.live.executors.get(key);
+        let waits = |task: &TaskKey| live.is_some_and(|it| !it.delivered.contains(&task.task_id));
+        let failed = self.tasks_of(key).into_iter().filter(|(task, known)| {
+            let has_it = known.info.as_ref().is_some_and(|info| info.resources.contains(volume));
+            has_it && known.statuses.is_empty() && waits(task)
+        });
+        let failed: Vec<_> = failed.map(|(task, _)| task).collect();
+        let verdict = not_launched(error);
+        for task in failed {
+            for task in self.unfinished_of_group(key, &task).iter().chain([&task]) {
+                self.end_task(key, task, &verdict);
+            }
+            self.shut_down_if_idle(key);
+        }
+    }
+}

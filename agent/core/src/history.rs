@@ -1,0 +1,124 @@
+//! Tasks, executors and frameworks that are over: for views only, in memory only, bounded.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use agent_model::keys::{ExecutorKey, TaskKey};
+use prost::Message;
+use protocol::v1;
+
+use crate::state::apply::PrunedEntries;
+use crate::state::wire::Wire;
+use crate::state::{Executor, Task};
+
+/// Executors that are kept after their end.
+const EXECUTORS: usize = 1_000;
+/// Ended tasks that are kept for each executor.
+const TASKS: usize = 200;
+/// Longest description of an ended task that is kept whole, in bytes.
+const INFO_BYTES_MAX: usize = 4 << 10;
+/// Frameworks that are kept after their last executor ended.
+const FRAMEWORKS: usize = 50;
+
+/// What is over.
+#[derive(Debug, Clone, Default)]
+pub struct History {
+    /// Ended tasks of executors that still run.
+    tasks: BTreeMap<ExecutorKey, VecDeque<(TaskKey, Task)>>,
+    pub executors: VecDeque<EndedExecutor>,
+    pub frameworks: VecDeque<v1::FrameworkInfo>,
+}
+
+/// An executor that is over, with its last tasks.
+#[derive(Debug, Clone)]
+pub struct EndedExecutor {
+    pub key: ExecutorKey,
+    pub executor: Executor,
+    pub tasks: VecDeque<(TaskKey, Task)>,
+}
+
+impl History {
+    /// Takes what the state forgot.
+    pub fn keep(&mut self, forgotten: PrunedEntries) {
+        for (key, mut task) in forgotten.tasks {
+            task.info.as_mut().into_iter().for_each(shorten);
+            let Some(executor_id) = task.executor_id.clone() else { continue };
+            let executor = ExecutorKey { framework_id: key.framework_id.clone(), executor_id };
+            let tasks = self.tasks.entry(executor).or_default();
+            push(tasks, (key, task), TASKS);
+        }
+        for (key, mut executor) in forgotten.executors {
+            executor.info.data = None;
+            let tasks = self.tasks.remove(&key).unwrap_or_default();
+            push(&mut self.executors, EndedExecutor { key, executor, tasks }, EXECUTORS);
+        }
+        for framework in forgotten.frameworks {
+            self.frameworks.retain(|known| known.id != framework.id);
+            // Tasks without an executor of ours went with their framework.
+            let id = framework.id.as_ref().map_or("", |id| &id.value);
+            self.tasks.retain(|key, _| key.framework_id != id);
+            push(&mut self.frameworks, framework, FRAMEWORKS);
+        }
+    }
+
+    /// Forgets what is not wanted.
+    pub fn retain(
+        &mut self,
+        framework: impl Fn(&v1::FrameworkInfo) -> bool,
+        executor: impl Fn(&ExecutorKey) -> bool,
+        task: impl Fn(&TaskKey, &Task) -> bool,
+    ) {
+        self.frameworks.retain(framework);
+        self.executors.retain(|ended| executor(&ended.key));
+        let of_ended = self.executors.iter_mut().map(|ended| &mut ended.tasks);
+        for tasks in of_ended.chain(self.tasks.values_mut()) {
+            tasks.retain(|(key, ended)| task(key, ended));
+        }
+    }
+
+    /// Ended tasks of an executor that still runs, oldest first.
+    pub fn tasks_of(&self, executor: &ExecutorKey) -> impl Iterator<Item = &(TaskKey, Task)> {
+        self.tasks.get(executor).into_iter().flatten()
+    }
+}
+
+/// Leaves out what no view shows, and all that is long.
+fn shorten(info: &mut Wire<v1::TaskInfo>) {
+    info.data = None;
+    if info.encoded_len() > INFO_BYTES_MAX {
+        let command = info.command.take();
+        let user = command.and_then(|command| command.user);
+        info.command = Some(v1::CommandInfo { user, ..v1::CommandInfo::default() });
+        (info.executor, info.container, info.labels) = (None, None, None);
+        (info.health_check, info.check, info.discovery) = (None, None, None);
+    }
+}
+
+fn push<T>(queue: &mut VecDeque<T>, item: T, limit: usize) {
+    if queue.len() == limit {
+        queue.pop_front();
+    }
+    queue.push_back(item);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ended(number: usize) -> PrunedEntries {
+        let task = Task { executor_id: Some("e".to_owned()), ..Task::default() };
+        let key = TaskKey { framework_id: "f".to_owned(), task_id: number.to_string() };
+        PrunedEntries { tasks: vec![(key, task)], ..PrunedEntries::default() }
+    }
+
+    #[test]
+    fn only_the_last_tasks_are_kept() {
+        let mut history = History::default();
+        for number in 0..TASKS + 10 {
+            history.keep(ended(number));
+        }
+        let executor = ExecutorKey { framework_id: "f".to_owned(), executor_id: "e".to_owned() };
+        assert_eq!(history.tasks_of(&executor).count(), TASKS);
+        let first = history.tasks_of(&executor).next().expect("kept");
+        assert_eq!(first.0.task_id, "10");
+    }
+}

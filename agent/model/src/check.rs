@@ -1,0 +1,196 @@
+//! Definitions and results of health checks and general checks.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use protocol::v1::network_info::Protocol;
+use protocol::v1::{self, CheckInfo, CommandInfo, HealthCheck, check_info, health_check};
+
+/// Longest delay, interval or timeout: the clock's end is beyond it.
+pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
+
+/// Which of a task's two checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CheckKind {
+    /// `TaskInfo.health_check`: enough failures kill the task.
+    Health,
+    /// `TaskInfo.check`: the results are told, and nothing follows.
+    General,
+}
+
+/// What one try found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckResult {
+    /// A command's exit code.
+    Exit(i32),
+    /// The status of an HTTP answer.
+    Status(u16),
+    /// Whether a connection could be made.
+    Connected(bool),
+    /// The try itself failed, or took too long.
+    Nothing,
+}
+
+impl CheckResult {
+    /// Whether a health check takes this for health.
+    pub fn is_healthy(self) -> bool {
+        match self {
+            Self::Exit(code) => code == 0,
+            Self::Status(status) => (200..400).contains(&status),
+            Self::Connected(is_connected) => is_connected,
+            Self::Nothing => false,
+        }
+    }
+}
+
+/// A check that a task asks for.
+#[derive(Debug, Clone)]
+pub struct Check {
+    pub kind: CheckKind,
+    pub probe: Probe,
+    pub delay: Duration,
+    pub interval: Duration,
+    pub timeout: Duration,
+}
+
+impl Check {
+    /// The checks of a task; why not, if this agent cannot make one of them.
+    pub fn all_of(task: &v1::TaskInfo) -> Result<Vec<Self>, &'static str> {
+        let mut checks = Vec::new();
+        if let Some(health) = &task.health_check {
+            checks.push(Self {
+                kind: CheckKind::Health,
+                probe: Probe::of_health_check(health)?,
+                delay: seconds(health.delay_seconds()),
+                interval: seconds(health.interval_seconds()),
+                timeout: seconds(health.timeout_seconds()),
+            });
+        }
+        if let Some(check) = &task.check {
+            checks.push(Self {
+                kind: CheckKind::General,
+                probe: Probe::of_check(check)?,
+                delay: seconds(check.delay_seconds()),
+                interval: seconds(check.interval_seconds()),
+                timeout: seconds(check.timeout_seconds()),
+            });
+        }
+        Ok(checks)
+    }
+}
+
+/// A number of seconds as it came: negative ones and nonsense are none.
+pub fn seconds(seconds: f64) -> Duration {
+    if seconds >= LONGEST.as_secs_f64() {
+        return LONGEST;
+    }
+    Duration::try_from_secs_f64(seconds).unwrap_or_default()
+}
+
+/// Where a check looks.
+#[derive(Debug, Clone)]
+pub enum Probe {
+    Command(Box<CommandInfo>),
+    /// A GET.
+    Http {
+        /// `http` or `https`.
+        scheme: &'static str,
+        address: SocketAddr,
+        path: String,
+    },
+    Tcp(SocketAddr),
+}
+
+impl Probe {
+    /// The type may be left out where it can be told from the rest (semantics 157).
+    pub fn of_health_check(check: &HealthCheck) -> Result<Self, ValidationError> {
+        let inferred = if check.command.is_some() {
+            health_check::Type::Command
+        } else {
+            health_check::Type::Http
+        };
+        let kind = if check.r#type.is_some() { check.r#type() } else { inferred };
+        match (kind, &check.command, &check.http, &check.tcp) {
+            (health_check::Type::Command, Some(command), ..) => {
+                Ok(Self::Command(Box::new(command.clone())))
+            }
+            (health_check::Type::Http, _, Some(http), _) => {
+                let scheme = if http.scheme() == "https" { "https" } else { "http" };
+                Ok(Self::http(scheme, own_address(http.protocol(), http.port)?, http.path()))
+            }
+            (health_check::Type::Tcp, .., Some(tcp)) => {
+                own_address(tcp.protocol(), tcp.port).map(Self::Tcp)
+            }
+            _ => Err(NO_TYPE),
+        }
+    }
+
+    pub fn of_check(check: &CheckInfo) -> Result<Self, ValidationError> {
+        match (check.r#type(), &check.command, &check.http, &check.tcp) {
+            (check_info::Type::Command, Some(command), ..) => {
+                Ok(Self::Command(Box::new(command.command.clone())))
+            }
+            (check_info::Type::Http, _, Some(http), _) => {
+                Ok(Self::http("http", own_address(Protocol::IPv4, http.port)?, http.path()))
+            }
+            (check_info::Type::Tcp, .., Some(tcp)) => {
+                own_address(Protocol::IPv4, tcp.port).map(Self::Tcp)
+            }
+            _ => Err(NO_TYPE),
+        }
+    }
+
+    pub fn http(scheme: &'static str, address: SocketAddr, path: &str) -> Self {
+        let path = if path.is_empty() { "/" } else { path };
+        Self::Http { scheme, address, path: path.to_owned() }
+    }
+}
+
+type ValidationError = &'static str;
+
+const NO_TYPE: ValidationError = "the check has no type, or not what its type needs";
+
+pub const NO_PORT: ValidationError = "the check's port is not between 1 and 65535";
+
+/// Where a server listens for its own container at least.
+fn own_address(protocol: Protocol, port: u32) -> Result<SocketAddr, ValidationError> {
+    let port = u16::try_from(port).ok().filter(|port| *port > 0).ok_or(NO_PORT)?;
+    let ip: IpAddr = match protocol {
+        Protocol::IPv4 => Ipv4Addr::LOCALHOST.into(),
+        Protocol::IPv6 => Ipv6Addr::LOCALHOST.into(),
+    };
+    Ok((ip, port).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seconds_may_be_any_number() {
+        for (number, expected) in [
+            (1.5, Duration::from_millis(1500)),
+            (0.0, Duration::ZERO),
+            (-1.0, Duration::ZERO),
+            (f64::NAN, Duration::ZERO),
+            (1e18, LONGEST),
+        ] {
+            assert_eq!(seconds(number), expected, "{number}");
+        }
+    }
+
+    #[test]
+    fn health_is_what_mesos_takes_for_it() {
+        for (found, expected) in [
+            (CheckResult::Exit(0), true),
+            (CheckResult::Exit(1), false),
+            (CheckResult::Status(302), true),
+            (CheckResult::Status(404), false),
+            (CheckResult::Connected(true), true),
+            (CheckResult::Connected(false), false),
+            (CheckResult::Nothing, false),
+        ] {
+            assert_eq!(found.is_healthy(), expected, "{found:?}");
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Plain data types shared by all layers of the agent. No I/O, clock or randomness.
+
+pub mod allocation;
+pub mod check;
+pub mod container_id;
+pub mod environment;
+pub mod error_text;
+pub mod exit;
+pub mod keys;
+pub mod launch;
+pub mod layout;
+pub mod sandbox_layout;
+pub mod tokens;
+pub mod volume;

@@ -1,0 +1,78 @@
+//! Identity of persistent volumes and of the disks that hold them.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use protocol::v1;
+use protocol::v1::resource::disk_info::source::Type;
+use serde::{Deserialize, Serialize};
+
+use crate::container_id;
+
+/// Where a disk has its volumes, see [`Volume::directory`].
+pub const ROLES: &str = "volumes/roles";
+
+/// One persistent volume of the agent.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Volume {
+    pub role: String,
+    pub id: String,
+    pub disk: DiskSource,
+}
+
+impl Volume {
+    /// The volume that a resource is, if it is one whose names can be part of a path.
+    pub fn of(resource: &v1::Resource) -> Option<Self> {
+        let mut resource = resource.clone();
+        protocol::resource::upgrade(&mut resource);
+        let role = resource.reservations.last().and_then(|reservation| reservation.role.clone())?;
+        let persistence = resource.disk.as_ref()?.persistence.as_ref()?;
+        let is_safe =
+            container_id::is_name(&persistence.id) && role.split('/').all(container_id::is_name);
+        let disk = DiskSource::of(&resource)?;
+        is_safe.then(|| Self { role, id: persistence.id.clone(), disk })
+    }
+
+    /// The same from the disk's directory of volumes.
+    pub fn place(&self) -> PathBuf {
+        // A role's own separators must not make directories that another role could share.
+        let role = self.role.replace('/', " ");
+        Path::new("roles").join(role).join(&self.id)
+    }
+}
+
+/// Where volumes are kept (Mesos's page on multiple disks). Paths may be relative to the work directory.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DiskSource {
+    /// The root of a PATH disk, which has many volumes, or the work directory itself.
+    Shared(PathBuf),
+    /// The root of a MOUNT disk, all of which is for one volume.
+    Whole(PathBuf),
+}
+
+impl DiskSource {
+    /// The disk that a resource is on, if it can have volumes.
+    pub fn of(resource: &v1::Resource) -> Option<Self> {
+        let source = resource.disk.as_ref().and_then(|disk| disk.source.as_ref());
+        let Some(source) = source else { return Some(Self::Shared(PathBuf::new())) };
+        match source.r#type() {
+            Type::Path => {
+                let root = source.path.as_ref().and_then(|path| path.root.as_ref());
+                Some(Self::Shared(root.map(PathBuf::from).unwrap_or_default()))
+            }
+            Type::Mount => {
+                let root = source.mount.as_ref().and_then(|mount| mount.root.as_ref());
+                root.filter(|root| !root.is_empty()).map(|root| Self::Whole(root.into()))
+            }
+            Type::Unknown | Type::Block | Type::Raw => None,
+        }
+    }
+
+    /// Whether it is the disk of the work directory, which is always there.
+    pub fn is_work_dirs(&self) -> bool {
+        matches!(self, Self::Shared(root) if root.as_os_str().is_empty())
+    }
+}
+
+/// Volumes, and the directive with which each began.
+pub type VolumeGenerations = BTreeMap<Volume, u64>;

@@ -1,0 +1,123 @@
+//! What the kernel tells in the files of cgroups.
+
+use std::fs;
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use agent_sys::kernel_files;
+use nix::sys::eventfd::{EfdFlags, EventFd};
+
+use super::leaf;
+
+/// The number that a file holds; the largest there is for `max`.
+pub fn number(directory: &Path, file: &str) -> Option<u64> {
+    let text = kernel_files::read(directory.join(file)).ok()?;
+    match text.trim() {
+        "max" => Some(u64::MAX),
+        number => number.parse().ok(),
+    }
+}
+
+/// A file of lines that each hold a name and a number.
+#[derive(Debug, Default)]
+pub struct Numbers(String);
+
+impl Numbers {
+    pub fn read(directory: &Path, file: &str) -> Option<Self> {
+        kernel_files::read(directory.join(file)).ok().map(Self)
+    }
+
+    pub fn get(&self, name: &str) -> Option<u64> {
+        self.0.lines().find_map(|line| {
+            let (known, number) = line.split_once(' ')?;
+            (known == name).then(|| number.trim().parse().ok()).flatten()
+        })
+    }
+}
+
+/// For each of `kinds` a number that goes up with each such event that a file of a group stands for (v1), and when the group
+/// goes. Reading sets it back.
+pub fn events(directory: &Path, file: &str, kinds: &[&str]) -> io::Result<Vec<EventFd>> {
+    let file = fs::File::open(directory.join(file))?;
+    let mut control = kernel_files::open_to_write(directory.join("cgroup.event_control"))?;
+    let count = |kind| {
+        let events = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+        let order = format!("{} {} {kind}", events.as_raw_fd(), file.as_raw_fd());
+        control.write_all(order.as_bytes()).map(|()| events)
+    };
+    kinds.iter().map(count).collect()
+}
+
+/// Pids of the processes of a group, without those of groups below, and those that this one does not see.
+pub fn all_processes(directory: &Path) -> io::Result<Vec<i32>> {
+    Ok([processes(directory)?, processes(&leaf::place(directory))?].concat())
+}
+
+/// The same, without those that have stepped aside.
+pub(super) fn processes(directory: &Path) -> io::Result<Vec<i32>> {
+    match kernel_files::read(directory.join("cgroup.procs")) {
+        Ok(text) => {
+            let pids = text.lines().filter_map(|line| line.trim().parse().ok());
+            // Who is not seen is called 0, which would be ourselves if it were killed.
+            Ok(pids.filter(|pid| *pid != 0).collect())
+        }
+        // removed meanwhile, before the file was opened or after
+        Err(error) if is_gone(&error) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// How many processes a group has, with those of all groups below.
+pub fn count_processes(directory: &Path) -> io::Result<u64> {
+    let own = processes(directory)?.len() as u64;
+    directories(directory)?.iter().try_fold(own, |sum, below| Ok(sum + count_processes(below)?))
+}
+
+/// The groups right below one, of which nothing may be left.
+pub fn directories(above: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(above) {
+        Err(error) if is_gone(&error) => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut found = Vec::new();
+    for entry in entries {
+        match entry.and_then(|entry| Ok((entry.file_type()?.is_dir(), entry.path()))) {
+            Ok((true, path)) => found.push(path),
+            Ok((false, _)) => {}
+            Err(error) if is_gone(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
+}
+
+/// Whether an error means that the directory is not there any more.
+pub(crate) fn is_gone(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(libc::ENODEV)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_found_by_their_whole_name() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        fs::write(directory.path().join("cpu.stat"), "nr_periods 5\nnr_throttled 3\nx\n")
+            .expect("written");
+        let numbers = Numbers::read(directory.path(), "cpu.stat").expect("read");
+        assert_eq!(numbers.get("nr_throttled"), Some(3));
+        assert_eq!((numbers.get("nr"), numbers.get("x")), (None, None));
+    }
+
+    #[test]
+    fn no_limit_is_the_largest_number() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        for (text, expected) in [("max\n", Some(u64::MAX)), ("7\n", Some(7)), ("-1\n", None)] {
+            fs::write(directory.path().join("f"), text).expect("written");
+            assert_eq!(number(directory.path(), "f"), expected);
+        }
+        assert_eq!(number(directory.path(), "missing"), None);
+    }
+}

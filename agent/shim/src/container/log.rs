@@ -1,0 +1,189 @@
+//! What a program writes, in a file of its sandbox that does not grow without end: once `stdout` is full it becomes
+//! `stdout.1`, what was that `stdout.2`, and so on, and the oldest goes.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+use agent_sys::file;
+use agent_sys::impersonate::{Credentials, as_user_on_this_thread};
+use nix::fcntl::{OFlag, openat, renameat};
+use nix::sys::stat::Mode;
+use nix::unistd::{UnlinkatFlags, unlinkat};
+use serde::{Deserialize, Serialize};
+
+use super::program::say;
+
+/// When a file is full, and how many are kept beside it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    pub size_bytes: u64,
+    pub kept: u32,
+}
+
+/// Those of a container's two files. One without grows as long as the container writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Rotations {
+    pub stdout: Option<Rotation>,
+    pub stderr: Option<Rotation>,
+}
+
+impl Rotations {
+    pub fn are_any(&self) -> bool {
+        self.stdout.or(self.stderr).is_some()
+    }
+}
+
+/// See the module. Its sandbox may be full of links that lead elsewhere: none is followed.
+#[derive(Debug)]
+pub struct Log {
+    sandbox: OwnedFd,
+    name: &'static str,
+    owner: Option<Credentials>,
+    rotation: Option<Rotation>,
+    file: File,
+    size_bytes: u64,
+}
+
+impl Log {
+    /// Goes on with a file that is there.
+    pub fn open(
+        sandbox: &Path,
+        name: &'static str,
+        owner: Option<Credentials>,
+        rotation: Option<Rotation>,
+    ) -> Result<Self, String> {
+        let sandbox = file::open(sandbox)?;
+        let file = open(&sandbox, name, owner.as_ref(), OFlag::empty())?;
+        let size_bytes = file.metadata().map_or(0, |metadata| metadata.len());
+        Ok(Self { sandbox, name, owner, rotation, file, size_bytes })
+    }
+
+    /// Adds to it. What a full disk has no room for is lost: that is no reason to stop the program.
+    pub fn write(&mut self, data: &[u8]) {
+        let Some(rotation) = self.rotation else {
+            let _ = self.file.write_all(data);
+            return;
+        };
+        for piece in data.chunks(rotation.size_bytes as usize) {
+            if self.size_bytes + piece.len() as u64 > rotation.size_bytes {
+                self.rotate(rotation.kept);
+            }
+            let _ = self.file.write_all(piece);
+            self.size_bytes += piece.len() as u64;
+        }
+    }
+
+    fn rotate(&mut self, kept: u32) {
+        let older = |number: u32| format!("{}.{number}", self.name);
+        for number in (1..kept).rev() {
+            // not there yet, or put away by the task
+            let _ = renameat(&self.sandbox, &*older(number), &self.sandbox, &*older(number + 1));
+        }
+        let is_kept =
+            kept > 0 && renameat(&self.sandbox, self.name, &self.sandbox, &*older(1)).is_ok();
+        if !is_kept {
+            let _ = unlinkat(&self.sandbox, self.name, UnlinkatFlags::NoRemoveDir);
+        }
+        match open(&self.sandbox, self.name, self.owner.as_ref(), OFlag::O_EXCL) {
+            Ok(file) => self.file = file,
+            // Whatever the task has put there instead, this one grows no further.
+            Err(_) => drop(self.file.set_len(0)),
+        }
+        self.size_bytes = 0;
+    }
+}
+
+/// Both files of a sandbox, for a program that writes to them itself.
+pub(crate) fn open_both(sandbox: &Path, owner: Option<&Credentials>) -> Result<[File; 2], String> {
+    let sandbox = file::open(sandbox)?;
+    let open = |name| open(&sandbox, name, None, OFlag::empty());
+    let both = || Ok(open("stdout").and_then(|stdout| Ok([stdout, open("stderr")?])));
+    as_user_on_this_thread(owner, both).map_err(say("cannot open the sandbox's files"))?
+}
+
+/// Opens a file of a sandbox to add to it, as its owner may. No link is followed, and nobody who put something else in its
+/// place is waited for.
+fn open(
+    sandbox: &OwnedFd,
+    name: &str,
+    owner: Option<&Credentials>,
+    flags: OFlag,
+) -> Result<File, String> {
+    let flags = flags | OFlag::O_WRONLY | OFlag::O_APPEND | OFlag::O_CREAT | OFlag::O_NOFOLLOW;
+    let flags = flags | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+    let open = || Ok(openat(sandbox, name, flags, Mode::from_bits_truncate(0o644))?.into());
+    let file: io::Result<File> = as_user_on_this_thread(owner, open);
+    let file = file.map_err(say(&format!("cannot open the sandbox file {name}")))?;
+    match file.metadata() {
+        Ok(metadata) if metadata.is_file() => Ok(file),
+        _ => Err(format!("the sandbox's {name} is no file")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Writes these words to a log of ten bytes, and gives back what is in its files.
+    fn check(kept: u32, words: &[&str], expected: &[(&str, &str)]) {
+        let sandbox = tempfile::tempdir().expect("a temporary directory");
+        let path = sandbox.path().canonicalize().expect("a path");
+        let rotation = Some(Rotation { size_bytes: 10, kept });
+        let mut log = Log::open(&path, "stdout", None, rotation).expect("opened");
+        for word in words {
+            log.write(word.as_bytes());
+        }
+        let mut found: Vec<_> = fs::read_dir(&path)
+            .expect("a directory")
+            .map(|entry| entry.expect("an entry"))
+            .map(|entry| {
+                let content = fs::read_to_string(entry.path()).expect("text");
+                (entry.file_name().to_string_lossy().into_owned(), content)
+            })
+            .collect();
+        found.sort();
+        let found: Vec<_> = found.iter().map(|(name, text)| (&**name, &**text)).collect();
+        assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn the_oldest_goes() {
+        check(2, &["12345", "67890"], &[("stdout", "1234567890")]);
+        check(2, &["12345678", "abc"], &[("stdout", "abc"), ("stdout.1", "12345678")]);
+        let words = ["aaaaaaaaaa", "bbbbbbbbbb", "cccccccccc", "dddddddddd"];
+        let last = ("stdout", "dddddddddd");
+        check(2, &words, &[last, ("stdout.1", "cccccccccc"), ("stdout.2", "bbbbbbbbbb")]);
+        check(0, &words, &[last]);
+        check(1, &[&"e".repeat(25)], &[("stdout", "eeeee"), ("stdout.1", "eeeeeeeeee")]);
+    }
+
+    #[test]
+    fn what_a_task_puts_in_the_way_is_not_touched() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let path = work.path().canonicalize().expect("a path");
+        fs::write(path.join("victim"), "untouched").expect("written");
+        let sandbox = path.join("sandbox");
+        fs::create_dir(&sandbox).expect("made");
+        let rotation = Some(Rotation { size_bytes: 10, kept: 1 });
+        let mut log = Log::open(&sandbox, "stdout", None, rotation).expect("opened");
+        log.write(b"1234567890");
+        fs::rename(sandbox.join("stdout"), sandbox.join("mine")).expect("moved");
+        std::os::unix::fs::symlink("../victim", sandbox.join("stdout")).expect("a link");
+        log.write(b"abc");
+        assert!(sandbox.join("stdout.1").is_symlink());
+        assert_eq!(fs::read_to_string(sandbox.join("stdout")).expect("text"), "abc");
+        fs::remove_file(sandbox.join("stdout")).expect("removed");
+        fs::create_dir_all(sandbox.join("stdout/x")).expect("made");
+        fs::remove_file(sandbox.join("stdout.1")).expect("removed");
+        fs::write(sandbox.join("stdout.1"), "").expect("written");
+        for _ in 0..10 {
+            log.write(b"1234567890");
+            assert!(log.file.metadata().expect("metadata").len() <= 10);
+        }
+        assert_eq!(fs::read_to_string(path.join("victim")).expect("text"), "untouched");
+    }
+}

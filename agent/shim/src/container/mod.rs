@@ -1,0 +1,16 @@
+//! Sets up a container process from its spec: namespaces, mounts, standard streams and privileges.
+
+pub mod filesystem;
+pub mod image_root;
+mod init;
+pub(crate) mod join;
+pub mod log;
+pub mod mounts;
+pub mod namespaces;
+mod paths;
+pub(crate) mod process_tree;
+pub(crate) mod program;
+mod seal;
+pub mod seccomp;
+pub mod spec;
+pub(crate) mod streams;

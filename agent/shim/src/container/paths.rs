@@ -1,0 +1,30 @@
+//! Paths in a spec that need not be text, as `#[serde(with)]` wants them. Those that are text are written as such.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Written {
+    Text(String),
+    Bytes(Vec<u8>),
+}
+
+pub(crate) fn serialize<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
+    let write = |path: &PathBuf| {
+        let text = path.clone().into_os_string().into_string();
+        text.map_or_else(|other| Written::Bytes(other.into_vec()), Written::Text)
+    };
+    to.collect_seq(paths.iter().map(write))
+}
+
+pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
+    let read = |written| match written {
+        Written::Text(text) => PathBuf::from(text),
+        Written::Bytes(bytes) => OsString::from_vec(bytes).into(),
+    };
+    Ok(Vec::deserialize(from)?.into_iter().map(read).collect())
+}

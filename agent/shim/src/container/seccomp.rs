@@ -1,0 +1,49 @@
+//! Filters of system calls, as the agent hands them to a shim.
+
+use seccompiler::{BpfProgram, sock_filter};
+use serde::{Deserialize, Serialize};
+
+/// A program for the kernel, one number for each instruction.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Filter(Vec<u64>);
+
+impl Filter {
+    pub fn new(program: BpfProgram) -> Self {
+        let pack = |it: sock_filter| {
+            u64::from(it.code) << 48
+                | u64::from(it.jt) << 40
+                | u64::from(it.jf) << 32
+                | u64::from(it.k)
+        };
+        Self(program.into_iter().map(pack).collect())
+    }
+
+    /// Holds this process, and all that it will fork, to it. They gain no new privileges from here on.
+    pub fn apply(&self) -> Result<(), seccompiler::Error> {
+        seccompiler::apply_filter(&self.program())
+    }
+
+    fn program(&self) -> BpfProgram {
+        let unpack = |packed: &u64| sock_filter {
+            code: (packed >> 48) as u16,
+            jt: (packed >> 40) as u8,
+            jf: (packed >> 32) as u8,
+            k: *packed as u32,
+        };
+        self.0.iter().map(unpack).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn instructions_survive_the_way_to_the_shim() {
+        let program = vec![
+            sock_filter { code: 0xffff, jt: 1, jf: 2, k: 0xdead_beef },
+            sock_filter { code: 6, jt: 0xff, jf: 0, k: 0 },
+        ];
+        assert_eq!(Filter::new(program.clone()).program(), program);
+    }
+}

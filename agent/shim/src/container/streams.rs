@@ -1,0 +1,160 @@
+//! Where a program reads and writes if not in the files of its sandbox alone: a terminal or pipes of its shim's.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::unix::fs::fchown;
+use std::path::{Path, PathBuf};
+
+use agent_sys::file::proc_fd_path;
+use agent_sys::root::Root;
+use nix::fcntl::{AT_FDCWD, FcntlArg, OFlag, fcntl, openat};
+use nix::sys::stat::{Mode, fstat, makedev};
+use nix::unistd::{dup2_stderr, dup2_stdin, dup2_stdout, pipe2};
+use rustix::process::ioctl_tiocsctty;
+use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
+use rustix::termios::{Winsize, tcsetwinsize};
+
+use super::filesystem::FileSystem;
+use super::image_root::{make_terminals, own_null};
+use super::log;
+use super::program::say;
+use super::spec::{Spec, WindowSize};
+
+/// What the program gets.
+#[derive(Debug)]
+pub(crate) struct ChildStreams {
+    stdin: OwnedFd,
+    stdout: OwnedFd,
+    stderr: OwnedFd,
+    is_terminal: bool,
+    /// All terminals of a container that does not see the machine's, to be mounted there.
+    terminals: Option<OwnedFd>,
+}
+
+/// What its shim keeps.
+#[derive(Debug)]
+pub struct ShimStreams {
+    /// What is written here the program reads.
+    pub input: File,
+    pub output: File,
+    /// A terminal has one output for all.
+    pub error: Option<File>,
+    /// The program's end of its terminal: as long as somebody has it open, the terminal lives.
+    pub terminal: Option<OwnedFd>,
+}
+
+impl ChildStreams {
+    /// The terminals of its container, and the program's own among them.
+    pub(crate) fn terminal(&self) -> Option<(&OwnedFd, &OwnedFd)> {
+        Some((self.terminals.as_ref()?, &self.stdin))
+    }
+
+    /// All that is open here.
+    pub(crate) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
+        let streams = [&self.stdin, &self.stdout, &self.stderr].into_iter();
+        streams.chain(&self.terminals).map(AsRawFd::as_raw_fd)
+    }
+
+    /// Has the terminal, if it is one, be that of the session which this process leads.
+    pub(crate) fn take_terminal(&self) -> Result<(), String> {
+        if self.is_terminal {
+            ioctl_tiocsctty(&self.stdin).map_err(say("cannot take the terminal"))?;
+        }
+        Ok(())
+    }
+
+    /// Has this process read and write there, and the program that it becomes.
+    pub(crate) fn take(&self) -> Result<(), String> {
+        dup2_stdin(&self.stdin).map_err(say("cannot redirect stdin"))?;
+        dup2_stdout(&self.stdout).map_err(say("cannot redirect stdout"))?;
+        dup2_stderr(&self.stderr).map_err(say("cannot redirect stderr"))
+    }
+
+    /// The files of its sandbox, as the machine has it: in the container something else may be mounted in its place, with
+    /// links that lead anywhere.
+    pub(crate) fn to_files(spec: &Spec) -> Result<Self, String> {
+        let [stdout, stderr] = log::open_both(&spec.directory, spec.user.as_ref())?.map(Into::into);
+        Ok(Self { stdin: nothing(spec)?, stdout, stderr, is_terminal: false, terminals: None })
+    }
+}
+
+/// Opens a terminal of this size, or else pipes.
+pub(crate) fn open(
+    spec: &Spec,
+    size: Option<WindowSize>,
+) -> Result<(ChildStreams, ShimStreams), String> {
+    let (mut ends, kept) = match size {
+        Some(size) => open_terminal(spec, size).map_err(say("cannot open a terminal"))?,
+        None => open_pipes().map_err(say("cannot make pipes"))?,
+    };
+    if let Some(user) = &spec.user {
+        // so that it can open them by name, as /dev/stderr
+        for end in [&ends.stdin, &ends.stdout, &ends.stderr] {
+            fchown(end, Some(user.user), None).map_err(say("cannot give the streams away"))?;
+        }
+    }
+    if spec.streams.is_some_and(|streams| streams.has_no_input) {
+        // Scripts take a pipe for a sign that there is input.
+        ends.stdin = nothing(spec)?;
+    }
+    for file in [Some(&kept.input), Some(&kept.output), kept.error.as_ref()].into_iter().flatten() {
+        fcntl(file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(say("cannot set up streams"))?;
+    }
+    Ok((ends, kept))
+}
+
+/// The stream of who has none. Entrypoints change the owner of `/dev/stdin`: an image is not to reach the machine's by that.
+pub(crate) fn nothing(spec: &Spec) -> Result<OwnedFd, String> {
+    let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
+    // Where the agent may make no device, its containers may change none.
+    let own = is_image.then(own_null).and_then(Result::ok);
+    own.map_or_else(|| File::options().read(true).write(true).open("/dev/null").map(Into::into), Ok)
+        .map_err(say("cannot open /dev/null"))
+}
+
+fn open_pipes() -> io::Result<(ChildStreams, ShimStreams)> {
+    let ((stdin, input), (output, stdout)) = (pipe2(OFlag::O_CLOEXEC)?, pipe2(OFlag::O_CLOEXEC)?);
+    let (error, stderr) = pipe2(OFlag::O_CLOEXEC)?;
+    let ends = ChildStreams { stdin, stdout, stderr, is_terminal: false, terminals: None };
+    let (input, output) = (input.into(), output.into());
+    Ok((ends, ShimStreams { input, output, error: Some(error.into()), terminal: None }))
+}
+
+/// The terminal is one of those that its container sees, so that programs there find it by its name.
+fn open_terminal(spec: &Spec, size: WindowSize) -> io::Result<(ChildStreams, ShimStreams)> {
+    let has_own = spec.file_system.is_some() && spec.host.is_none();
+    let terminals = has_own.then(make_terminals).transpose()?;
+    let (root, name) = match (&terminals, spec.host) {
+        (Some(terminals), _) => (proc_fd_path(terminals), "ptmx"),
+        (None, Some(host)) => (format!("/proc/{}/root", host.pid).into(), "dev/ptmx"),
+        (None, None) => (PathBuf::from("/"), "dev/ptmx"),
+    };
+    let found = Root::open(&root)?.find(Path::new(name), OFlag::O_PATH)?;
+    // A volume may have another device there, and some act when they are opened.
+    let device = fstat(&found)?;
+    if device.st_rdev != makedev(5, 2) {
+        return Err(io::Error::other("the container's /dev/ptmx makes none"));
+    }
+    // Somebody in there could open the other end of one that he has mounted.
+    if device.st_uid != 0 {
+        return Err(io::Error::other("the container's terminals are of its own making"));
+    }
+    let flags = OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
+    let master = openat(AT_FDCWD, &proc_fd_path(&found), flags, Mode::empty())?;
+    unlockpt(&master)?;
+    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+    let stdin = ioctl_tiocgptpeer(&master, flags)?;
+    resize(&master, size)?;
+    let (stdout, stderr) = (stdin.try_clone()?, stdin.try_clone()?);
+    let terminal = Some(stdin.try_clone()?);
+    let ends = ChildStreams { stdin, stdout, stderr, is_terminal: true, terminals };
+    let (input, output) = (master.try_clone()?.into(), master.into());
+    Ok((ends, ShimStreams { input, output, error: None, terminal }))
+}
+
+/// Whoever is in the foreground of the terminal is told by SIGWINCH.
+pub(crate) fn resize(terminal: impl AsFd, size: WindowSize) -> io::Result<()> {
+    let (ws_row, ws_col) = (size.rows, size.columns);
+    Ok(tcsetwinsize(terminal, Winsize { ws_row, ws_col, ws_xpixel: 0, ws_ypixel: 0 })?)
+}

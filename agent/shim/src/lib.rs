@@ -1,0 +1,14 @@
+//! The shim: a small process per container that starts it, outlives the agent and records its exit status.
+
+pub mod allocator;
+pub mod cgroups;
+pub mod container;
+pub mod entry;
+pub mod exec_in_container;
+pub mod executable;
+pub mod fork_server;
+pub mod runtime_directory;
+mod supervisor;
+pub mod switchboard;
+#[cfg(test)]
+mod tests;

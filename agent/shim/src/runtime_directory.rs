@@ -1,0 +1,279 @@
+//! The files by which an agent and a shim talk: one directory per container,
+//! `<runtime_dir>/<container_id>`.
+//!
+//! | file | written by | holds |
+//! |---|---|---|
+//! | `spec` | agent | a [`Spec`]: what to run |
+//! | `control` | agent | a fifo of [`Order`](super::spec::Order)s, one line each |
+//! | `claim` | shim | the shim's [`Process`]; whoever is first to write to it runs the container |
+//! | | | from byte 128 the container's first [`Process`], and from 256 its [`Exit`], durable before anybody hears of it |
+//! | `started` | older shims | those two, from byte 0 and 128 |
+//! | `streams` | shim | a socket for [`Frame`](super::frame::Frame)s, if the container has [`Streams`](super::spec::Streams) |
+//! | `limitation` | agent | what the container has used too much of, if it is ended for that |
+//! | `exit` | shim | the [`Exit`] of a container that never ran |
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use agent_model::exit::{Exit, Limitation};
+use agent_model::launch::Process;
+use agent_sys::file::{Durability, write_file};
+use agent_sys::process::ProcessExt;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::container::spec::{Inode, MountedVolume, Spec};
+
+/// Who decides about a container.
+#[derive(Debug, Serialize, Deserialize)]
+struct Claim {
+    #[serde(flatten)]
+    process: Process,
+    /// It is an agent, and nothing of the container will ever run.
+    #[serde(default)]
+    gives_up: bool,
+}
+
+/// What a [`Claim`] takes of its file, and the first process after it.
+const RECORD_BYTES: usize = 128;
+
+/// Files of one container's runtime directory.
+#[derive(Debug, Clone)]
+pub struct RuntimeDirectory(pub PathBuf);
+
+impl RuntimeDirectory {
+    pub fn spec(&self) -> PathBuf {
+        self.0.join("spec")
+    }
+
+    pub fn control(&self) -> PathBuf {
+        self.0.join("control")
+    }
+
+    pub fn streams(&self) -> PathBuf {
+        self.0.join("streams")
+    }
+
+    /// Takes the right to decide about this container, for a shim that runs it or an agent that
+    /// gives it up. False when somebody else has it already.
+    pub fn claim(&self, claimant: &Process, gives_up: bool) -> io::Result<bool> {
+        let claim = record(&Claim { process: *claimant, gives_up })?;
+        let file = self.open_claim()?;
+        file.lock()?;
+        let found = file.metadata()?;
+        // An agent that has no room for its claim removes the directory instead.
+        let is_free = found.len() == 0 && found.nlink() > 0;
+        if is_free {
+            // Readers see all of it or nothing, as with `add`.
+            file.write_all_at(claim.as_bytes(), 0)?;
+        }
+        file.unlock().map(|()| is_free)
+    }
+
+    /// Opens the file for the claim, or makes it. Who has just made the directory can do that faster than a shim.
+    pub fn open_claim(&self) -> io::Result<File> {
+        OpenOptions::new().write(true).create(true).truncate(false).open(self.claim_file())
+    }
+
+    fn claim_file(&self) -> PathBuf {
+        self.0.join("claim")
+    }
+
+    pub fn has_claim(&self) -> bool {
+        self.read_claim().is_ok_and(|claim| claim.is_some())
+    }
+
+    /// The shim that runs the container, unless an agent has given it up.
+    pub fn claimant(&self) -> io::Result<Option<Process>> {
+        Ok(self.read_claim()?.filter(|claim| !claim.gives_up).map(|claim| claim.process))
+    }
+
+    /// The same as long as it lives, and can be told.
+    pub fn living_shim(&self) -> Option<Process> {
+        self.claimant().ok()?.filter(Process::is_alive)
+    }
+
+    fn read_claim(&self) -> io::Result<Option<Claim>> {
+        let claim = read_all(&self.claim_file())?.filter(|claim| !claim.is_empty());
+        claim.as_deref().map(first_record).transpose()
+    }
+
+    /// What its shim has written since it claimed the container: nothing, or its first process and perhaps its exit.
+    fn after_claim(&self) -> io::Result<Option<Vec<u8>>> {
+        match read_all(&self.claim_file())? {
+            Some(mut all) if all.len() > RECORD_BYTES => Ok(Some(all.split_off(RECORD_BYTES))),
+            _ => read_all(&self.0.join("started")),
+        }
+    }
+
+    /// Adds to the claim. Readers see all of it or nothing: a file is longer only once what was added to its page is there.
+    fn add(&self, records_before: usize, bytes: &[u8]) -> io::Result<File> {
+        let file = OpenOptions::new().write(true).open(self.claim_file())?;
+        file.write_all_at(bytes, (records_before * RECORD_BYTES) as u64).map(|()| file)
+    }
+
+    /// For the shim that has claimed the container.
+    pub fn record_started(&self, process: &Process) -> io::Result<()> {
+        self.add(1, record(process)?.as_bytes()).map(drop)
+    }
+
+    pub fn started(&self) -> io::Result<Option<Process>> {
+        self.after_claim()?.as_deref().map(first_record).transpose()
+    }
+
+    /// Writes why an agent ends the container: the next one may have to tell it.
+    pub fn record_limitation(&self, limitation: &Limitation) -> io::Result<()> {
+        replace(&self.0.join("limitation"), limitation, Durability::Volatile)
+    }
+
+    pub fn limitation(&self) -> io::Result<Option<Limitation>> {
+        read(&self.0.join("limitation"))
+    }
+
+    /// Writes how the container ended; on return it survives a power cut. What has run has its room on the disk from the
+    /// beginning: it may itself have filled all the rest.
+    pub fn record_exit(&self, exit: &Exit) -> io::Result<()> {
+        if self.claim_file().metadata().is_ok_and(|claim| claim.len() > RECORD_BYTES as u64) {
+            return self.add(2, &serde_json::to_vec(exit)?)?.sync_all();
+        }
+        replace(&self.0.join("exit"), exit, Durability::Durable)
+    }
+
+    pub fn exit(&self) -> io::Result<Option<Exit>> {
+        // Of one that never ran, or ran under an older shim.
+        if let Some(exit) = read(&self.0.join("exit"))? {
+            return Ok(Some(exit));
+        }
+        let started = self.after_claim()?.unwrap_or_default();
+        let exit = started.get(RECORD_BYTES..).filter(|exit| !exit.is_empty());
+        Ok(exit.map(serde_json::from_slice).transpose()?)
+    }
+
+    pub fn record_volumes(&self, volumes: &[(MountedVolume, Inode)]) -> io::Result<()> {
+        replace(&self.0.join("volumes"), &volumes, Durability::Volatile)
+    }
+
+    /// Those that the container has now; nothing while these are the ones that it started with.
+    pub fn volumes(&self) -> io::Result<Option<Vec<(MountedVolume, Inode)>>> {
+        read(&self.0.join("volumes"))
+    }
+
+    pub fn write_spec(&self, spec: &Spec) -> io::Result<()> {
+        replace(&self.spec(), spec, Durability::Volatile)
+    }
+
+    pub fn read_spec(&self) -> io::Result<Spec> {
+        read(&self.spec())?.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no spec file"))
+    }
+}
+
+/// JSON, and blanks up to where the next one begins.
+fn record(value: &impl Serialize) -> io::Result<String> {
+    Ok(format!("{:RECORD_BYTES$}", serde_json::to_string(value)?))
+}
+
+fn first_record<T: DeserializeOwned>(all: &[u8]) -> io::Result<T> {
+    Ok(serde_json::from_slice(all.get(..RECORD_BYTES).unwrap_or(all))?)
+}
+
+fn replace<T: Serialize>(path: &Path, value: &T, durability: Durability) -> io::Result<()> {
+    let draft = path.with_extension("draft");
+    write_file(&draft, &serde_json::to_vec(value)?, durability)?;
+    fs::rename(&draft, path)?;
+    match durability {
+        Durability::Volatile => Ok(()),
+        Durability::Durable => File::open(path.parent().unwrap_or(path))?.sync_all(),
+    }
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    Ok(read_all(path)?.as_deref().map(serde_json::from_slice).transpose()?)
+}
+
+fn read_all(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_model::exit::KillReason;
+
+    use super::*;
+
+    fn directory() -> (tempfile::TempDir, RuntimeDirectory) {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let directory = RuntimeDirectory(temporary.path().to_owned());
+        (temporary, directory)
+    }
+
+    #[test]
+    fn a_container_is_claimed_once() {
+        let (_temporary, directory) = directory();
+        let first = Process { pid: 10, start_time_ticks: 1 };
+        let second = Process { pid: 11, start_time_ticks: 2 };
+        assert!(directory.claim(&first, false).expect("claim"));
+        assert!(!directory.claim(&second, false).expect("claim"));
+        assert_eq!(directory.claimant().expect("read"), Some(first));
+    }
+
+    #[test]
+    fn of_many_who_claim_at_once_one_gets_it() {
+        for round in 0..200 {
+            let (_temporary, directory) = directory();
+            if round % 2 == 0 {
+                directory.open_claim().expect("made");
+            }
+            assert!(!directory.has_claim());
+            let (directory, gate) = (&directory, &std::sync::Barrier::new(4));
+            let claim = move |pid| {
+                let process = Process { pid, start_time_ticks: 1 };
+                gate.wait();
+                directory.claim(&process, false).expect("claim").then_some(process)
+            };
+            let winners: Vec<_> = std::thread::scope(|scope| {
+                let threads = [1, 2, 3, 4].map(|pid| scope.spawn(move || claim(pid)));
+                threads.into_iter().filter_map(|it| it.join().expect("no panic")).collect()
+            });
+            assert_eq!(winners, Vec::from_iter(directory.claimant().expect("read")));
+            assert_eq!(winners.len(), 1);
+        }
+    }
+
+    #[test]
+    fn an_exit_is_read_back() {
+        check_exit(|_| ());
+        let first = Process { pid: i32::MAX, start_time_ticks: u64::MAX };
+        let directory = check_exit(|directory| {
+            assert!(directory.claim(&first, false).expect("claim"));
+            assert_eq!(directory.started().expect("read"), None);
+            directory.record_started(&first).expect("write");
+        });
+        assert_eq!(directory.1.claimant().expect("read"), Some(first));
+        assert_eq!(directory.1.started().expect("read"), Some(first));
+        let is_there = directory.1.0.join("exit").exists();
+        assert!(!is_there, "a full disk may have no room for another file");
+    }
+
+    fn check_exit(start: impl FnOnce(&RuntimeDirectory)) -> (tempfile::TempDir, RuntimeDirectory) {
+        let (temporary, directory) = directory();
+        start(&directory);
+        assert_eq!(directory.exit().expect("read"), None);
+        let exit = Exit { status: Some(256), killed: Some(KillReason::Ordered), ..Exit::default() };
+        directory.record_exit(&exit).expect("write");
+        assert_eq!(directory.exit().expect("read"), Some(exit));
+        (temporary, directory)
+    }
+
+    #[test]
+    fn a_damaged_file_is_an_error_and_not_an_absence() {
+        let (temporary, directory) = directory();
+        fs::write(temporary.path().join("exit"), b"{\"status\":").expect("write");
+        assert!(directory.exit().is_err());
+    }
+}

@@ -1,0 +1,81 @@
+//! Containers outlive the agent that launched them. So a new one must read what an old one and its shims wrote, which is in
+//! `tests/golden/container` as it was once, and old shims must understand what a new one tells them.
+
+use std::path::PathBuf;
+
+use agent_model::exit::{Exit, KillReason};
+use agent_model::launch::Process;
+use serde_json::{Value, json};
+
+use crate::container::spec::{ShimCommand, WindowSize};
+use crate::runtime_directory::RuntimeDirectory;
+use crate::switchboard::frame::Frame;
+
+fn directory() -> RuntimeDirectory {
+    RuntimeDirectory(PathBuf::from("../tests/golden/container"))
+}
+
+/// Whether all that was said is still said.
+fn keeps(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => {
+            old.iter().all(|(name, old)| new.get(name).is_some_and(|new| keeps(old, new)))
+        }
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| keeps(old, new))
+        }
+        _ => old == new,
+    }
+}
+
+#[test]
+fn nothing_is_lost_of_an_old_spec() {
+    let written = std::fs::read(directory().spec()).expect("a golden spec");
+    let written: Value = serde_json::from_slice(&written).expect("JSON");
+    let read = directory().read_spec().expect("read");
+    let read = serde_json::to_value(read).expect("JSON");
+    assert!(keeps(&written, &read), "{written:#}\nis read as\n{read:#}");
+}
+
+#[test]
+fn what_old_shims_wrote_is_read() {
+    let process = |pid, start_time_ticks| Some(Process { pid, start_time_ticks });
+    assert_eq!(directory().claimant().expect("read"), process(8, 9));
+    assert_eq!(directory().started().expect("read"), process(10, 11));
+    let (killed, failure) = (Some(KillReason::MaxCompletionTime), Some("f".to_owned()));
+    let exit = Exit { status: Some(256), killed, failure, limitation: None };
+    assert_eq!(directory().exit().expect("read"), Some(exit));
+    for (text, killed) in [("Ordered", KillReason::Ordered), ("Reboot", KillReason::Reboot)] {
+        assert_eq!(serde_json::from_value::<KillReason>(json!(text)).expect("read"), killed);
+    }
+}
+
+#[test]
+fn what_newer_ones_wrote_into_fewer_files_is_read_too() {
+    for name in ["container-in-two-files", "container-in-one-file"] {
+        let newer = RuntimeDirectory(directory().0.with_file_name(name));
+        assert_eq!(newer.claimant().expect("read"), directory().claimant().expect("read"));
+        assert_eq!(newer.started().expect("read"), directory().started().expect("read"));
+        assert_eq!(newer.exit().expect("read"), directory().exit().expect("read"));
+    }
+}
+
+#[test]
+fn old_shims_are_told_what_they_know() {
+    let told = [ShimCommand::Kill { grace_ms: 5 }, ShimCommand::Signal { number: 15 }];
+    let known = json!([{ "Kill": { "grace_ms": 5 } }, { "Signal": { "number": 15 } }]);
+    assert_eq!(serde_json::to_value(told).expect("JSON"), known);
+    let size = WindowSize { rows: 24, columns: 80 };
+    let frames = [
+        (Frame::Input("a".into()), &b"\0\x01\0\0\0a"[..]),
+        (Frame::Output("a".into()), b"\x01\x01\0\0\0a"),
+        (Frame::Error("a".into()), b"\x02\x01\0\0\0a"),
+        (Frame::Resize(size), b"\x03\x04\0\0\0\x18\0\x50\0"),
+        (Frame::Watch, b"\x04\0\0\0\0"),
+    ];
+    for (frame, known) in frames {
+        let mut bytes = bytes::BytesMut::new();
+        frame.encode(&mut bytes);
+        assert_eq!(bytes, known, "{frame:?}");
+    }
+}

@@ -1,0 +1,71 @@
+//! Whether a directory may be an agent's: an empty one, or that of an agent before. What else lies in
+//! it would be shown, filled and cleared away with what is the agent's.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use agent_model::layout::{CHECKPOINT, TOP_LEVEL_ENTRIES};
+use agent_model::sandbox_layout::STANDALONE;
+
+use super::RunError;
+
+/// What file systems keep in a directory that is empty otherwise.
+const IGNORED: &str = "lost+found";
+
+/// Refuses a directory without a checkpoint that holds anything else than what an agent keeps in it.
+pub(crate) fn check_own(dir: &Path) -> Result<(), RunError> {
+    let failed = |source| RunError::Directory { path: dir.to_owned(), source };
+    // No container could start: the way to its sandbox must have no link in it.
+    if let Some(path) =
+        ["slaves", STANDALONE].map(|it| dir.join(it)).into_iter().find(|it| it.is_symlink())
+    {
+        let source = io::Error::other("it is a link, and has to be a directory or a mount");
+        return Err(RunError::Directory { path, source });
+    }
+    if dir.join(CHECKPOINT).exists() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(dir).map_err(failed)? {
+        let name = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();
+        if name != IGNORED && !TOP_LEVEL_ENTRIES.contains(&name.as_str()) {
+            return Err(RunError::Foreign { path: dir.to_owned(), name });
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(names: &[&str], expected: Option<&str>) {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        for name in names {
+            fs::create_dir(dir.path().join(name)).expect("made");
+        }
+        let refused = check_own(dir.path()).err().map(|error| error.to_string());
+        let expected = expected.map(|name| {
+            let dir = dir.path().display();
+            format!("{dir} is not empty and holds no agent: there is {name} in it")
+        });
+        assert_eq!(refused, expected, "{names:?}");
+    }
+
+    #[test]
+    fn sandboxes_are_behind_no_link() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        std::os::unix::fs::symlink("/tmp", dir.path().join("slaves")).expect("a link");
+        assert!(check_own(dir.path()).expect_err("refused").to_string().ends_with("/slaves"));
+    }
+
+    #[test]
+    fn only_an_agent_is_found_in_its_directory() {
+        check(&[], None);
+        check(&["lost+found"], None);
+        check(&["meta", "run", "slaves", "volumes"], None);
+        check(&["identity"], Some("identity"));
+        check(&["meta", "diary"], Some("diary"));
+        check(&["meta", CHECKPOINT, "diary"], None);
+    }
+}

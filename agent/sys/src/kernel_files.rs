@@ -1,0 +1,26 @@
+//! Files in which the kernel tells something, or is told: those of processes and cgroups. Each launch has dozens of them, so
+//! they are spared what [`std::fs`] does for files on a disk.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+/// Room for what most of them hold.
+const USUAL_BYTES: usize = 1024;
+
+/// All of a file. It is not asked for its size, which it does not know.
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    let mut text = Vec::with_capacity(USUAL_BYTES);
+    File::open(path)?.take(u64::MAX).read_to_end(&mut text)?;
+    // Processes choose their names themselves.
+    Ok(String::from_utf8(text).unwrap_or_else(|it| String::from_utf8_lossy(it.as_bytes()).into()))
+}
+
+/// Opens a file to tell the kernel something. It is not emptied first, for which all who use cgroups would have to wait.
+pub fn open_to_write(path: impl AsRef<Path>) -> io::Result<File> {
+    OpenOptions::new().write(true).open(path)
+}
+
+pub fn write(path: impl AsRef<Path>, text: &str) -> io::Result<()> {
+    open_to_write(path)?.write_all(text.as_bytes())
+}

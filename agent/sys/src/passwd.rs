@@ -1,0 +1,117 @@
+//! The user that an image wants its programs to run as, looked up in the image's own files.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::fcntl::OFlag;
+
+use crate::impersonate::Credentials;
+use crate::root::Root;
+
+/// Longest list of users or groups that is read.
+const LIST_LIMIT_BYTES: u64 = 4 << 20;
+
+/// Finds `<user>[:<group>]`, each a name or a number. Without a group it has its own, and those that it is a member of.
+///
+/// Errors say in words what is missing.
+pub fn look_up(wanted: &str, root: &Root) -> Result<Credentials, String> {
+    let (user, group) = wanted.split_once(':').unwrap_or((wanted, ""));
+    // What is left out is root, and the user's own.
+    let (user, group) = (
+        Some(user).filter(|it| !it.is_empty()).unwrap_or("0"),
+        Some(group).filter(|it| !it.is_empty()),
+    );
+    let read = |path| read(path, root).map_err(|error| format!("cannot read {path}: {error}"));
+    let users = read("/etc/passwd")?;
+    let entry = lines(&users).find(|entry| entry.first() == Some(&user));
+    let entry = entry.or_else(|| lines(&users).find(|entry| entry.get(2) == Some(&user)));
+    let number = |entry: &[&str], index: usize| entry.get(index)?.parse::<u32>().ok();
+    let missing = |what: &str| format!("the image knows no {what}");
+    let id = match &entry {
+        Some(entry) => number(entry, 2),
+        None => user.parse().ok(),
+    };
+    let id = id.ok_or_else(|| missing(&format!("user '{user}'")))?;
+    let groups = read("/etc/group")?;
+    if let Some(group) = group {
+        let entry = lines(&groups).find(|entry| entry.first() == Some(&group));
+        let group_id = entry.map_or(group.parse().ok(), |entry| number(&entry, 2));
+        let group = group_id.ok_or_else(|| missing(&format!("group '{group}'")))?;
+        return Ok(Credentials { user: id, group, groups: vec![group] });
+    }
+    let own = entry.as_ref().and_then(|entry| number(entry, 3)).unwrap_or(0);
+    let name = entry.as_ref().and_then(|entry| entry.first().copied());
+    let is_member = |entry: &Vec<&str>| {
+        entry.get(3).is_some_and(|members| members.split(',').any(|it| Some(it) == name))
+    };
+    let others = lines(&groups).filter(is_member).filter_map(|entry| number(&entry, 2));
+    let groups = std::iter::once(own).chain(others.filter(|group| *group != own)).collect();
+    Ok(Credentials { user: id, group: own, groups })
+}
+
+/// The home directory of a user, by number; `/` if the image does not say, as with Docker.
+pub fn home(user: u32, root: &Root) -> String {
+    let (users, user) = (read("/etc/passwd", root).unwrap_or_default(), user.to_string());
+    let entry = lines(&users).find(|entry| entry.get(2) == Some(&&*user));
+    let home = entry.and_then(|entry| entry.get(5).copied());
+    home.filter(|home| home.starts_with('/') && !home.contains('\0')).unwrap_or("/").to_owned()
+}
+
+fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    text.lines().map(|line| line.split(':').collect())
+}
+
+/// A file of the image; nothing if there is none.
+fn read(path: &str, root: &Root) -> io::Result<String> {
+    let file = match root.find(Path::new(path), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
+        Ok(file) => File::from(file),
+        Err(Errno::ENOENT | Errno::ENOTDIR) => return Ok(String::new()),
+        Err(error) => return Err(error.into()),
+    };
+    let mut text = Vec::new();
+    if file.metadata()?.is_file() {
+        file.take(LIST_LIMIT_BYTES).read_to_end(&mut text)?;
+    }
+    // Some have comments that are no UTF-8.
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn users_are_those_of_the_image() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        for directory in ["etc", "store"] {
+            fs::create_dir(work.path().join(directory)).expect("made");
+        }
+        let write = |name: &str, text: &[u8]| fs::write(work.path().join(name), text);
+        write("etc/group", b"app:x:11:\nextra:x:20:other,app\nnone:x:21:other\n").expect("written");
+        let users = b"root:x:0:0:\xe9:/:/bin/sh\napp:x:10:11::/home/app:/bin/sh\n";
+        write("store/passwd", users).expect("written");
+        // as in images that Nix has built
+        symlink("/store/passwd", work.path().join("etc/passwd")).expect("a link");
+        let root = Root::open(work.path()).expect("opened");
+        let check = |wanted: &str, expected: Option<(u32, u32, &[u32])>| {
+            let found = look_up(wanted, &root).ok();
+            let found = found.as_ref().map(|it| (it.user, it.group, &it.groups[..]));
+            assert_eq!(found, expected, "{wanted}");
+        };
+        assert_eq!([10, 77].map(|user| home(user, &root)), ["/home/app", "/"]);
+        check("app", Some((10, 11, &[11, 20])));
+        check("10", Some((10, 11, &[11, 20])));
+        check("app:extra", Some((10, 20, &[20])));
+        check("77", Some((77, 0, &[0])));
+        check("77:78", Some((77, 78, &[78])));
+        check("moon", None);
+        check("app:moon", None);
+        check("app:", Some((10, 11, &[11, 20])));
+        check(":78", Some((0, 78, &[78])));
+    }
+}
