@@ -1,16 +1,14 @@
-//! Runs containers and tells the truth about them.
+//! The agent daemon: runs containers and reports their status to the master.
 //!
 //! ```text
-//!   leader ◀──── session ────▶ ┌───────────────┐ ◀──── http ◀──── executors, operators
-//!                              │  turns: the   │
-//!   disk ◀── checkpoint ◀───── │  one loop     │ ────▶ effects ────▶ containerizer ──▶ shims
-//!                              └───────────────┘
+//!   leader ◀──── session ────▶ ┌────────────┐ ◀──── http ◀──── executors, operators
+//!                              │ event loop │
+//!   disk ◀── checkpoint ◀───── └────────────┘ ────▶ effects ────▶ containerizer ──▶ shims
 //! ```
 //!
-//! What comes in is decided into events, which are folded into the agent's state and written to its
-//! checkpoint, and effects, which are carried out once the events are on disk. Each container runs
-//! under a shim, a process of its own that outlives the agent: an agent can be killed at any
-//! moment, and the next one with the same work directory takes up where it was.
+//! The state machine in `agent_core` turns inputs into events, which are checkpointed, and effects, which are executed
+//! once the events are durable. Each container runs under a shim that outlives the agent, so the agent can be killed at
+//! any time and recover from its work directory. See `docs/agent-internals.md`.
 
 mod checkpoint;
 mod compat;

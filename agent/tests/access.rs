@@ -1,4 +1,4 @@
-//! Who may ask an agent for what: credentials, access control lists and tokens of executors, on a real agent process.
+//! Tests of authentication, ACLs and executor tokens.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -213,7 +213,7 @@ async fn an_executor_has_the_containers_in_its_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_executor_runs_as_another_user_has_neither_its_token_nor_its_variables() {
     if !nix::unistd::geteuid().is_root() {
-        return support::skip("it needs root");
+        return support::skip("requires root");
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     fs::set_permissions(work.path(), Permissions::from_mode(0o755)).expect("for all");

@@ -1,5 +1,5 @@
-//! Tasks that try to get at their neighbours and past their limits, on a real agent process and the real kernel. They need
-//! root and Debian's busybox-static, and one of them perl; they say so where they are skipped.
+//! Tests that tasks cannot reach other containers or exceed their limits. Requires root, busybox-static and, for one
+//! test, perl.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,5 +1,5 @@
-//! Checks that get no answer, and those of a container with a network of its own. The latter need root, and Debian's
-//! busybox-static and containernetworking-plugins; they say so where they are skipped.
+//! Tests of check timeouts and of checks in container networks. The latter require root, busybox-static and
+//! containernetworking-plugins.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -96,7 +96,7 @@ async fn no_check_comes_before_its_delay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_may_come_by_ipv6() {
-    let Ok(listener) = TcpListener::bind("[::1]:0") else { return skip("it needs IPv6") };
+    let Ok(listener) = TcpListener::bind("[::1]:0") else { return skip("requires IPv6") };
     let tcp = json!({ "protocol": "IPv6" });
     let check = json!({ "delay_seconds": 0, "grace_period_seconds": 0, "tcp": tcp });
     until_healthy(&listener, check).await;

@@ -1,4 +1,4 @@
-//! Command tasks on a real agent process, with a master that is none.
+//! Tests of command tasks.
 
 use std::time::{Duration, Instant};
 
@@ -111,7 +111,7 @@ async fn a_missing_uri_or_user_fails_the_launch() {
     }
     let is_root = nix::unistd::geteuid().is_root();
     if !is_root {
-        support::skip("in part, since only root switches users");
+        support::skip("the user check requires root");
     }
     let tasks = [
         (no_file, "/no/such/file", true, vec![TaskFailed]),
@@ -265,7 +265,7 @@ async fn a_task_killed_while_its_uri_hangs_never_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_run_as_their_user() {
     if !nix::unistd::geteuid().is_root() {
-        support::skip("only root switches users");
+        support::skip("requires root");
         return;
     }
     for (flag, script) in [

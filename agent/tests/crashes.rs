@@ -1,8 +1,6 @@
-//! Agents that are killed at random moments, again and again, while containers of all kinds come and go: nothing is lost,
-//! run twice or left over.
+//! Kills the agent repeatedly at random times and verifies that no container is lost, run twice or leaked.
 //!
-//! `MESOLITH_SEED=1 MESOLITH_KILLS=500 cargo test -p agent crashes::` repeats what a failed run has printed, or goes
-//! on for longer.
+//! `MESOLITH_SEED=1 MESOLITH_KILLS=500 cargo test -p agent crashes::` reproduces a failed seed or runs for longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpStream;

@@ -1,5 +1,4 @@
-//! Disks: what comes from others and would fill them, so that the agent would end and no task could write. On a real agent
-//! process and small disks in memory. They need root, and say so where they are skipped.
+//! Tests that downloads and images cannot fill the disk. Requires root.
 
 use std::fs::{self, File, Permissions};
 use std::io::{Read, Write};
@@ -43,7 +42,7 @@ async fn what_is_fetched_never_fills_the_disk() {
     for (id, uri) in [("large", large), ("wide", wide), ("deep", deep)] {
         master.launch(fetching(id, uri)).await;
         let status = master.wait_state(id, TaskFailed).await;
-        assert!(status.message().contains("hardly any room is left"), "{}", status.message());
+        assert!(status.message().contains("not enough free disk space"), "{}", status.message());
         assert_eq!(files(&sandbox(&work, id)), ["stderr", "stdout"]);
         let next = format!("after {id}");
         master.launch(fetching(&next, "/etc/hostname")).await;
@@ -53,7 +52,11 @@ async fn what_is_fetched_never_fills_the_disk() {
     let secret = sandbox(&work, "after deep").join("hostname");
     master.launch(fetching("thief", secret)).await;
     let status = master.wait_state("thief", TaskFailed).await;
-    assert!(status.message().contains("it belongs to the agent"), "{}", status.message());
+    assert!(
+        status.message().contains("the file is in a private directory of the agent"),
+        "{}",
+        status.message()
+    );
     // Tasks may take all files that the disk can hold: then sandboxes go soon.
     let age = || {
         let age = get(agent.port, "/metrics/snapshot").json();
@@ -94,7 +97,7 @@ fn pack(file: &Path, names: impl Iterator<Item = String>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_that_has_no_room_takes_none() {
-    if !can_make_namespaces() || !Path::new(BUSYBOX).exists() {
+    if !can_make_namespaces() || !crate::support::busybox::can_be_had(&[BUSYBOX]) {
         return;
     }
     let disk = Disk::mount("size=40m");
@@ -109,7 +112,7 @@ async fn an_image_that_has_no_room_takes_none() {
     fs::write(disk.0.path().join("filler"), filler).expect("written");
     master.launch(in_container(task("image", "true"), &image("tiny:1"))).await;
     let status = master.wait_state("image", TaskFailed).await;
-    assert!(status.message().contains("hardly any room is left"), "{}", status.message());
+    assert!(status.message().contains("not enough free disk space"), "{}", status.message());
     assert!(files(&work.join("images/partial")).is_empty());
     assert!(files(&work.join("images/layers")).is_empty());
     // The checkpoint takes its room by the megabyte, and may have taken the one that was to spare.
@@ -191,7 +194,7 @@ async fn hadoops_client_brings_what_the_agent_does_not_know() {
         let _ = fs::remove_file(&file);
     }
     let seconds = 1_000_000 + std::process::id();
-    for (id, why) in [("missing", "No such file"), ("fills", "hardly any room is left")] {
+    for (id, why) in [("missing", "No such file"), ("fills", "not enough free disk space")] {
         master.launch(fetching(id, &home.path().join(format!("{id}.{seconds}")))).await;
         let status = master.wait_state(id, TaskFailed).await;
         assert!(status.message().contains(why), "{}", status.message());
@@ -215,7 +218,7 @@ async fn a_client_that_brings_nothing_is_ended() {
     let (master, _agent) = connected(work.path(), &[&given, "--fetcher_stall_timeout=1secs"]).await;
     master.launch(fetching("t", format!("hdfs://name/hangs.{seconds}"))).await;
     let status = master.wait_state("t", TaskFailed).await;
-    assert!(status.message().contains("less than a byte a second"), "{}", status.message());
+    assert!(status.message().contains("less than one byte per second"), "{}", status.message());
     poll("the end of all that it started", || asleep(seconds).is_empty().then_some(()));
 }
 

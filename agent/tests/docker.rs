@@ -1,4 +1,4 @@
-//! What those who come from Docker count on. They need root and Debian's busybox-static, and say so where they are skipped.
+//! Tests of Docker compatibility. Requires root and busybox-static.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! Calls that an executor may not make, and callers that are no executor.
+//! Tests of invalid and unauthorized executor calls.
 
 use protocol::v1::TaskState::TaskRunning;
 use serde_json::json;
@@ -75,7 +75,7 @@ async fn who_cannot_prove_it_is_no_executor() {
         assert_eq!(answer.status, 401, "{}", answer.text());
         assert!(answer.headers["www-authenticate"].starts_with("Bearer realm="));
     }
-    assert_eq!(ask(Some(&token), "other").text(), "The token is another executor's");
+    assert_eq!(ask(Some(&token), "other").text(), "The token belongs to another executor");
     assert_eq!(ask(Some(&token), "e").text(), "Executor is not subscribed", "it is let in");
 }
 

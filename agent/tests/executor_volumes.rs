@@ -1,5 +1,5 @@
-//! Persistent volumes that come to a custom executor with its tasks, and go with them. The test speaks for the executor, and
-//! looks at what it finds by sessions in its container.
+//! Tests of persistent volumes attached to a running custom executor. The test acts as the executor and inspects its
+//! container through sessions.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -173,7 +173,7 @@ async fn no_place_for_a_volume_is_made_on_the_machine() {
     );
     assert_eq!(executor.run(&script), "ok\n");
     let said = refusal(&executor.master, executor.task("t", volume("v", "data", "RW"))).await;
-    assert!(said.contains("nothing can be made in"), "{said}");
+    assert!(said.contains("cannot create a mount point in"), "{said}");
     assert_eq!(fs::read_dir(&victim).expect("listed").count(), 0);
 }
 
@@ -186,11 +186,11 @@ async fn a_volume_that_cannot_come_fails_its_task_alone() {
     let outside = tempfile::tempdir().expect("a temporary directory");
     executor.run(&format!("mkdir -p taken/x empty; ln -s {} out", outside.path().display()));
     for (id, volume, why) in [
-        ("taken", volume("v", "taken", "RW"), "has something else in its place"),
+        ("taken", volume("v", "taken", "RW"), "has a path that is already in use"),
         ("out", volume("v", "out/data", "RW"), "cannot use the persistent volume v"),
-        ("up", volume("v", "../data", "RW"), "not a path inside the sandbox"),
-        ("absolute", volume("v", "/mnt", "RW"), "only relative paths"),
-        ("mode", volume("first", "other", "RO"), "with another mode"),
+        ("up", volume("v", "../data", "RW"), "not inside the sandbox"),
+        ("absolute", volume("v", "/mnt", "RW"), "must be relative"),
+        ("mode", volume("first", "other", "RO"), "with a different mode"),
     ] {
         let said = refusal(&executor.master, executor.task(id, volume)).await;
         assert!(said.contains(why), "{id}: {said}");

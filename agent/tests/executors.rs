@@ -1,4 +1,4 @@
-//! Custom executors: the container is a real process, and the test speaks for it.
+//! Tests of custom executors. The container is real, and the test makes the executor's calls.
 
 use std::process::Command;
 

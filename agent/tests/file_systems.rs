@@ -1,5 +1,4 @@
-//! Tasks that look for what is not theirs, on a real agent process and the real kernel. They need root, and say so
-//! where they are skipped.
+//! Tests of filesystem isolation. Requires root.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -81,9 +80,10 @@ async fn directories_of_the_machine_are_as_open_as_was_said() {
     assert_eq!(output(work.path(), "reads"), "hello\nhello\nnew\n", "{}", status.message());
     assert!(host.path().join("new").exists() && !Path::new("/mnt/new").exists());
     let runs = work.path().join("slaves");
-    for (path, why) in
-        [(runs.as_path(), "belongs to the agent"), (Path::new("/no/such"), "does not exist")]
-    {
+    for (path, why) in [
+        (runs.as_path(), "is in a private directory of the agent"),
+        (Path::new("/no/such"), "does not exist"),
+    ] {
         let id = why.replace(' ', "-");
         let container = json!({ "volumes": [host_path(path, "x", "RW")] });
         master.launch(in_container(task(&id, "true"), &container)).await;
@@ -94,7 +94,7 @@ async fn directories_of_the_machine_are_as_open_as_was_said() {
     let over_all = json!({ "volumes": [host_path(Path::new("/usr"), "/usr/..", "RO")] });
     let why =
         support::outcome::refusal(&master, in_container(task("all", "true"), &over_all)).await;
-    assert!(why.contains("no volume can be at '/'"), "{why}");
+    assert!(why.contains("cannot mount a volume at '/'"), "{why}");
 }
 
 /// The same for both: what either mounts in there the other finds, too.
@@ -147,7 +147,10 @@ async fn what_is_mounted_in_a_shared_directory_is_there_for_both() {
     let nested = json!({ "volumes": [host_path(host.path(), "both/own", "RW"), volume] });
     master.launch(in_container(task("nested", "true"), &nested)).await;
     let status = master.wait_state("nested", TaskFailed).await;
-    assert!(status.message().contains("the volume 'both/own' is to be in it"), "{status:?}");
+    assert!(
+        status.message().contains("volume 'both/own' would be mounted inside it"),
+        "{status:?}"
+    );
     let script = "mkdir both/theirs && mount -t tmpfs none both/theirs && touch both/theirs/file; \
                   while [ ! -e both/ours/file ]; do sleep 0.01; done";
     master.launch(in_container(task("shares", script), &container)).await;
@@ -192,7 +195,7 @@ async fn nothing_of_a_container_comes_out_by_its_volumes() {
     let twice = ["/bin/sh", "/bin/busybox"].map(|inside| shared_path(&file, inside));
     master.launch(in_container(task("twice", "true"), &having(json!(twice)))).await;
     let status = master.wait_state("twice", TaskFailed).await;
-    assert!(status.message().contains("have the same place"), "{status:?}");
+    assert!(status.message().contains("have the same mount point"), "{status:?}");
     // its output goes to its sandbox, whatever it finds there
     let (mesos, secret) = (host.path().join("mnt/mesos"), host.path().join("secret"));
     std::fs::create_dir_all(&mesos).expect("made");
@@ -244,7 +247,7 @@ async fn volumes_show_no_processes_but_the_containers_own() {
         let container = json!({ "volumes": [volume] });
         master.launch(in_container(task(&number.to_string(), "true"), &container)).await;
         let status = master.wait_state(&number.to_string(), TaskFailed).await;
-        assert!(status.message().contains("the machine's processes"), "{}", status.message());
+        assert!(status.message().contains("host processes"), "{}", status.message());
     }
 }
 

@@ -1,5 +1,4 @@
-//! The agent's own disk is full, or its checkpoint is. On a real agent process and small disks in memory. They need root, and
-//! say so where they are skipped.
+//! Tests of a full disk and a full checkpoint. Requires root.
 
 use std::fs;
 
@@ -84,8 +83,9 @@ async fn no_task_takes_the_room_of_the_checkpoint() {
                 statuses.find(|status| status.state().is_terminal())
             };
             let status = master.wait_for(&format!("end of {id}"), end).await;
-            refused +=
-                usize::from(status.message() == "The agent's disk has no room to remember it");
+            refused += usize::from(
+                status.message() == "The agent has no disk space to checkpoint the task",
+            );
         }
     }
     assert!(refused > 0);
@@ -191,7 +191,7 @@ async fn a_framework_that_acknowledges_nothing_leaves_room_for_others() {
         master.wait_for("an update", |heard| heard.states(&id).pop()).await;
     }
     let status = master.wait_state("199", TaskDropped).await;
-    assert!(status.message().contains("as much for this framework"), "{}", status.message());
+    assert!(status.message().contains("used up its share"), "{}", status.message());
     master.acknowledge(true);
     let launch = Launch {
         index: master.next_index(),

@@ -1,5 +1,4 @@
-//! Tasks that use GPUs: other devices under their names, on a real agent process and real cgroups. They need root, and say so
-//! where they are skipped.
+//! Tests of GPU isolation, with other devices standing in for GPUs. Requires root.
 
 use std::path::Path;
 use std::time::Duration;
@@ -83,7 +82,7 @@ async fn who_asks_for_gpus_has_them_alone() {
     assert_eq!(first.len(), 1, "{first:?}");
     agent.restart();
     master.wait_connected(2).await;
-    if Path::new(BUSYBOX).exists() {
+    if crate::support::busybox::can_be_had(&[BUSYBOX]) {
         save(&images.path().join("tiny:1.tar"), |_| ());
         let other = with_gpus(task("other", LOOK), 1.0);
         master.launch(in_container(other, &image("tiny:1"))).await;
@@ -93,7 +92,7 @@ async fn who_asks_for_gpus_has_them_alone() {
     }
     master.launch(with_gpus(task("many", LOOK), 2.0)).await;
     let status = master.wait_state("many", TaskFailed).await;
-    assert!(status.message().contains("2 more GPUs are wanted, and 1 are free"), "{status:?}");
+    assert!(status.message().contains("2 more GPUs are required, but 1 are free"), "{status:?}");
     master.kill("one", Some(Duration::ZERO)).await;
     master.wait_state("one", TaskKilled).await;
     master.launch(with_gpus(task("both", LOOK), 2.0)).await;

@@ -1,4 +1,4 @@
-//! Task groups on a real agent process, with a master that is none.
+//! Tests of task groups.
 
 use std::path::{Path, PathBuf};
 

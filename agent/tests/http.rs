@@ -1,5 +1,5 @@
-//! The agent's HTTP port beside exchanges recorded from a real Mesos agent: the same statuses,
-//! content types and shapes. `tests/golden/*.jsonl` hold one exchange a line.
+//! Compares HTTP statuses, content types and response shapes with exchanges recorded from a Mesos agent in
+//! `tests/golden/*.jsonl`.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
-//! What the name of an image means, and for how long the agent keeps that. The tests need root and busybox-static, and
-//! one of them skopeo.
+//! Tests of image reference resolution and caching. Requires root, busybox-static and, for one test, skopeo.
 
 use std::path::Path;
 
@@ -93,7 +92,7 @@ async fn a_tag_that_has_changed_is_seen_by_who_asks_again() {
     }
     std::fs::remove_file(archive).expect("removed");
     let why = refusal(&master, of_image("gone", &fresh)).await;
-    assert!(why.contains("there is no tiny:1.tar"), "the old one will not do: {why}");
+    assert!(why.contains("cannot find tiny:1.tar"), "the old one will not do: {why}");
     assert_eq!(said(&master, work.path(), of_image("stays", &cached)).await, "three\n");
 }
 
@@ -134,7 +133,7 @@ async fn images_that_nobody_needs_go_when_the_disk_is_short() {
     agent.restart();
     poll("the end of an image", || (layers() < 5).then_some(()));
     let why = refusal(&master, reads("idle-again", "idle")).await;
-    assert!(why.contains("there is no idle:latest.tar"), "{why}");
+    assert!(why.contains("cannot find idle:latest.tar"), "{why}");
     assert_eq!(layers(), 4, "a container needs the others");
     std::fs::write(sandbox(work.path(), "used").join("go"), "").expect("written");
     assert_eq!(end(&master, "used").await.state(), TaskFinished);

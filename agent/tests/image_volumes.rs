@@ -1,5 +1,4 @@
-//! Volumes of containers with an image, which root mounts where their users say. They need root and Debian's busybox-static,
-//! and say so where they are skipped.
+//! Tests of volumes in containers with an image. Requires root and busybox-static.
 
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use serde_json::{Value, json};
@@ -104,7 +103,7 @@ async fn an_image_chooses_no_directory_to_be_made_on_the_machine() {
     task.command.as_mut().expect("a command").user = Some("nobody".to_owned());
     place.master.launch(task).await;
     let status = place.master.wait_state("t", TaskFailed).await;
-    assert!(status.message().contains("cannot make /dev/made"), "{status:?}");
+    assert!(status.message().contains("cannot create /dev/made"), "{status:?}");
     assert!(!machine.path().join("made").exists());
 }
 

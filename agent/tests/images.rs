@@ -1,4 +1,4 @@
-//! Tasks in images, made from busybox. They need root and Debian's busybox-static, and say so where they are skipped.
+//! Tests of tasks with container images. Requires root and busybox-static.
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
@@ -113,7 +113,7 @@ async fn an_agent_whose_disk_is_an_overlay_copies_images() {
     assert_eq!(output(&work, "t"), "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\n");
     let flags = ["--isolation=filesystem/linux", "--image_provisioner_backend=overlay"];
     let why = AgentProcess::failure(&master, &disk.0.path().join("merged/other"), &flags);
-    assert!(why.contains("backend=overlay cannot be had"), "{why}");
+    assert!(why.contains("backend=overlay on this host"), "{why}");
 }
 
 /// A file system as agents in containers have it.
@@ -215,9 +215,9 @@ async fn images_know_what_they_run() {
     let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;
     // before the layers are known by another name
     for (name, why) in [
-        ("spoilt", "its content is sha256:"),
-        ("moon", "there is no moon:latest.tar"),
-        ("a b", "not the name"),
+        ("spoilt", "digest mismatch: got sha256:"),
+        ("moon", "cannot find moon:latest.tar"),
+        ("a b", "invalid image name"),
     ] {
         master.launch(in_container(task(name, "true"), &image(name))).await;
         let status = master.wait_state(name, TaskFailed).await;

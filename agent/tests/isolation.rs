@@ -1,5 +1,4 @@
-//! Tasks that try to use more than they may, on a real agent process and the real kernel. They need
-//! root, and say so where they are skipped.
+//! Tests of resource limit enforcement. Requires root.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -481,7 +480,7 @@ async fn what_is_missing_is_an_error_only_if_it_was_asked_for() {
     master.wait_state("plain", TaskFinished).await;
     master.launch_group("pod", vec![apart(task("apart", "true"))]).await;
     let status = master.wait_state("apart", TaskFailed).await;
-    assert!(status.message().contains("cgroups of a task's own"), "{}", status.message());
+    assert!(status.message().contains("per-task cgroups"), "{}", status.message());
     drop(agent);
     let master = FakeMaster::start().await;
     for flag in ["--isolation=cgroups/mem", "--launcher=linux"] {

@@ -1,5 +1,5 @@
-//! The agent's directories where operators have them: on disks of their own, behind links, in other disks. They need root and
-//! Debian's busybox-static, and say so where they are skipped.
+//! Tests of agent directories on separate disks, behind symlinks and on nested mounts. Requires root and
+//! busybox-static.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -131,7 +131,11 @@ async fn what_is_mounted_after_the_agents_start_is_hidden_too() {
     fetches.command.as_mut().expect("a command").uris.push(uri);
     master.launch(fetches).await;
     let failed = master.wait_state("fetches", TaskFailed).await;
-    assert!(failed.message().contains("it belongs to the agent"), "{}", failed.message());
+    assert!(
+        failed.message().contains("the file is in a private directory of the agent"),
+        "{}",
+        failed.message()
+    );
     umount(&all).and_then(|()| umount(&file)).expect("unmounted");
     // Neither is what is covered hidden, nor what somebody has given out of one sandbox.
     bind(work, &all);

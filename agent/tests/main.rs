@@ -1,5 +1,6 @@
-//! Agents as real processes, on this machine's kernel. All of these tests are one program: each program more
-//! would compile what they share once more, and be linked.
+//! Integration tests with real agent processes and a fake master, linked as one binary to save build time.
+//!
+//! A test whose requirements are missing prints `SKIPPED <test name>: <reason>`.
 
 mod access;
 mod breakouts;

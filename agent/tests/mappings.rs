@@ -1,5 +1,4 @@
-//! Ports of the machine that lead into a pod, while the tasks come and go whose resources they are. They need root and
-//! Debian's containernetworking-plugins, and say so where they are skipped.
+//! Tests of a pod's port mappings as its tasks start and terminate. Requires root and containernetworking-plugins.
 
 use std::io::Read;
 use std::net::{TcpStream, UdpSocket};

@@ -1,4 +1,4 @@
-//! What the agent tells of itself: its metrics after real tasks, and its log.
+//! Tests of the agent's metrics and log.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;

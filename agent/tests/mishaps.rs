@@ -1,4 +1,4 @@
-//! Tasks and executors that come to nothing, and what is told of them.
+//! Tests of how failed tasks and executors are reported.
 
 use std::path::Path;
 
@@ -73,7 +73,7 @@ async fn resource_limits_that_cannot_be_fail_the_launch() {
         (
             "above",
             json!({ "soft": 200, "hard": 100 }),
-            "RLMT_NOFILE: the soft limit is above the hard one",
+            "RLMT_NOFILE: the soft limit exceeds the hard limit",
         ),
         ("half", json!({ "soft": 100 }), "RLMT_NOFILE: either both"),
         // No kernel lets anybody have as many files open.

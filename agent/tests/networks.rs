@@ -1,5 +1,4 @@
-//! Tasks in networks of their own, made by real plugins of the Container Network Interface. They need root and
-//! Debian's containernetworking-plugins, and say so where they are skipped.
+//! Tests of CNI networks. Requires root and containernetworking-plugins.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -36,7 +35,7 @@ async fn containers_have_addresses_and_ports_of_their_own() {
     let mut mapped = in_container(task("mapped", SERVE), &network(&ports));
     master.launch(mapped.clone()).await;
     let status = master.wait_state("mapped", TaskFailed).await;
-    let why = format!("the port {port} is not among the container's resources");
+    let why = format!("port {port} is not among the container's resources");
     assert!(status.message().contains(&why), "it may be another's: {status:?}");
     let port_range = (u64::from(port), u64::from(port));
     mapped.resources.push(v1::Resource::ranges("ports", &[port_range]));

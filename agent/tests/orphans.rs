@@ -1,5 +1,4 @@
-//! Containers whose agent lost its directory, or its place: the next agent ends them before it offers anything. What an
-//! agent has left that is merely down runs on.
+//! Tests that orphaned containers are killed at startup, and that those of a stopped agent keep running.
 
 use std::fs;
 use std::path::Path;
@@ -200,7 +199,7 @@ async fn an_agent_that_cannot_read_its_checkpoint_is_a_new_one_if_it_may() {
     change.commit().expect("written");
     drop(checkpoint);
     let failure = AgentProcess::failure(&master, work.path(), PLAIN);
-    assert!(failure.contains("event 1000000 of the checkpoint cannot be read"), "{failure}");
+    assert!(failure.contains("cannot decode event 1000000 of the checkpoint"), "{failure}");
     assert!(!processes_of(&mark).is_empty(), "the task runs on");
     agent.restart();
     master.wait_connected(2).await;

@@ -1,5 +1,4 @@
-//! Limits that an operator sets in the cgroups of a container, where the agent sets none, on a real agent process and the
-//! real kernel. They need root, and say so where they are skipped.
+//! Tests of limits that an operator sets directly in a container's cgroups. Requires root.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -54,7 +53,7 @@ async fn try_within(limit: (PathBuf, &str), master: &FakeMaster, work: &Path, go
 async fn a_task_has_no_processors_but_those_that_an_operator_leaves_it() {
     let all = sched_getaffinity(Pid::from_raw(0)).expect("processors");
     let all: Vec<usize> = (0..CpuSet::count()).filter(|it| all.is_set(*it) == Ok(true)).collect();
-    let [left, .., taken] = all[..] else { return skip("it needs two processors") };
+    let [left, .., taken] = all[..] else { return skip("requires two CPUs") };
     if !can_be_had() {
         return;
     }

@@ -1,5 +1,4 @@
-//! Containers with process ids of their own, on a real agent process and the real kernel. They need root, and say so where
-//! they are skipped.
+//! Tests of PID namespaces. Requires root.
 
 use std::path::Path;
 
@@ -74,7 +73,11 @@ async fn tasks_of_a_group_see_the_machines_processes_if_their_executor_does() {
     }
     master.launch_group("alone", vec![seeing_all(task("asks", "true"))]).await;
     let status = master.wait_state("asks", TaskFailed).await;
-    assert!(status.message().contains("has no processes to share"), "{}", status.message());
+    assert!(
+        status.message().contains("only if the executor shares the host's"),
+        "{}",
+        status.message()
+    );
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--isolation=namespaces/pid", "--disallow_sharing_agent_pid_namespace"];
     let (master, _agent) = connected(work.path(), &flags).await;

@@ -1,5 +1,4 @@
-//! Containers with images, volumes and files of their own that clients launch in others, as custom executors do which run
-//! pods: on a real agent process.
+//! Tests of nested containers with their own images, volumes and URIs.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -166,7 +165,7 @@ async fn containers_in_others_have_images() {
         return;
     }
     if !Path::new(BUSYBOX).exists() {
-        support::skip(format!("there is no {BUSYBOX}"));
+        support::skip(format!("requires {BUSYBOX}"));
         return;
     }
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -220,7 +219,7 @@ async fn containers_in_others_have_images() {
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own() {
     if !can_make_namespaces() || !Path::new(BUSYBOX).exists() {
-        return support::skip(format!("it needs namespaces and {BUSYBOX}"));
+        return support::skip(format!("requires namespaces and {BUSYBOX}"));
     }
     let images = tempfile::tempdir().expect("a temporary directory");
     save(&images.path().join("tiny:1.tar"), |_| ());
@@ -263,7 +262,7 @@ async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own
         mounts["volumes"] = shared("data", "/dev/shm/data")["volumes"].clone();
         assert!(!said(&agent, &[&host, "d"], &look, &mounts).contains("hi"));
         let refused = launch(agent.port, &[&host, "e"], &look, &with(&mounts, parents.clone()));
-        assert!(refused.text().contains("can have volumes in it"), "{}", refused.text());
+        assert!(refused.text().contains("require a private /dev/shm"), "{}", refused.text());
     }
 }
 
@@ -453,7 +452,7 @@ async fn clients_have_no_volumes_made_of_what_they_name() {
     for path in [&["alone"][..], &["host", "guest"]] {
         let launch = json!({ "command": { "value": "true" }, "resources": [disk] });
         let answer = call(agent.port, "LAUNCH_CONTAINER", path, launch);
-        assert!(answer.text().contains("no persistent volumes"), "{}", answer.text());
+        assert!(answer.text().contains("or persistent volumes"), "{}", answer.text());
     }
 }
 

@@ -1,4 +1,4 @@
-//! Isolators of the operator's own, on a real agent process.
+//! Tests of external isolators.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -48,7 +48,7 @@ async fn a_program_isolates() {
     assert_eq!(tape, "/dev/tape0\n");
     master.launch(task("two", "true two")).await;
     let status = master.wait_state("two", TaskFailed).await;
-    assert!(status.message().contains("ended with exit status: 1: no more tapes"), "{status:?}");
+    assert!(status.message().contains("failed with exit status: 1: no more tapes"), "{status:?}");
 
     let told = |word| told(place.path(), word);
     let isolated = told("isolate");

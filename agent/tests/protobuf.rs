@@ -1,4 +1,4 @@
-//! A custom executor that speaks protobuf: the container is a real process, and the test speaks for it.
+//! Tests of the executor API with protobuf encoding.
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};

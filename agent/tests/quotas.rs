@@ -1,5 +1,4 @@
-//! Tasks that look for room on the disk beside what they asked for, with `disk/du`. Most need root, and say so where they are
-//! skipped.
+//! Tests of quota enforcement by `disk/du`. Most require root.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};

@@ -1,5 +1,4 @@
-//! Images that skopeo has pushed to Debian's docker-registry. The tests need both, root and busybox-static, and say so where
-//! they are skipped.
+//! Tests against a real registry. Requires root, busybox-static, docker-registry and skopeo.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -124,7 +123,7 @@ async fn registries_let_in_who_has_the_password() {
     let (master, _agent) = connected(work.path(), &format!("http://{address}")).await;
     master.launch(in_container(without_command("stranger", &[]), &image("a/tiny:1"))).await;
     let status = master.wait_state("stranger", TaskFailed).await;
-    assert!(status.message().contains("lets nobody in"), "{}", status.message());
+    assert!(status.message().contains("requires authentication"), "{}", status.message());
     let logins = format!(r#"{{"auths":{{"{address}":{{"username":"me","password":"secret"}}}}}}"#);
     let data = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, logins);
     let mut known = image("a/tiny:1");

@@ -1,4 +1,4 @@
-//! Agents that die at any moment, and what the next ones make of it.
+//! Tests of recovery after an agent crash.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Images from a registry that behaves as Docker Hub does: tokens come from a second server, layers from a third, and a
-//! name means images for several kinds of machines. The tests need root, busybox-static and skopeo.
+//! Tests against an emulation of Docker Hub, with separate token and blob servers and multi-platform images. Requires
+//! root, busybox-static and skopeo.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -172,7 +172,7 @@ async fn anybody_gets_a_token_and_the_image_for_this_machine() {
         assert_eq!(asked.authorization, None, "the token is for the registry alone");
     }
     let why = refusal(&master, of_image("foreign", &image("a/tiny:foreign"))).await;
-    assert!(why.contains(&format!("there is no image for linux on {OURS}")), "{why}");
+    assert!(why.contains(&format!("no manifest for linux/{OURS}")), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,7 +204,7 @@ async fn the_agent_logs_in_with_what_its_file_says_now() {
     for (id, logins) in [("elsewhere", elsewhere), ("wrong", hub.logins("me:guess"))] {
         std::fs::write(&file, logins).expect("written");
         let why = refusal(&master, of_image(id, &image("a/tiny:1"))).await;
-        assert!(why.contains("answers 401 Unauthorized to the agent's login"), "{why}");
+        assert!(why.contains("returned 401 Unauthorized for the token request"), "{why}");
     }
     std::fs::write(&file, hub.logins(LOGIN)).expect("written");
     let words = said(&master, work.path(), of_image("right", &image("a/tiny:1"))).await;

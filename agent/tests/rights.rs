@@ -1,5 +1,4 @@
-//! Tasks that try to do more than they may, on a real agent process and the real kernel. They need root, and say so
-//! where they are skipped.
+//! Tests of users, capabilities, seccomp and device access. Requires root.
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -351,7 +350,7 @@ async fn no_link_leads_out_of_a_volume() {
     let mut places = using("places", "true", "file");
     places.resources.push(volume("w", "deep/data/l/volume"));
     master.launch(places).await;
-    for (id, why) in [("fetches", "cannot fetch"), ("places", "cannot make the volume")] {
+    for (id, why) in [("fetches", "cannot fetch"), ("places", "cannot create volume")] {
         let status = master.wait_state(id, TaskFailed).await;
         assert!(status.message().contains(why), "{}", status.message());
     }
@@ -398,7 +397,7 @@ async fn devices_are_closed_to_root_too() {
     };
     let mounts: Vec<&str> = mounts.into_iter().filter(has_devices).collect();
     if !can_make_namespaces() || mounts.is_empty() {
-        support::skip("it needs root and cgroups");
+        support::skip("requires root and cgroups");
         return;
     }
     for mount in mounts {

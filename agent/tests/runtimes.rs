@@ -1,5 +1,5 @@
-//! The same task in a container of ours and in one of crun or runc: what it finds there has to be the same. It needs root
-//! and Debian's busybox-static and crun or runc, and says so where it is skipped.
+//! Compares the container environment with that of crun or runc. Requires root, busybox-static and one of those
+//! runtimes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -101,7 +101,7 @@ fn same() -> Value {
 async fn a_task_finds_what_it_finds_in_other_runtimes() {
     let runtimes = runtimes();
     if !can_make_namespaces() || runtimes.is_empty() || !Path::new(BUSYBOX).exists() {
-        support::skip("it needs root, busybox-static, and crun or runc");
+        support::skip("requires root, busybox-static, and crun or runc");
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

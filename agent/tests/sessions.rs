@@ -1,5 +1,4 @@
-//! Containers that clients launch in those of tasks, and what passes between them: on a real agent process, with real
-//! terminals.
+//! Tests of nested containers, sessions and terminals.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Tasks that share directories and memory with their group, and with nobody else. They need root, and say so where they are
-//! skipped.
+//! Tests that directories and memory are shared only within a task group. Requires root.
 
 use std::path::Path;
 use std::time::Duration;
@@ -60,21 +59,21 @@ async fn a_directory_is_read_only_by_that_name_alone() {
     assert!(sandbox(work.path(), "pod").join("tasks/t/own").exists());
     let volumes = [volume("SELF", "conf", "a", "RO"), volume("SELF", "data", "a/b", "RW")];
     let hidden = in_container(task("hidden", "true"), &json!({ "volumes": volumes }));
-    assert!(support::outcome::refusal(&master, hidden).await.contains("is to be in it"));
+    assert!(
+        support::outcome::refusal(&master, hidden).await.contains("would be mounted inside it")
+    );
     let closed = json!({ "volumes": [volume("SELF", "conf", "a", "RO")] });
     let mut fetches =
         in_container(support::outcome::with_uri("fetches", "true", "/etc/passwd"), &closed);
     fetches.command.as_mut().expect("a command").uris[0].output_file = Some("./a/b".to_owned());
-    assert!(
-        support::outcome::refusal(&master, fetches).await.contains("a volume that is read-only")
-    );
+    assert!(support::outcome::refusal(&master, fetches).await.contains("a read-only volume"));
     let alias = json!({ "volumes": [volume("SELF", "data", "a", "RW")] });
     let mut fetches =
         in_container(support::outcome::with_uri("alias", "true", "/etc/passwd"), &alias);
     fetches.command.as_mut().expect("a command").uris[0].output_file = Some("a/b".to_owned());
     fetches.resources.push(crate::executor_volumes::volume("v", "data", "RO"));
     let why = support::outcome::refusal(&master, fetches).await;
-    assert!(why.contains("a volume that is read-only"), "{why}");
+    assert!(why.contains("a read-only volume"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,4 @@
-//! Executors that reach their agent by a Unix socket alone. They are real programs, and need root and Debian's
-//! busybox-static and python3.
+//! Tests of executors that connect over the Unix socket. Requires root, busybox-static and python3.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -69,5 +68,5 @@ async fn executors_reach_each_agent_by_its_socket() {
     let other = tempfile::tempdir().expect("a temporary directory");
     let location = format!("--domain_socket_location={}", socket.display());
     let failure = AgentProcess::failure(&master, other.path(), &[on, &location]);
-    assert!(failure.contains("another agent is there"), "{failure}");
+    assert!(failure.contains("another agent is listening on the socket"), "{failure}");
 }

@@ -1,5 +1,4 @@
-//! What an agent tells of the disk, the network and the memory that containers use, on the real kernel. Tests say so
-//! where they are skipped.
+//! Tests of disk, network and memory statistics.
 
 use std::fs;
 use std::io::{Read, Write};

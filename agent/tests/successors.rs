@@ -1,4 +1,4 @@
-//! Tasks that come for what another had as soon as its end is told, while the agent is still cleaning up after it.
+//! Tests of tasks that reuse the resources of a container that is still being cleaned up.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

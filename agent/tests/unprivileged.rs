@@ -1,4 +1,4 @@
-//! An agent that is not root's. The test has to be, and says so where it is skipped.
+//! Tests of an agent that runs as a non-root user. The test itself requires root.
 
 use std::fs;
 use std::os::unix::fs::chown;
@@ -24,7 +24,7 @@ async fn an_agent_of_another_user_says_what_it_lacks_and_runs_tasks_as_him() {
     master.wait_connected(1).await;
     let log = fs::read_to_string(home.path().join("log")).expect("a log");
     for what in ["cgroups/cpu", "cgroups/mem", "cgroups/pids", "--launcher=linux"] {
-        let why = log.lines().find_map(|line| line.strip_prefix(&format!("{what} is off: ")));
+        let why = log.lines().find_map(|line| line.strip_prefix(&format!("{what} is disabled: ")));
         let is_told =
             |why: &str| why.contains("/sys/fs/cgroup") && why.contains("Permission denied");
         assert!(why.is_some_and(is_told), "{what}: {log}");

@@ -1,4 +1,4 @@
-//! URIs whose servers send the agent elsewhere, or keep it waiting.
+//! Tests of fetcher redirects and stalled downloads.
 
 use std::convert::Infallible;
 use std::net::TcpListener;
@@ -56,9 +56,9 @@ async fn redirects_without_an_end_fail_the_task() {
     .await;
     let (master, _agent) = connected(work.path(), &[]).await;
     for (id, path, expected, requests) in [
-        ("circle", "here", "the server redirects more than 10 times", 11),
-        ("far", "11/file", "the server redirects more than 10 times", 11),
-        ("nowhere", "nowhere", "the server redirects to nowhere", 1),
+        ("circle", "here", "more than 10 redirects", 11),
+        ("far", "11/file", "more than 10 redirects", 11),
+        ("nowhere", "nowhere", "the redirect has no valid Location header", 1),
     ] {
         let uri = format!("http://{}/{path}", server.address);
         let why = refusal(&master, with_uri(id, "true", &uri)).await;
@@ -84,7 +84,10 @@ async fn a_download_that_stands_still_fails_the_task() {
     for (id, address) in [("silent", &silent_address), ("halting", &halting.address)] {
         let uri = format!("http://{address}/file");
         let why = refusal(&master, with_uri(id, "true", &uri)).await;
-        assert!(why.contains(&format!("cannot fetch '{uri}': nothing came for 1 s")), "{why}");
+        assert!(
+            why.contains(&format!("cannot fetch '{uri}': timed out: no data received for 1 s")),
+            "{why}"
+        );
         assert!(!sandbox(work.path(), id).join("file").exists(), "half a file helps nobody");
     }
     assert_eq!(said(&master, work.path(), task("next", "echo on")).await, "on\n");

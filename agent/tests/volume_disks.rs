@@ -1,5 +1,4 @@
-//! Volumes on disks of their own, which may be mounted late, or never answer. On a real agent process. They need root, and say
-//! so where they are skipped.
+//! Tests of volume disks that are mounted late or unresponsive. Requires root.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -207,7 +206,7 @@ async fn check_hanging(below: &str) {
         return;
     }
     let Some(mut disk) = Hanging::mount() else {
-        support::skip("it needs /dev/fuse");
+        support::skip("requires /dev/fuse");
         return;
     };
     let work = tempfile::tempdir().expect("a temporary directory");

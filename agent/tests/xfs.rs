@@ -1,5 +1,4 @@
-//! Tasks that write more than they asked for, on a real XFS with project quotas. They need root, mkfs.xfs and a kernel that has
-//! such quotas, and say so where they are skipped; `tests/unified/run` brings a kernel along.
+//! Tests of XFS project quotas. Requires root, mkfs.xfs and kernel support; `tests/unified/run` provides such a kernel.
 
 use std::fs::{self, read_to_string};
 use std::path::{Path, PathBuf};
@@ -47,7 +46,7 @@ impl Disk {
         match made.and_then(|()| mount()) {
             Ok(()) => Some(Self { place, _directory: directory }),
             Err(error) => {
-                support::skip(format!("there is no XFS with project quotas here: {error}"));
+                support::skip(format!("requires XFS with project quotas: {error}"));
                 None
             }
         }

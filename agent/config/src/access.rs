@@ -1,4 +1,4 @@
-//! Flags about who somebody is, and what he may do.
+//! Authentication and authorization flags.
 
 use std::path::PathBuf;
 
@@ -8,11 +8,13 @@ use protocol::access::OperatorFlags;
 /// Who this agent is to the masters, and who may ask it for what.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct AccessFlags {
-    /// File of what this agent proves to the masters who it is with: {"principal":"agent","secret":"…"}
+    /// JSON file with the credential that the agent uses to authenticate to the masters:
+    /// {"principal":"agent","secret":"…"}
     #[arg(long, env = "MESOLITH_CREDENTIAL", value_name = "FILE")]
     pub credential: Option<PathBuf>,
 
-    /// File of everybody who can prove to this agent who he is: {"credentials":[{"principal":"ops","secret":"…"}]}
+    /// JSON file with the credentials accepted for HTTP authentication:
+    /// {"credentials":[{"principal":"ops","secret":"…"}]}
     #[arg(
         long,
         alias = "http_credentials",
@@ -21,7 +23,7 @@ pub struct AccessFlags {
     )]
     pub http_credentials: Option<PathBuf>,
 
-    /// About operators, and who may do what
+    /// Operator authentication and ACLs
     #[command(flatten)]
     pub operators: OperatorFlags,
 }

@@ -1,4 +1,4 @@
-//! Numbers of bytes with their unit, as Mesos writes them in flags: powers of 1024.
+//! Parses and formats byte sizes as Mesos flags write them, in powers of 1024.
 
 const UNITS: [(&str, u32); 5] = [("TB", 40), ("GB", 30), ("MB", 20), ("KB", 10), ("B", 0)];
 
@@ -7,7 +7,7 @@ pub(crate) fn parse(text: &str) -> Result<u64, String> {
         let number: u64 = text.strip_suffix(unit)?.trim().parse().ok()?;
         number.checked_mul(1 << bits)
     });
-    read.ok_or_else(|| format!("'{text}' is no size, such as 64MB"))
+    read.ok_or_else(|| format!("invalid size '{text}': expected a number and a unit, such as 64MB"))
 }
 
 /// With the largest unit that leaves a whole number.

@@ -1,4 +1,4 @@
-//! Flags about executors.
+//! Executor flags.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use protocol::duration_text;
 /// How executors reach this agent, and how long it waits for them.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct ExecutorFlags {
-    /// How long an executor may take from its start to its subscription
+    /// Timeout for a new executor to subscribe
     #[arg(
         long,
         env = "MESOLITH_EXECUTOR_REGISTRATION_TIMEOUT",
@@ -20,7 +20,7 @@ pub struct ExecutorFlags {
     )]
     pub executor_registration_timeout: Duration,
 
-    /// How long an executor may take to subscribe again after the agent restarted (at most 15secs)
+    /// Timeout for an executor to resubscribe after an agent restart (at most 15secs)
     #[arg(
         long,
         env = "MESOLITH_EXECUTOR_REREGISTRATION_TIMEOUT",
@@ -29,7 +29,7 @@ pub struct ExecutorFlags {
     )]
     pub executor_reregistration_timeout: Duration,
 
-    /// How long an executor may take to end by itself when told to shut down
+    /// Time that an executor has to exit after a shutdown request, before it is killed
     #[arg(
         long,
         env = "MESOLITH_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
@@ -38,7 +38,7 @@ pub struct ExecutorFlags {
     )]
     pub executor_shutdown_grace_period: Duration,
 
-    /// How long an executor waits for a restarting agent before it gives up
+    /// Time that an executor waits for the agent to restart, before it exits
     #[arg(
         long,
         env = "MESOLITH_RECOVERY_TIMEOUT",
@@ -47,17 +47,18 @@ pub struct ExecutorFlags {
     )]
     pub recovery_timeout: Duration,
 
-    /// Variables for all executors and tasks, as an object of JSON: {"TZ":"UTC"}. Their own and their images' count more
+    /// Environment variables for all executors and tasks, as a JSON object: {"TZ":"UTC"}. Variables of the command and
+    /// the image take precedence
     #[arg(long, env = "MESOLITH_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON", value_parser = parse_variables)]
     pub executor_environment_variables: Option<BTreeMap<String, String>>,
 
-    /// Whether executors can reach the agent by a Unix socket, too
+    /// Also serve the executor API on a Unix domain socket
     #[arg(long, env = "MESOLITH_HTTP_EXECUTOR_DOMAIN_SOCKETS",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = ArgAction::Set)]
     pub http_executor_domain_sockets: bool,
 
-    /// Where that socket is, in a directory of its own; by default `socket/agent.sock` below the work directory
+    /// Path of the executor socket, in a dedicated directory. Default: `socket/agent.sock` in the work directory
     #[arg(long, env = "MESOLITH_DOMAIN_SOCKET_LOCATION", value_name = "PATH")]
     pub domain_socket_location: Option<PathBuf>,
 }
@@ -65,19 +66,22 @@ pub struct ExecutorFlags {
 fn parse_reregistration(text: &str) -> Result<Duration, String> {
     let duration = duration_text::parse(text).map_err(|error| error.to_string())?;
     if duration > Duration::from_secs(15) {
-        return Err("at most 15secs: tasks stay unmanaged meanwhile".to_owned());
+        return Err(
+            "must be at most 15secs, because tasks are unmanaged until their executor reconnects"
+                .to_owned(),
+        );
     }
     Ok(duration)
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
     let read = text.strip_prefix("file://").map(std::fs::read_to_string).transpose();
-    let read = read.map_err(|error| format!("cannot read it: {error}"))?;
+    let read = read.map_err(|error| format!("cannot read the value: {error}"))?;
     let variables: BTreeMap<String, String> =
         serde_json::from_str(read.as_deref().unwrap_or(text)).map_err(|error| error.to_string())?;
     for (name, value) in &variables {
         if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
-            return Err(format!("'{}' cannot be a variable", name.escape_default()));
+            return Err(format!("invalid environment variable '{}'", name.escape_default()));
         }
     }
     Ok(variables)

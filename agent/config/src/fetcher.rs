@@ -1,4 +1,4 @@
-//! Flags about what the agent fetches for containers.
+//! Fetcher flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::bytes;
 /// How URIs are fetched, and what is kept of them.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct FetcherFlags {
-    /// How long a download may stand still, or be slower than a byte a second
+    /// Abort a download that stays below one byte per second for this long
     #[arg(
         long,
         env = "MESOLITH_FETCHER_STALL_TIMEOUT",
@@ -20,12 +20,11 @@ pub struct FetcherFlags {
     )]
     pub fetcher_stall_timeout: Duration,
 
-    /// Directory below which fetched files are kept for those who want them again (`cache` of a URI); by default
-    /// `fetch` below the work directory
+    /// Parent directory of the cache for URIs with `cache` set. Default: `fetch` in the work directory
     #[arg(long, env = "MESOLITH_FETCHER_CACHE_DIR")]
     pub fetcher_cache_dir: Option<PathBuf>,
 
-    /// The most that is kept there, such as `2GB`
+    /// Maximum size of the fetcher cache
     #[arg(
         long,
         env = "MESOLITH_FETCHER_CACHE_SIZE",
@@ -34,8 +33,8 @@ pub struct FetcherFlags {
     )]
     pub fetcher_cache_size: u64,
 
-    /// Where Hadoop is installed, whose client (`bin/hadoop`) brings files of `hdfs://` and others that the agent does not
-    /// know; by default as `HADOOP_HOME` says, or else what `PATH` has
+    /// Hadoop installation whose `bin/hadoop` fetches `hdfs://` and other schemes that are not built in. Default:
+    /// `HADOOP_HOME`, or else `hadoop` in `PATH`
     #[arg(long, env = "MESOLITH_HADOOP_HOME")]
     pub hadoop_home: Option<PathBuf>,
 }

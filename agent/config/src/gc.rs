@@ -1,4 +1,4 @@
-//! Flags about what ended containers leave.
+//! Sandbox garbage collection flags.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use protocol::duration_text;
 /// When sandboxes are removed.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct GcFlags {
-    /// How long the sandboxes of ended containers are kept at most; less when the disk fills
+    /// Maximum time to keep the sandboxes of terminated containers; shortened as the disk fills
     #[arg(
         long,
         env = "MESOLITH_GC_DELAY",
@@ -17,7 +17,7 @@ pub struct GcFlags {
     )]
     pub gc_delay: Duration,
 
-    /// Share of the disk that is to stay free
+    /// Fraction of the disk that garbage collection tries to keep free, from 0 to 1
     #[arg(
         long,
         env = "MESOLITH_GC_DISK_HEADROOM",
@@ -26,7 +26,7 @@ pub struct GcFlags {
     )]
     pub gc_disk_headroom: f64,
 
-    /// How often the disk is looked at for old sandboxes
+    /// Interval between checks of disk usage and sandbox age
     #[arg(
         long,
         env = "MESOLITH_DISK_WATCH_INTERVAL",
@@ -35,7 +35,8 @@ pub struct GcFlags {
     )]
     pub disk_watch_interval: Duration,
 
-    /// Whether the sandboxes of ended containers go, too, that clients launched and have not removed, or whose default executor goes on
+    /// Also garbage-collect the sandboxes of terminated nested and standalone containers, including the tasks of a
+    /// running default executor
     #[arg(long, env = "MESOLITH_GC_NON_EXECUTOR_CONTAINER_SANDBOXES")]
     pub gc_non_executor_container_sandboxes: bool,
 }
@@ -56,6 +57,6 @@ impl GcFlags {
 fn parse_share(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-        _ => Err("not a share between 0 and 1".to_owned()),
+        _ => Err("expected a fraction between 0 and 1".to_owned()),
     }
 }

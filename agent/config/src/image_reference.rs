@@ -1,4 +1,4 @@
-//! Names of images, as Docker writes them: `[registry/]repository[:tag][@digest]`.
+//! Parses Docker image references: `[registry/]repository[:tag][@digest]`.
 
 /// Where images come from whose names say nothing.
 const DEFAULT_TAG: &str = "latest";

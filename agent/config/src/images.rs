@@ -1,4 +1,4 @@
-//! Flags about the images of containers.
+//! Container image flags.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,19 +16,18 @@ use crate::registry_auth::Logins;
 /// Where images come from, and how long they stay.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct ImageFlags {
-    /// Where images come from: a registry's address, or a directory with archives (`<name>:<tag>.tar`) and OCI layouts
+    /// Default image source: a registry URL, or a directory of archives (`<name>:<tag>.tar`) and OCI layouts
     #[arg(long, env = "MESOLITH_DOCKER_REGISTRY", default_value = "https://registry-1.docker.io", value_parser = parse_registry)]
     pub docker_registry: String,
 
-    /// Who the agent is to registries: the path of a file as `docker login` writes it, or its text:
+    /// Registry credentials in the format of `docker login`, as a file path or JSON:
     /// `{"auths":{"r.example":{"auth":"dXNlcjpwYXNzd29yZA=="}}}`
     #[arg(long, env = "MESOLITH_DOCKER_CONFIG", value_parser = parse_logins, hide_env_values = true)]
     pub docker_config: Option<DockerConfig>,
 
-    /// When to remove images that no container needs, and which to keep: once less than this share of the disk is free,
-    /// looked at this often.
-    /// `{"image_disk_headroom":0.1,"image_disk_watch_interval":{"nanoseconds":3600000000000},"excluded_images":[]}`;
-    /// or the path of a file with that. By default they stay
+    /// Remove unused images when the free fraction of the disk falls below the headroom. A file path or JSON:
+    /// `{"image_disk_headroom":0.1,"image_disk_watch_interval":{"nanoseconds":3600000000000},"excluded_images":[]}`.
+    /// Default: images are kept
     #[arg(
         long,
         env = "MESOLITH_IMAGE_GC_CONFIG",
@@ -37,7 +36,7 @@ pub struct ImageFlags {
     )]
     pub image_gc_config: Option<ImageGc>,
 
-    /// How images become the files of containers; by default `overlay`, or `copy` where the machine cannot do that
+    /// Backend that creates root filesystems from images. Default: `overlay` if the host supports it, otherwise `copy`
     #[arg(
         long,
         env = "MESOLITH_IMAGE_PROVISIONER_BACKEND",
@@ -103,7 +102,7 @@ fn parse_logins(text: &str) -> Result<DockerConfig, String> {
 
 fn parse_backend(text: &str) -> Result<Backend, String> {
     if text == "aufs" {
-        return Err("no kernel of today has it; overlay does the same".to_owned());
+        return Err("current kernels do not support this backend; use overlay".to_owned());
     }
     Backend::from_str(text, false)
 }
@@ -112,14 +111,14 @@ fn parse_registry(text: &str) -> Result<String, String> {
     match text.split_once("://") {
         None | Some(("http" | "https", _)) => Ok(text.to_owned()),
         Some((scheme, _)) => {
-            Err(format!("images come by http, https or from a directory, not by {scheme}"))
+            Err(format!("unsupported scheme {scheme}: expected http, https or a directory"))
         }
     }
 }
 
 pub fn parse_gc(text: &str) -> Result<ImageGc, String> {
     let read = text.starts_with('/').then(|| fs::read_to_string(text)).transpose();
-    let read = read.map_err(|error| format!("cannot read it: {error}"))?;
+    let read = read.map_err(|error| format!("cannot read the value: {error}"))?;
     let text = read.as_deref().unwrap_or(text);
     let whole: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let headroom = whole.get("image_disk_headroom").map_or(Some(0.1), Value::as_f64);
@@ -129,19 +128,19 @@ pub fn parse_gc(text: &str) -> Result<ImageGc, String> {
     let name = |image: &Value| {
         let image: v1::Image = from_slice(image.to_string().as_bytes())
             .map_err(|error| format!("'excluded_images': {error}"))?;
-        let name = image.docker.ok_or("only images of type DOCKER are kept")?.name;
-        Reference::parse(&name).ok_or_else(|| format!("'{name}' is not the name of an image"))?;
+        let name = image.docker.ok_or("only images of type DOCKER can be excluded")?.name;
+        Reference::parse(&name).ok_or_else(|| format!("invalid image name '{name}'"))?;
         Ok(name)
     };
     Ok(ImageGc {
         text: text.to_owned(),
         headroom: headroom
             .filter(|share| (0.0..=1.0).contains(share))
-            .ok_or("'image_disk_headroom' is not a share between 0 and 1")?,
+            .ok_or("'image_disk_headroom' must be between 0 and 1")?,
         watch_interval: interval
             .filter(|interval| *interval > 0)
             .map(Duration::from_nanos)
-            .ok_or("'image_disk_watch_interval' is no positive number of nanoseconds")?,
+            .ok_or("'image_disk_watch_interval' must be a positive number of nanoseconds")?,
         excluded: excluded.map(name).collect::<Result<_, String>>()?,
     })
 }

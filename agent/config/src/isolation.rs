@@ -1,4 +1,4 @@
-//! Flags about what containers are held to.
+//! Isolation and cgroup flags.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -12,26 +12,24 @@ use crate::xfs::XfsFlags;
 /// How containers are kept apart and within their limits.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct IsolationFlags {
-    /// Isolators, separated by commas; by default `cgroups/cpu,cgroups/mem,cgroups/pids`, as far as
-    /// this machine has them. Whoever names others names these as well, or is without them. A path names a program
-    /// that isolates, too
+    /// Comma-separated isolators, replacing the default list. An absolute path names an external isolator program.
+    /// Default: `cgroups/cpu,cgroups/mem,cgroups/pids`, where the host supports them
     #[arg(long, env = "MESOLITH_ISOLATION", value_parser = parse)]
     pub isolation: Option<Isolators>,
 
-    /// What keeps the processes of a container together: `linux` by cgroups, `posix` by parentage
-    /// alone; by default `linux` where that can be had
+    /// Method for tracking a container's processes. Default: `linux` if cgroups are available, otherwise `posix`
     #[arg(long, env = "MESOLITH_LAUNCHER")]
     pub launcher: Option<LauncherKind>,
 
-    /// Containerizers as Mesos names them. One does the work of both here, whichever are named
+    /// Comma-separated Mesos containerizer names. One built-in containerizer runs both container types
     #[arg(long, env = "MESOLITH_CONTAINERIZERS", value_delimiter = ',', default_value = "mesos")]
     pub containerizers: Vec<ContainerizerKind>,
 
-    /// Directory at which cgroups are mounted
+    /// Mount point of the cgroup filesystem
     #[arg(long, env = "MESOLITH_CGROUPS_HIERARCHY", default_value = "/sys/fs/cgroup")]
     pub cgroups_hierarchy: PathBuf,
 
-    /// Cgroup below which those of this agent are
+    /// Parent cgroup of the agent's cgroups
     #[arg(
         long,
         env = "MESOLITH_CGROUPS_ROOT",
@@ -40,23 +38,23 @@ pub struct IsolationFlags {
     )]
     pub cgroups_root: String,
 
-    /// Whether containers get no more processors than they asked for, even if some are idle
+    /// Limit containers to their requested CPUs with CFS quotas, even when other CPUs are idle
     #[arg(long, env = "MESOLITH_CGROUPS_ENABLE_CFS")]
     pub cgroups_enable_cfs: bool,
 
-    /// Whether swap counts as memory
+    /// Count swap towards memory limits
     #[arg(long, env = "MESOLITH_CGROUPS_LIMIT_SWAP")]
     pub cgroups_limit_swap: bool,
 
-    /// Processes and threads that a container may have at once, unless it has a resource `pids`
+    /// Maximum number of processes and threads in a container that has no `pids` resource
     #[arg(long, env = "MESOLITH_CGROUPS_PIDS_MAX", default_value_t = 4096)]
     pub cgroups_pids_max: u32,
 
-    /// Numbers of the GPUs that containers may use (`gpu/nvidia`), as in `/dev/nvidia0`; all by default
+    /// Comma-separated indices of the GPUs that `gpu/nvidia` may assign (0 is `/dev/nvidia0`). Default: all
     #[arg(long, env = "MESOLITH_NVIDIA_GPU_DEVICES", value_delimiter = ',')]
     pub nvidia_gpu_devices: Option<Vec<u32>>,
 
-    /// How often `disk/du` looks at what containers have on the disk, and `disk/xfs` if it is to end some
+    /// Interval between disk usage checks by `disk/du`, and by `disk/xfs` with --xfs-kill-containers
     #[arg(
         long,
         env = "MESOLITH_CONTAINER_DISK_WATCH_INTERVAL",
@@ -65,11 +63,11 @@ pub struct IsolationFlags {
     )]
     pub container_disk_watch_interval: Duration,
 
-    /// Whether containers get no more of the disk than they asked for: `disk/du` ends them, `disk/xfs` has their writes fail
+    /// Enforce disk quotas: `disk/du` kills containers that exceed them, `disk/xfs` fails their writes
     #[arg(long, env = "MESOLITH_ENFORCE_CONTAINER_DISK_QUOTA")]
     pub enforce_container_disk_quota: bool,
 
-    /// How `disk/xfs` does it
+    /// XFS project quotas
     #[command(flatten)]
     pub xfs: XfsFlags,
 }
@@ -113,18 +111,18 @@ pub enum IsolatorKind {
 /// What keeps the processes of a container together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum LauncherKind {
-    /// A cgroup.
+    /// Track processes with a cgroup.
     Linux,
-    /// A process above them.
+    /// Track processes as descendants of the shim.
     Posix,
 }
 
 /// What runs containers of these types in Mesos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ContainerizerKind {
-    /// Type DOCKER.
+    /// Containers of type DOCKER.
     Docker,
-    /// Type MESOS, and those without any.
+    /// Containers of type MESOS, and tasks without a container.
     Mesos,
 }
 
@@ -156,16 +154,16 @@ const OTHER_NAMES: [(&str, &[IsolatorKind]); 4] = [
 
 /// Isolators of Mesos that are not here, and what to do about it.
 const ABSENT: [(&str, &str); 7] = [
-    ("appc/runtime", "leave it out; there are images of type DOCKER only"),
-    ("cgroups/net_cls", "leave it out; packets are not marked"),
-    ("cgroups/net_prio", "leave it out; packets have no priorities"),
-    ("docker/volume", "leave it out; tasks with volumes of Docker's plugins are refused"),
+    ("appc/runtime", "remove it; only images of type DOCKER are supported"),
+    ("cgroups/net_cls", "remove it; packets are not tagged"),
+    ("cgroups/net_prio", "remove it; packets are not prioritized"),
+    ("docker/volume", "remove it; tasks that need a Docker volume plugin are rejected"),
     (
         "filesystem/shared",
-        "name 'filesystem/linux' instead, and 'filesystem/strict' for a private /tmp",
+        "use 'filesystem/linux' instead, and 'filesystem/strict' for a private /tmp",
     ),
-    ("network/port_mapping", "name 'network/cni' instead"),
-    ("volume/csi", "leave it out; tasks with volumes of CSI are refused"),
+    ("network/port_mapping", "use 'network/cni' instead"),
+    ("volume/csi", "remove it; tasks with CSI volumes are rejected"),
 ];
 
 impl IsolatorKind {
@@ -299,12 +297,12 @@ fn named(name: &str) -> Result<Vec<IsolatorKind>, String> {
         return Ok(kinds.to_vec());
     }
     if let Some((_, advice)) = ABSENT.iter().find(|(absent, _)| *absent == name) {
-        return Err(format!("there is no isolator '{name}' here: {advice}"));
+        return Err(format!("unsupported isolator '{name}': {advice}"));
     }
     let others = OTHER_NAMES.iter().map(|(other, _)| *other);
     let known = IsolatorKind::ALL.map(IsolatorKind::name).into_iter().chain(others).chain(ALWAYS);
     let known = known.collect::<Vec<_>>().join(", ");
-    Err(format!("there is no isolator '{name}' (there are {known})"))
+    Err(format!("unknown isolator '{name}' (available: {known})"))
 }
 
 /// A path below the hierarchy.
@@ -314,7 +312,7 @@ fn parse_root(text: &str) -> Result<String, String> {
     if name.split('/').all(is_plain) {
         Ok(name.to_owned())
     } else {
-        Err("not the name of a cgroup".to_owned())
+        Err("invalid cgroup name".to_owned())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The agent's flags, named as Mesos names them.
+//! The agent's command-line flags, which use the Mesos names.
 
 mod access;
 mod bytes;
@@ -48,60 +48,58 @@ use self::secrets::SecretFlags;
 /// [`accept_underscores`].
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct Config {
-    /// Masters to register with: host:port, separated by commas; any of them leads to the leader. Or file:// and the
-    /// path of a file that names them
+    /// Masters to register with: comma-separated host:port, or `file://PATH` of a file with that list. Any master
+    /// redirects to the leader
     #[arg(long, env = "MESOLITH_MASTER", value_parser = masters::parse)]
     pub master: Masters,
 
-    /// Address to listen on
+    /// IP address to listen on
     #[arg(long, env = "MESOLITH_IP", default_value = "0.0.0.0")]
     pub ip: IpAddr,
 
-    /// Port to listen on; 0 takes any free one
+    /// Port to listen on; 0 selects a free port
     #[arg(long, env = "MESOLITH_PORT", default_value_t = 5051)]
     pub port: u16,
 
-    /// Name under which others reach this agent; by default the machine's own, or the address if that is on loopback
+    /// Hostname to advertise. Default: the host's name, or the IP address if it is a loopback address
     #[arg(long, env = "MESOLITH_HOSTNAME")]
     pub hostname: Option<String>,
 
-    /// Address told to others instead of the one listened on
+    /// IP address to advertise instead of --ip
     #[arg(long, env = "MESOLITH_ADVERTISE_IP")]
     pub advertise_ip: Option<IpAddr>,
 
-    /// Port told to others instead of the one listened on
+    /// Port to advertise instead of --port
     #[arg(long, env = "MESOLITH_ADVERTISE_PORT")]
     pub advertise_port: Option<u16>,
 
-    /// Directory of the agent's checkpoint, sandboxes and volumes; the same one after a restart
-    /// keeps agent and tasks
+    /// Directory for the checkpoint, sandboxes and volumes. Restart with the same directory to keep the agent ID and
+    /// running tasks
     #[arg(long, env = "MESOLITH_WORK_DIR")]
     pub work_dir: PathBuf,
 
-    /// Directory through which the agent and its containers' shims talk; by default `run` below the
-    /// work directory
+    /// Directory for the runtime state of containers. Default: `run` in the work directory
     #[arg(long, env = "MESOLITH_RUNTIME_DIR")]
     pub runtime_dir: Option<PathBuf>,
 
-    /// What the agent offers, such as `cpus:8;mem:16384;ports:[31000-32000]`, or JSON; unnamed
-    /// kinds are detected
+    /// Resources to offer, as `cpus:8;mem:16384;ports:[31000-32000]` or JSON. Omitted resources are detected
     #[arg(long, env = "MESOLITH_RESOURCES", default_value = "")]
     pub resources: String,
 
-    /// Free-form labels of the agent, such as `rack:abc;level:10`
+    /// Agent attributes, such as `rack:abc;level:10`
     #[arg(long, env = "MESOLITH_ATTRIBUTES", default_value = "")]
     pub attributes: String,
 
-    /// Where the agent is: `{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}`. The
-    /// masters must have one too
+    /// Fault domain: `{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}`. Requires a domain on the
+    /// masters too
     #[arg(long, env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
     pub domain: Option<DomainInfo>,
 
-    /// Role of resources that name none
+    /// Role for entries of --resources that specify none
     #[arg(long, env = "MESOLITH_DEFAULT_ROLE", default_value = "*")]
     pub default_role: String,
 
-    /// Whether tasks run as their own user (needs root) or as the agent's
+    /// Run tasks as their requested user instead of the agent's. Requires root
     #[arg(
         long,
         env = "MESOLITH_SWITCH_USER",
@@ -110,21 +108,22 @@ pub struct Config {
     )]
     pub switch_user: bool,
 
-    /// For those who come from Mesos: an agent always takes up what runs. SIGUSR1 has it end all and leave
+    /// Accepted for Mesos compatibility: the agent always reconnects to running containers. Send SIGUSR1 to kill them
+    /// and unregister
     #[arg(long, env = "MESOLITH_RECOVER", default_value = "reconnect", value_parser = ["reconnect"])]
     pub recover: String,
 
-    /// Whether the agent ends if it cannot read its checkpoint; if not it goes on as a new one, and all that runs there ends
+    /// Exit if the checkpoint is unreadable. If false, kill all containers and start as a new agent
     #[arg(long, env = "MESOLITH_STRICT", default_value_t = true, default_missing_value = "true",
           num_args = 0..=1, require_equals = true, action = ArgAction::Set)]
     pub strict: bool,
 
-    /// Which changes of resources, attributes, domain and port a restarted agent accepts; masters take it back once what
-    /// is used and reserved finds its place in the resources
+    /// Changes to resources, attributes, domain and port that are allowed on restart. The masters readmit the agent
+    /// once its resources cover all used and reserved resources
     #[arg(long, env = "MESOLITH_RECONFIGURATION_POLICY", default_value = "equal")]
     pub reconfiguration_policy: ReconfigurationPolicy,
 
-    /// Greatest pause before another try to reach a master
+    /// Maximum backoff between registration retries
     #[arg(
         long,
         env = "MESOLITH_REGISTRATION_BACKOFF_FACTOR",
@@ -133,45 +132,45 @@ pub struct Config {
     )]
     pub registration_backoff_factor: Duration,
 
-    /// About executors
-    #[command(flatten)]
+    /// Executors
+    #[command(flatten, next_help_heading = "Executors")]
     pub executors: ExecutorFlags,
-    /// About what the agent fetches
-    #[command(flatten)]
+    /// Fetcher
+    #[command(flatten, next_help_heading = "Fetcher")]
     pub fetcher: FetcherFlags,
-    /// About what ended containers leave
-    #[command(flatten)]
+    /// Garbage collection
+    #[command(flatten, next_help_heading = "Garbage collection")]
     pub gc: GcFlags,
-    /// About the images of containers
-    #[command(flatten)]
+    /// Images
+    #[command(flatten, next_help_heading = "Images")]
     pub images: ImageFlags,
-    /// About what containers are held to
-    #[command(flatten)]
+    /// Isolation
+    #[command(flatten, next_help_heading = "Isolation")]
     pub isolation: IsolationFlags,
-    /// About what containers have of the kernel
-    #[command(flatten)]
+    /// Linux isolators
+    #[command(flatten, next_help_heading = "Linux isolators")]
     pub linux: LinuxFlags,
-    /// About what the agent and its containers write
-    #[command(flatten)]
+    /// Logging
+    #[command(flatten, next_help_heading = "Logging")]
     pub logs: LogFlags,
-    /// About the networks of containers
-    #[command(flatten)]
+    /// Container networking
+    #[command(flatten, next_help_heading = "Container networking")]
     pub network: NetworkFlags,
-    /// About who may ask for what
-    #[command(flatten)]
+    /// Authentication and authorization
+    #[command(flatten, next_help_heading = "Authentication and authorization")]
     pub access: AccessFlags,
 
-    /// About secrets
-    #[command(flatten)]
+    /// Secrets and executor authentication
+    #[command(flatten, next_help_heading = "Secrets and executor authentication")]
     pub secrets: SecretFlags,
-    /// About what the agent lends out
-    #[command(flatten)]
+    /// Oversubscription
+    #[command(flatten, next_help_heading = "Oversubscription")]
     pub oversubscription: OversubscriptionFlags,
-    /// About TLS on the port, and on the way to masters.
-    #[command(flatten)]
+    /// TLS
+    #[command(flatten, next_help_heading = "TLS")]
     pub tls: TlsFlags,
 
-    /// Program that runs as the shim above each container; by default this one
+    /// Executable to run as the container shim. Default: the agent's executable
     #[arg(long, env = "MESOLITH_LAUNCHER_EXE", hide = true)]
     pub launcher_exe: Option<PathBuf>,
 }
@@ -179,11 +178,11 @@ pub struct Config {
 /// Which changes against its checkpoint an agent accepts when it restarts (semantics 272).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ReconfigurationPolicy {
-    /// None.
+    /// Allow no changes.
     Equal,
-    /// More resources and attributes, none taken away.
+    /// Allow adding resources and attributes.
     Additive,
-    /// Any.
+    /// Allow all changes.
     Any,
 }
 
@@ -344,10 +343,7 @@ mod tests {
                 "at most 15secs",
             ),
             ("--master a:1 --work_dir /w --gc_disk_headroom 2", "between 0 and 1"),
-            (
-                "--master a:1 --work_dir /w --image_provisioner_backend aufs",
-                "overlay does the same",
-            ),
+            ("--master a:1 --work_dir /w --image_provisioner_backend aufs", "use overlay"),
             ("--work_dir /w", "--master"),
         ] {
             let error = parse(flags).expect_err(flags);

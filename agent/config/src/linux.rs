@@ -1,4 +1,4 @@
-//! Flags about what containers have of the kernel.
+//! Flags for Linux namespaces, capabilities, seccomp and devices.
 
 use std::path::PathBuf;
 
@@ -11,21 +11,21 @@ use crate::bytes;
 /// What containers get of the kernel if they ask for nothing else, and what they may ask for.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct LinuxFlags {
-    /// Size of a container's own `/dev/shm`, such as `64MB`, if it names none (`namespaces/ipc`); by default half of
-    /// the machine's memory
+    /// Size of a private `/dev/shm` if the container specifies none, such as `64MB` (`namespaces/ipc`). Default: half
+    /// of the host's memory
     #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_SHM_SIZE", value_parser = bytes::parse)]
     pub default_container_shm_size: Option<u64>,
 
-    /// Whether containers may not share the agent's IPC namespace (`namespaces/ipc`)
+    /// Reject containers that request the agent's IPC namespace (`namespaces/ipc`)
     #[arg(long, env = "MESOLITH_DISALLOW_SHARING_AGENT_IPC_NAMESPACE")]
     pub disallow_sharing_agent_ipc_namespace: bool,
 
-    /// Whether containers may not share the agent's process ids (`namespaces/pid`)
+    /// Reject containers that request the agent's PID namespace (`namespaces/pid`)
     #[arg(long, env = "MESOLITH_DISALLOW_SHARING_AGENT_PID_NAMESPACE")]
     pub disallow_sharing_agent_pid_namespace: bool,
 
-    /// Capabilities of containers that ask for none (`linux/capabilities`): `{"capabilities":["NET_RAW"]}`; by default
-    /// those of their user
+    /// Capabilities of containers that request none (`linux/capabilities`): `{"capabilities":["NET_RAW"]}`. Default:
+    /// those of the container's user
     #[arg(
         long,
         env = "MESOLITH_EFFECTIVE_CAPABILITIES",
@@ -34,7 +34,8 @@ pub struct LinuxFlags {
     )]
     pub effective_capabilities: Option<CapabilityInfo>,
 
-    /// The most that containers may ask for of capabilities (`linux/capabilities`); by default all
+    /// Capabilities that containers may request (`linux/capabilities`), in the format of --effective-capabilities.
+    /// Default: all
     #[arg(
         long,
         env = "MESOLITH_BOUNDING_CAPABILITIES",
@@ -43,15 +44,15 @@ pub struct LinuxFlags {
     )]
     pub bounding_capabilities: Option<CapabilityInfo>,
 
-    /// Directory of the seccomp profiles that can be named, in Docker's format (`linux/seccomp`)
+    /// Directory of seccomp profiles in Docker's format (`linux/seccomp`)
     #[arg(long, env = "MESOLITH_SECCOMP_CONFIG_DIR")]
     pub seccomp_config_dir: Option<PathBuf>,
 
-    /// Seccomp profile of containers that name none (`linux/seccomp`); by default one that comes with the agent
+    /// Seccomp profile for containers that specify none (`linux/seccomp`). Default: a built-in profile
     #[arg(long, env = "MESOLITH_SECCOMP_PROFILE_NAME")]
     pub seccomp_profile_name: Option<String>,
 
-    /// Devices that containers may use beside the harmless ones (`cgroups/devices`):
+    /// Devices that containers may use in addition to the defaults (`cgroups/devices`):
     /// `{"allowed_devices":[{"device":{"path":"/dev/kvm"},"access":{"read":true,"write":true}}]}`
     #[arg(
         long,
@@ -112,7 +113,7 @@ fn parse_capabilities(text: &str) -> Result<CapabilityInfo, String> {
 fn parse_devices(text: &str) -> Result<Devices, String> {
     let whole: serde_json::Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let Some(list) = whole["allowed_devices"].as_array() else {
-        return Err("there is no list 'allowed_devices'".to_owned());
+        return Err("missing list 'allowed_devices'".to_owned());
     };
     let read = |device: &serde_json::Value| {
         from_slice(device.to_string().as_bytes()).map_err(|error| error.to_string())

@@ -1,4 +1,4 @@
-//! Flags about the agent's own log, and about what containers write to `stdout` and `stderr`.
+//! Flags for the agent log and for the rotation of container output.
 
 use std::path::PathBuf;
 
@@ -15,26 +15,24 @@ const ROTATE: &str = "rotate ";
 /// Where the agent's log is, and how long the files of containers may grow.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct LogFlags {
-    /// Directory in which this agent's log is kept, which goes to stderr, too: as `mesolith-agent.log`, shown like an
-    /// `--external-log-file`
+    /// Write the log to `mesolith-agent.log` in this directory as well as to stderr, and serve it like
+    /// --external-log-file
     #[arg(long, env = "MESOLITH_LOG_DIR")]
     pub log_dir: Option<PathBuf>,
 
-    /// File that this agent's log goes to, if something writes one: it is shown as `/slave/log` by `/files/read` and
-    /// `READ_FILE`
+    /// Externally managed log file to serve as `/slave/log` through `/files/read` and `READ_FILE`
     #[arg(long, env = "MESOLITH_EXTERNAL_LOG_FILE")]
     pub external_log_file: Option<PathBuf>,
 
-    /// Size at which a container's `stdout` becomes `stdout.1`, such as `10MB`; by default it grows as long as the
-    /// container writes
+    /// Rotate a container's `stdout` at this size, such as `10MB`. Default: no rotation
     #[arg(long, env = "MESOLITH_MAX_STDOUT_SIZE", value_parser = parse_size)]
     pub max_stdout_size: Option<u64>,
 
-    /// Size at which a container's `stderr` becomes `stderr.1`
+    /// Rotate a container's `stderr` at this size. Default: no rotation
     #[arg(long, env = "MESOLITH_MAX_STDERR_SIZE", value_parser = parse_size)]
     pub max_stderr_size: Option<u64>,
 
-    /// How many files are kept beside `stdout` (`stdout.1` and so on), as logrotate has it: `rotate 9`
+    /// Number of rotated `stdout` files to keep, in logrotate syntax: `rotate 9`
     #[arg(
         long,
         env = "MESOLITH_LOGROTATE_STDOUT_OPTIONS",
@@ -43,7 +41,7 @@ pub struct LogFlags {
     )]
     pub logrotate_stdout_options: u32,
 
-    /// How many files are kept beside `stderr`
+    /// Number of rotated `stderr` files to keep, in logrotate syntax
     #[arg(
         long,
         env = "MESOLITH_LOGROTATE_STDERR_OPTIONS",
@@ -93,14 +91,14 @@ impl LogFlags {
 
 fn parse_size(text: &str) -> Result<u64, String> {
     let size = bytes::parse(text)?;
-    let least = || format!("the least is {}", bytes::format(LEAST_BYTES));
+    let least = || format!("the minimum is {}", bytes::format(LEAST_BYTES));
     if size < LEAST_BYTES { Err(least()) } else { Ok(size) }
 }
 
 fn parse_options(text: &str) -> Result<u32, String> {
     let count = text.strip_prefix(ROTATE).and_then(|count| count.trim().parse().ok());
     let count = count.filter(|count| *count <= 1000);
-    count.ok_or_else(|| "there is no option but 'rotate N', with N up to 1000".to_owned())
+    count.ok_or_else(|| "only 'rotate N' is supported, with N up to 1000".to_owned())
 }
 
 #[cfg(test)]

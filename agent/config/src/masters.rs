@@ -1,4 +1,4 @@
-//! Where the masters are.
+//! Parses `--master`.
 
 /// Addresses (host:port) of the masters, at least one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,11 +12,11 @@ pub(crate) fn parse(text: &str) -> Result<Masters, String> {
         );
     }
     if let Some(path) = text.strip_prefix("file://") {
-        let named =
-            std::fs::read_to_string(path).map_err(|error| format!("read {path}: {error}"))?;
+        let named = std::fs::read_to_string(path)
+            .map_err(|error| format!("cannot read {path}: {error}"))?;
         let named = named.trim();
         if named.starts_with("file://") {
-            return Err(format!("{path} names another file, not the masters"));
+            return Err(format!("{path} must list the masters, not another file"));
         }
         return parse(named).map_err(|fault| format!("{path}: {fault}"));
     }
@@ -54,7 +54,7 @@ mod tests {
         for (text, expected) in [
             ("m1:5050,m2:5050\n", Ok(&["m1:5050", "m2:5050"][..])),
             ("zk://z:2181/mesos\n", Err("ZooKeeper is not used")),
-            (&named, Err("names another file")),
+            (&named, Err("not another file")),
         ] {
             std::fs::write(&path, text).expect("written");
             check(&named, expected);

@@ -1,4 +1,4 @@
-//! Flags about the networks of containers.
+//! Container network flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use protocol::duration_text;
 /// Where the networks are that containers can join (`network/cni`).
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct NetworkFlags {
-    /// Directories of the plugins of the Container Network Interface, separated by colons
+    /// Colon-separated directories to search for CNI plugins
     #[arg(
         long,
         env = "MESOLITH_NETWORK_CNI_PLUGINS_DIR",
@@ -17,11 +17,11 @@ pub struct NetworkFlags {
     )]
     pub network_cni_plugins_dir: String,
 
-    /// Directory of the networks' descriptions, which tasks name by their `name`
+    /// Directory of CNI network configuration files. Tasks select a network by its `name`
     #[arg(long, env = "MESOLITH_NETWORK_CNI_CONFIG_DIR")]
     pub network_cni_config_dir: Option<PathBuf>,
 
-    /// Whether it is told how much containers receive and send in these networks
+    /// Report traffic statistics for containers on CNI networks
     #[arg(
         long,
         env = "MESOLITH_NETWORK_CNI_METRICS",
@@ -30,7 +30,7 @@ pub struct NetworkFlags {
     )]
     pub network_cni_metrics: bool,
 
-    /// How often `network/ports` looks at the ports on which containers listen
+    /// Interval between checks of listening ports by `network/ports`
     #[arg(
         long,
         env = "MESOLITH_CONTAINER_PORTS_WATCH_INTERVAL",
@@ -39,7 +39,7 @@ pub struct NetworkFlags {
     )]
     pub container_ports_watch_interval: Duration,
 
-    /// Whether containers are ended that listen on ports for which they did not ask
+    /// Kill containers that listen on ports not allocated to them
     #[arg(long, env = "MESOLITH_ENFORCE_CONTAINER_PORTS")]
     pub enforce_container_ports: bool,
 }

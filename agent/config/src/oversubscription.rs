@@ -1,4 +1,4 @@
-//! The flags of oversubscription.
+//! Oversubscription flags.
 
 use std::time::Duration;
 
@@ -8,16 +8,15 @@ use protocol::duration_text;
 /// How much an agent lends out revocably, and when it takes that back.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct OversubscriptionFlags {
-    /// Who says how much the agent lends out beyond what it has, to frameworks that take revocable
-    /// resources: nobody, or a flag
+    /// Estimator that determines the revocable resources to offer
     #[arg(long, env = "MESOLITH_RESOURCE_ESTIMATOR", default_value = "noop")]
     pub resource_estimator: EstimatorKind,
 
-    /// What the fixed estimator lends out in all, such as `cpus:4;mem:1024`
+    /// Total revocable resources of the `fixed` estimator, such as `cpus:4;mem:1024`
     #[arg(long, env = "MESOLITH_OVERSUBSCRIBED_RESOURCES", value_name = "RESOURCES")]
     pub oversubscribed_resources: Option<String>,
 
-    /// How often the estimator is asked
+    /// Interval between resource estimates
     #[arg(
         long,
         env = "MESOLITH_OVERSUBSCRIBED_RESOURCES_INTERVAL",
@@ -26,21 +25,21 @@ pub struct OversubscriptionFlags {
     )]
     pub oversubscribed_resources_interval: Duration,
 
-    /// Who says when containers with revocable resources have to go: nobody, or the machine's load
+    /// Controller that decides when to preempt containers with revocable resources
     #[arg(long, env = "MESOLITH_QOS_CONTROLLER", default_value = "noop")]
     pub qos_controller: ControllerKind,
 
-    /// Load of the last 5 minutes from which on they have to go
+    /// Preempt revocable containers when the 5-minute load average reaches this value
     #[arg(long, env = "MESOLITH_LOAD_THRESHOLD_5MIN", value_name = "LOAD",
           value_parser = parse_threshold)]
     pub load_threshold_5min: Option<f64>,
 
-    /// Load of the last 15 minutes from which on they have to go
+    /// Preempt revocable containers when the 15-minute load average reaches this value
     #[arg(long, env = "MESOLITH_LOAD_THRESHOLD_15MIN", value_name = "LOAD",
           value_parser = parse_threshold)]
     pub load_threshold_15min: Option<f64>,
 
-    /// Least pause between two looks at the load; never less than a second
+    /// Minimum interval between load checks. Values below one second count as one second
     #[arg(
         long,
         env = "MESOLITH_QOS_CORRECTION_INTERVAL_MIN",
@@ -53,25 +52,25 @@ pub struct OversubscriptionFlags {
 /// Who says how much is lent out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum EstimatorKind {
-    /// Nothing is lent out.
+    /// Offer no revocable resources.
     Noop,
-    /// Always what `--oversubscribed-resources` says.
+    /// Offer `--oversubscribed-resources`.
     Fixed,
 }
 
 /// Who says that too much is lent out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ControllerKind {
-    /// Nobody.
+    /// Never preempt.
     Noop,
-    /// The machine's load, once it reaches a threshold.
+    /// Preempt when the load average reaches a threshold.
     Load,
 }
 
 fn parse_pause(text: &str) -> Result<Duration, String> {
     let pause = duration_text::parse(text).map_err(|error| error.to_string())?;
     if pause < Duration::from_millis(1) {
-        return Err("at least 1ms".to_owned());
+        return Err("must be at least 1ms".to_owned());
     }
     Ok(pause)
 }
@@ -79,7 +78,7 @@ fn parse_pause(text: &str) -> Result<Duration, String> {
 fn parse_threshold(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(load) if load >= 0.0 && load.is_finite() => Ok(load),
-        _ => Err("not a load, such as 7.5".to_owned()),
+        _ => Err("expected a load average, such as 7.5".to_owned()),
     }
 }
 
@@ -129,9 +128,9 @@ mod tests {
     #[test]
     fn wrong_flags_are_named() {
         for (text, part) in [
-            ("--load-threshold-5min=-1", "not a load"),
-            ("--load-threshold-15min=high", "not a load"),
-            ("--oversubscribed-resources-interval=0secs", "at least 1ms"),
+            ("--load-threshold-5min=-1", "expected a load average"),
+            ("--load-threshold-15min=high", "expected a load average"),
+            ("--oversubscribed-resources-interval=0secs", "must be at least 1ms"),
             ("--qos-controller=all", "possible values: noop, load"),
         ] {
             let error = parse(text).expect_err(text);

@@ -1,4 +1,4 @@
-//! Who the agent is to registries, as `docker login` writes it.
+//! Parses registry credentials in the format that `docker login` writes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ pub struct Logins(BTreeMap<String, String>);
 
 impl fmt::Debug for Logins {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "logins for {:?}", self.0.keys().collect::<Vec<_>>())
+        write!(formatter, "credentials for {:?}", self.0.keys().collect::<Vec<_>>())
     }
 }
 
@@ -61,7 +61,9 @@ impl Login {
             let login =
                 STANDARD.decode(packed).ok().and_then(|login| String::from_utf8(login).ok());
             let login = login.filter(|login| login.contains(':'));
-            return login.map(Some).ok_or("an 'auth' is no name with a password".to_owned());
+            return login
+                .map(Some)
+                .ok_or("'auth' must be a base64-encoded user:password".to_owned());
         }
         Ok(self.username.zip(self.password).map(|(name, password)| format!("{name}:{password}")))
     }

@@ -1,4 +1,4 @@
-//! Flags about secrets: those of tasks, and that by which executors prove who they are.
+//! Flags for secret resolution and executor authentication.
 
 use std::path::PathBuf;
 
@@ -7,12 +7,12 @@ use clap::Args;
 /// Where secrets come from.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct SecretFlags {
-    /// Where the secrets are that tasks name and do not hold: a directory with a file `<name>` or `<name>/<key>` for
-    /// each, or a program that is run with the name, and the key if there is one, and prints the secret
+    /// Resolver for secret references: a directory of files named `<name>` or `<name>/<key>`, or a program that takes
+    /// the name and optional key as arguments and prints the secret
     #[arg(long, env = "MESOLITH_SECRET_RESOLVER", value_name = "PATH")]
     pub secret_resolver: Option<PathBuf>,
 
-    /// File with the key that signs the tokens (JWT) by which executors prove who they are. They find theirs in
+    /// File with the key that signs executor authentication tokens (JWT). Executors receive their token in
     /// `MESOS_EXECUTOR_AUTHENTICATION_TOKEN`
     #[arg(
         long,
@@ -22,7 +22,7 @@ pub struct SecretFlags {
     )]
     pub jwt_secret_key: Option<PathBuf>,
 
-    /// Whether calls of executors without such a token are refused
+    /// Reject executor calls without a valid token. Requires --jwt-secret-key
     #[arg(long, env = "MESOLITH_AUTHENTICATE_HTTP_EXECUTORS")]
     pub authenticate_http_executors: bool,
 }

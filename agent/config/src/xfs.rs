@@ -1,4 +1,4 @@
-//! Flags about project quotas of XFS.
+//! XFS project quota flags.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -11,7 +11,7 @@ use crate::bytes;
 /// How `disk/xfs` holds containers to the disk that they asked for.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct XfsFlags {
-    /// Ids of the projects that `disk/xfs` may use, and nobody else does
+    /// Range of XFS project ids reserved for `disk/xfs`
     #[arg(
         long,
         env = "MESOLITH_XFS_PROJECT_RANGE",
@@ -20,11 +20,11 @@ pub struct XfsFlags {
     )]
     pub xfs_project_range: ProjectIds,
 
-    /// Whether `disk/xfs` ends containers that write more than they asked for, rather than have their writes fail
+    /// Kill containers that exceed their XFS quota instead of failing their writes
     #[arg(long, env = "MESOLITH_XFS_KILL_CONTAINERS")]
     pub xfs_kill_containers: bool,
 
-    /// How much more a container can write until it is ended (`--xfs-kill-containers`)
+    /// Space that a container can write beyond its quota before it is killed (--xfs-kill-containers)
     #[arg(
         long,
         env = "MESOLITH_XFS_QUOTA_HEADROOM",
@@ -71,13 +71,13 @@ impl XfsFlags {
 
 fn parse(text: &str) -> Result<ProjectIds, String> {
     let value = value_text::parse(text).map_err(|error| error.to_string())?;
-    let ranges = value.ranges.ok_or("it is no range, such as [5000-10000]")?.range;
+    let ranges = value.ranges.ok_or("expected a range, such as [5000-10000]")?.range;
     let ids = ranges.into_iter().map(|range| {
         let (begin, end) = (u32::try_from(range.begin).ok()?, u32::try_from(range.end).ok()?);
         (0 < begin && begin <= end).then_some(begin..=end)
     });
     let ids = ids.collect::<Option<Vec<_>>>();
-    ids.map(ProjectIds).ok_or_else(|| format!("ids of projects are from 1 to {}", u32::MAX))
+    ids.map(ProjectIds).ok_or_else(|| format!("project ids must be between 1 and {}", u32::MAX))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tasks, executors and frameworks that are over: for views only, in memory only, bounded.
+//! A bounded in-memory history of completed tasks, executors and frameworks, used only by views.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! What a container is to have: what was asked for, and how far it may go beyond.
+//! The resource requests and limits of a container.
 
 use protocol::v1;
 

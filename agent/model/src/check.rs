@@ -148,7 +148,7 @@ impl Probe {
 
 type ValidationError = &'static str;
 
-const NO_TYPE: ValidationError = "the check has no type, or not what its type needs";
+const NO_TYPE: ValidationError = "the check lacks a type, or the field that its type requires";
 
 pub const NO_PORT: ValidationError = "the check's port is not between 1 and 65535";
 

@@ -1,4 +1,4 @@
-//! Names of containers. One that lives in another is called `<parent>.<own>`.
+//! Container ids. A nested container's id has the form `<parent>.<own>`.
 
 use protocol::v1;
 use uuid::fmt::Hyphenated;
@@ -56,7 +56,7 @@ pub fn from_wire(id: &v1::ContainerId) -> Result<String, String> {
             || !is_name(&id.value)
             || OF_CGROUPS.contains(&&*id.value)
         {
-            return Err(format!("'{}' is no container id", id.value.escape_default()));
+            return Err(format!("invalid container ID '{}'", id.value.escape_default()));
         }
         parts.push(id.value.as_str());
         next = id.parent.as_deref();
@@ -64,8 +64,7 @@ pub fn from_wire(id: &v1::ContainerId) -> Result<String, String> {
     parts.reverse();
     let name = parts.join(&SEPARATOR.to_string());
     if name.len() > BYTES_MAX {
-        let why =
-            format!("the container's id and those above it are longer than {BYTES_MAX} bytes");
+        let why = format!("the container ID, including its parents, exceeds {BYTES_MAX} bytes");
         return Err(why);
     }
     Ok(name)

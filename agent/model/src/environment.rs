@@ -1,4 +1,4 @@
-//! What a container is told through its environment (semantics 267).
+//! Builds the environment variables of containers.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -103,9 +103,7 @@ pub fn merge(
     }
     let size: usize = variables.iter().map(|(name, value)| name.len() + value.len()).sum();
     if size > BYTES_MAX {
-        let why = format!(
-            "the environment has {size} bytes, and no program can be given more than {BYTES_MAX}"
-        );
+        let why = format!("the environment is {size} bytes; the maximum is {BYTES_MAX}");
         return Err(IsolateError::Refused(why));
     }
     let (mut seen, mut merged) = (HashSet::new(), Vec::new());
@@ -118,7 +116,7 @@ pub fn merge(
 
 fn value(variable: &v1::environment::Variable) -> Result<String, IsolateError> {
     let refuse = |what: &str| {
-        Err(IsolateError::Refused(format!("the environment variable {} {what}", variable.name)))
+        Err(IsolateError::Refused(format!("environment variable {} {what}", variable.name)))
     };
     match variable.r#type() {
         Type::Value => Ok(variable.value.clone().unwrap_or_default()),
@@ -130,10 +128,10 @@ fn value(variable: &v1::environment::Variable) -> Result<String, IsolateError> {
             // Checked here, since later errors would tell it.
             match String::from_utf8(secret.data.clone()) {
                 Ok(value) if !value.contains('\0') => Ok(value),
-                _ => refuse("is a secret that is not text"),
+                _ => refuse("is a secret that is not valid UTF-8 or contains NUL"),
             }
         }
-        Type::Unknown => refuse("has no known type"),
+        Type::Unknown => refuse("has an unknown type"),
     }
 }
 

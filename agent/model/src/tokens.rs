@@ -1,5 +1,5 @@
-//! Tokens by which executors prove who they are (RFC 7519): claims of an executor, a framework and a container, signed
-//! by the agent with HMAC-SHA256.
+//! Executor authentication tokens: JWTs (RFC 7519) with framework, executor and container claims, signed with
+//! HMAC-SHA256.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;

@@ -1,4 +1,4 @@
-//! The allocator of a program that is run as a shim, too.
+//! A global allocator wrapper that uses the system allocator in shim processes.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};

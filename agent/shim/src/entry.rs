@@ -1,10 +1,8 @@
-//! The small process above each container: it outlives the agent, ends the container when told to,
-//! and keeps how it ended.
+//! The shim's entry point.
 //!
-//! It is forked in the agent's [nursery], and told the container's runtime directory. It claims the
-//! container, runs it in a session of its own, tells the agent so on standard output, and from then
-//! on listens to the directory's fifo only. It has one thread, so that it may fork, and no runtime,
-//! so that it stays small.
+//! The [fork server](crate::fork_server) starts a shim with a container's runtime directory. The shim claims the
+//! container, starts it in a new session, notifies the agent on standard output and then reads commands from the
+//! directory's FIFO. It is single-threaded so that it can fork, and has no async runtime so that it stays small.
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
@@ -87,7 +85,7 @@ fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
         .custom_flags(libc::O_NONBLOCK)
         .open(directory.control())?;
     let myself = Process::find(std::process::id() as i32)
-        .ok_or_else(|| io::Error::other("/proc does not show this process"))?;
+        .ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
     if !directory.claim(&myself, false)? {
         return Ok(NOT_OURS);
     }

@@ -1,4 +1,4 @@
-//! A command that runs beside a container's program, in its namespaces and cgroups and with its rights: a check.
+//! Runs a check command in a container's namespaces and cgroups, with the container's privileges.
 
 use std::ffi::OsString;
 use std::io;
@@ -38,7 +38,7 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     forget_keys();
     let mut spec = directory.read_spec()?;
     spec.find_sandbox();
-    let missing = || io::Error::new(io::ErrorKind::NotFound, "the container does not run");
+    let missing = || io::Error::new(io::ErrorKind::NotFound, "the container is not running");
     let first = directory.started()?.ok_or_else(missing)?;
     let container = first.open()?;
     let text = |text: &OsString| text.to_string_lossy().into_owned();

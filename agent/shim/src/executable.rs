@@ -1,4 +1,4 @@
-//! This program, for processes that containers see. Who may trace those reaches its file (`/proc/1/exe`), which is the machine's.
+//! Protects the shim's executable, a host file that containers can reach through `/proc/1/exe`.
 
 use std::fs::File;
 use std::io;

@@ -1,8 +1,7 @@
-//! The process from which an agent's shims are forked, so that none has to be loaded and linked by itself: that would take
-//! more time than all else that a shim does, and more memory.
+//! Forks shims from one preloaded process, which saves the time and memory of an exec per container.
 //!
-//! The agent starts it (this same binary, run again) with a socket for standard input. Each message there is the runtime
-//! directory of a container, and brings the standard input and output of its shim. It ends with its agent; shims do not.
+//! The agent starts the server with a socket as standard input. Each message holds a runtime directory and the shim's
+//! standard input and output. The server exits with the agent; shims do not.
 
 use std::ffi::OsStr;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -73,7 +72,7 @@ impl Process {
             .stderr(Stdio::null())
             .spawn()?;
         if let Err(error) = systemd::leave(child.id()) {
-            tracing::warn!(%error, "containers end with this service, unless it has KillMode=process");
+            tracing::warn!(%error, "stopping this systemd service will kill its containers unless it has KillMode=process");
         }
         Ok(Self { child, socket })
     }

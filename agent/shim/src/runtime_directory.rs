@@ -1,16 +1,15 @@
-//! The files by which an agent and a shim talk: one directory per container,
-//! `<runtime_dir>/<container_id>`.
+//! The files through which the agent and a shim communicate, in `<runtime_dir>/<container_id>`.
 //!
-//! | file | written by | holds |
+//! | file | writer | content |
 //! |---|---|---|
-//! | `spec` | agent | a [`Spec`]: what to run |
-//! | `control` | agent | a fifo of [`Order`](super::spec::Order)s, one line each |
-//! | `claim` | shim | the shim's [`Process`]; whoever is first to write to it runs the container |
-//! | | | from byte 128 the container's first [`Process`], and from 256 its [`Exit`], durable before anybody hears of it |
-//! | `started` | older shims | those two, from byte 0 and 128 |
-//! | `streams` | shim | a socket for [`Frame`](super::frame::Frame)s, if the container has [`Streams`](super::spec::Streams) |
-//! | `limitation` | agent | what the container has used too much of, if it is ended for that |
-//! | `exit` | shim | the [`Exit`] of a container that never ran |
+//! | `spec` | agent | the [`Spec`] to run |
+//! | `control` | agent | a FIFO of commands, one per line |
+//! | `claim` | shim | the shim's [`Process`]; the first writer runs the container |
+//! | | | at byte 128 the container's first [`Process`]; at byte 256 its [`Exit`], synced before it is reported |
+//! | `started` | older shims | the same two records, at bytes 0 and 128 |
+//! | `streams` | shim | the switchboard socket, if the container has one |
+//! | `limitation` | agent | the exceeded limit for which the container is killed |
+//! | `exit` | shim | the [`Exit`] of a container that never started |
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,4 +1,4 @@
-//! A container from its start to its end: orders, deadlines, orphans.
+//! Supervises a running container: handles commands and deadlines, and reaps orphans.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -73,14 +73,13 @@ impl Supervisor {
         self.spec.find_sandbox();
         let host = self.spec.host.or(self.spec.ends_with.map(|above| above.first));
         let host = host.map(|host| host.open()).transpose();
-        let host =
-            host.map_err(|_| io::Error::other("the container that it is to live in has ended"))?;
+        let host = host.map_err(|_| io::Error::other("the parent container has terminated"))?;
         let (ends, switchboard) = self.connect(directory)?;
         let Started { pid, status } = program::start(&self.spec, host.as_ref(), ends)?;
         let pid = pid.as_raw();
         // A program that has ended already still is a zombie of ours, so that /proc shows it.
         let process = Process::find(pid)
-            .ok_or_else(|| io::Error::other("/proc does not show the container's process"))?;
+            .ok_or_else(|| io::Error::other("cannot find the container's process in /proc"))?;
         let limit = self.spec.max_completion_ms.map(Duration::from_millis);
         // A limit beyond the end of the clock is no limit.
         let completion_deadline = limit.and_then(|limit| Instant::now().checked_add(limit));

@@ -1,5 +1,5 @@
-//! Containers outlive the agent that launched them. So a new one must read what an old one and its shims wrote, which is in
-//! `tests/golden/container` as it was once, and old shims must understand what a new one tells them.
+//! Compatibility tests against `agent/tests/golden/container`. Containers outlive upgrades, so a new agent must read
+//! the files of old shims, and old shims must understand its commands.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
-//! The checkpoint's two files. One has the log. When that has grown, the state is written to the other one, and they change
-//! places. Neither gives room back that the next state may need: so the log becomes short again on a disk that is full.
+//! The checkpoint's two alternating files. Compaction writes a snapshot to the spare file and swaps them. Both keep
+//! their allocated space, so compaction works on a full disk.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -71,7 +71,6 @@ impl Capacity {
     }
 }
 
-/// See the module.
 pub(super) struct Files {
     path: PathBuf,
     database: Database,
@@ -103,7 +102,7 @@ impl Files {
             match self.begin_anew(events) {
                 Ok(()) => return Ok(()),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot compact the checkpoint; continuing with the current file");
+                    tracing::warn!(%error, "cannot compact the checkpoint; continuing with the current file")
                 }
             }
         }

@@ -1,5 +1,4 @@
-//! The checkpoint's file: events in order, written by one thread, everything that waits in one
-//! transaction.
+//! The checkpoint log: one writer thread appends all pending events in a single transaction.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -51,15 +50,14 @@ pub enum CheckpointError {
     },
     /// The file is there and holds nothing.
     #[error(
-        "the checkpoint {0} is empty: what it knew of running tasks is lost. Remove the work directory to begin as \
-         a new agent"
+        "the checkpoint {0} is empty, so the state of running tasks is lost. Remove the work directory to start as a new agent"
     )]
     Lost(PathBuf),
     /// Another process has it open.
-    #[error("another agent runs on {0}")]
+    #[error("another agent is using {0}")]
     InUse(PathBuf),
     /// The file is of another layout.
-    #[error("the checkpoint {path} has format {found}, and this agent knows format {FORMAT}")]
+    #[error("the checkpoint {path} has format {found}, but this agent supports format {FORMAT}")]
     Format {
         /// The file.
         path: PathBuf,
@@ -67,7 +65,7 @@ pub enum CheckpointError {
         found: u64,
     },
     /// An event cannot be read: it is damaged, or written by a newer agent.
-    #[error("event {index} of the checkpoint cannot be read")]
+    #[error("cannot decode event {index} of the checkpoint")]
     Decode {
         /// Its place in the log.
         index: u64,
@@ -81,7 +79,7 @@ pub enum CheckpointError {
     #[error("cannot encode an event for the checkpoint")]
     Encode(#[from] rmp_serde::encode::Error),
     /// The writing thread cannot be started, or is gone.
-    #[error("the checkpoint's writer does not run")]
+    #[error("the checkpoint writer is unavailable")]
     Writer(#[source] std::io::Error),
 }
 
@@ -282,8 +280,8 @@ impl Log {
         if let Err(error) = self.batches.try_send(batch) {
             let mut answers = std::iter::from_fn(|| self.durable.try_recv().ok());
             let why = match error {
-                TrySendError::Full(_) => "its queue is full",
-                TrySendError::Disconnected(_) => "it has ended",
+                TrySendError::Full(_) => "the write queue is full",
+                TrySendError::Disconnected(_) => "the writer thread has exited",
             };
             let failure = answers.find_map(Result::err);
             return Err(
@@ -307,7 +305,9 @@ impl Log {
                 Ok(())
             }
             Some(Err(error)) => Err(error),
-            None => Err(CheckpointError::Writer(std::io::Error::other("it has ended"))),
+            None => {
+                Err(CheckpointError::Writer(std::io::Error::other("the writer thread has exited")))
+            }
         }
     }
 }

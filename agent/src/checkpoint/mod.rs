@@ -1,13 +1,11 @@
-//! What the agent must remember: an event log in a redb file of its own, folded into a state by a
-//! pure function.
+//! The checkpoint: the agent's durable event log, stored in redb.
 //!
 //! ```text
-//!  decision ──▶ Event ──▶ apply(&mut State, &Event)          at once, in memory
-//!                └─────▶ writer thread ──▶ one redb transaction for all that wait ──▶ effects go out
+//!  input ──▶ Event ──▶ apply(&mut State, &Event)          immediately, in memory
+//!              └─────▶ writer thread ──▶ group commit ──▶ effects are executed
 //! ```
 //!
-//! Nothing that the agent tells its master, a shim or an executor leaves before the events behind
-//! it are on disk.
+//! Nothing is sent to the master, a shim or an executor before the events that caused it are durable.
 
 mod files;
 pub(crate) mod log;

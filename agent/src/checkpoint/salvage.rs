@@ -1,8 +1,7 @@
-//! A checkpoint that cannot be read, and an agent that is to go on all the same (`--strict=false`).
+//! Handles an unreadable checkpoint under `--strict=false`.
 //!
-//! It goes on as a new one. Each event changes what those before it left: without one of them, tasks that have ended could
-//! run again. What is reserved stands for itself, so that this and the volumes stay if the file is whole, and only an
-//! event in it is unknown.
+//! The agent starts with a new identity, because skipping an event could relaunch terminated tasks. Reservations and
+//! volumes are kept if the file is intact and only an event is unknown.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -49,7 +48,7 @@ fn begin_anew(path: &Path, error: &CheckpointError) -> Result<(), CheckpointErro
         error,
         %kept,
         resources,
-        "the checkpoint cannot be read: this is a new agent, and all that ran here ends"
+        "cannot read the checkpoint; starting as a new agent and killing all existing containers"
     );
     make(path, &[Event::Compacted(Box::new(state))])
 }

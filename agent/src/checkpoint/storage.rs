@@ -1,5 +1,5 @@
-//! A file of the checkpoint, which keeps all room that it ever had on the disk, and takes more before it is needed: what tasks
-//! do to the disk must not end the agent, which makes room again.
+//! A redb storage backend that preallocates disk space and never releases it, so that the agent survives tasks filling
+//! the disk.
 
 use std::fs::{File, TryLockError};
 use std::io;

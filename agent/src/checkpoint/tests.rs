@@ -1,6 +1,6 @@
-//! Every event ever written must still be read, as what it meant. `tests/golden/checkpoint.txt` has a line for each of
-//! these examples, in their order: the name of its event, and the bytes that were written first. Both are only ever
-//! added to; `UPDATE_GOLDEN=1 cargo test -p agent --lib golden` appends the lines of new examples.
+//! Golden test of the checkpoint format. `tests/golden/checkpoint.txt` has one line per example, with the event's name
+//! and original bytes. Both are append-only; `UPDATE_GOLDEN=1 cargo test -p agent --lib checkpoint::tests` adds lines
+//! for new examples.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;

@@ -1,5 +1,5 @@
-//! redb looks at the checksums of a file that it finds as a crash left it, and takes one that was closed for what it says:
-//! a flipped bit there may run a task again that has ended, or make redb panic.
+//! Verifies the checkpoint's checksums at startup. redb checks them only after a crash, and an undetected bit flip
+//! could relaunch a terminated task or cause a panic.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -52,10 +52,10 @@ fn check(mut bytes: Vec<u8>) -> Result<(), Error> {
     copy.write(0, &bytes)?;
     let whole = Database::builder().create_with_backend(copy).map_err(|error| match error {
         DatabaseError::UpgradeRequired(_) => error.into(),
-        _ => Error::Corrupted("its pages do not fit their checksums".to_owned()),
+        _ => Error::Corrupted("page checksum mismatch".to_owned()),
     })?;
     if next(&whole).unwrap_or(0) < noted(&bytes) {
-        return Err(Error::Corrupted("its newest write cannot be read".to_owned()));
+        return Err(Error::Corrupted("the latest committed write is corrupt".to_owned()));
     }
     Ok(())
 }

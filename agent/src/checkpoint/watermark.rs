@@ -1,5 +1,5 @@
-//! How far the checkpoint was written for certain. If redb cannot read its newest write it goes back to the one before without
-//! a word: it takes it for one that a crash cut short. This tells whether it was whole.
+//! Records the last write known to be durable. redb silently rolls back an unreadable final commit; the watermark
+//! distinguishes corruption from a torn write.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +10,6 @@ use std::path::Path;
 const PLACE: usize = 4096 - 2 * NUMBER_BYTES;
 const NUMBER_BYTES: usize = 8;
 
-/// See the module.
 pub(super) struct Watermark(File);
 
 impl Watermark {

@@ -1,4 +1,4 @@
-//! Who asks this agent for what, and what he may have (surface 30).
+//! Authenticates and authorizes HTTP requests.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,8 +22,7 @@ use super::Api;
 use super::reply::{self, Reply};
 use crate::runtime::event_loop::AgentData;
 
-const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, \
-                              and launching them as the executor's user";
+const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, and launching them as the executor's user";
 
 /// What an agent knows of who somebody is and what he may do.
 #[derive(Debug, Default)]
@@ -164,8 +163,7 @@ impl Caller {
         }
         let (framework_id, executor_id) = (claims.framework.clone(), claims.executor.clone());
         let given = secrets_of(&api.known.read(), &ExecutorKey { framework_id, executor_id });
-        let why =
-            |name| format!("Neither the executor nor one of its tasks has the secret '{name}'");
+        let why = |name| format!("Secret '{name}' is not referenced by the executor or its tasks");
         let foreign = wanted.iter().find(|reference| !given.contains(reference));
         foreign.map_or(Ok(()), |foreign| Err(Box::new(forbidden(why(&foreign.name)))))
     }

@@ -1,4 +1,4 @@
-//! Streams of what passes between clients and the programs of containers: `ProcessIO` there, frames here.
+//! Attaches clients to container I/O, translating between `ProcessIO` records and shim frames.
 
 use std::fs::File;
 use std::io;
@@ -58,7 +58,7 @@ pub(super) fn records(stream: StdUnixStream, posted: &PostedCall<Call>) -> Reply
         Ok(stream) => stream_records(stream, posted),
         Err(error) => reply::text(
             StatusCode::INTERNAL_SERVER_ERROR,
-            format!("Cannot listen to the container: {error}"),
+            format!("Cannot attach to the container: {error}"),
         ),
     }
 }
@@ -71,7 +71,7 @@ async fn connect(api: &Api, id: &str) -> Result<UnixStream, Box<Reply>> {
     let name = directory.streams().file_name().map(|name| proc_fd_path(&opened).join(name));
     UnixStream::connect(name.unwrap_or_default()).await.map_err(|error| {
         Box::new(if error.kind() == io::ErrorKind::NotFound {
-            reply::bad_request(format!("Container '{id}' has no terminal and is no session"))
+            reply::bad_request(format!("Container '{id}' has no TTY and is not a session"))
         } else {
             unknown(id)
         })
@@ -166,7 +166,9 @@ pub(super) async fn input(
                 part.set(unread);
                 decoder.feed(piece);
             }
-            Some(Err(error)) => return reply::bad_request(format!("The body broke off: {error}")),
+            Some(Err(error)) => {
+                return reply::bad_request(format!("The request body was interrupted: {error}"));
+            }
             None => {
                 let finished = decoder.finish().map_err(|error| error.to_string());
                 return finished.map_or_else(reply::bad_request, |()| reply::empty());
@@ -255,7 +257,7 @@ fn frames(said: &ProcessIo) -> Result<BytesMut, &'static str> {
             }
             control::Type::Unknown => return Err("Expecting 'control' to have a known type"),
         },
-        _ => return Err("Expecting 'process_io' to have a known type, and what that needs"),
+        _ => return Err("Expecting 'process_io' to have a known type and the matching field"),
     }
     Ok(frames)
 }

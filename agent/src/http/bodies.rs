@@ -1,5 +1,5 @@
-//! Memory for bodies on their way, in either direction. If they take too much together, the connection is closed whose body
-//! has taken most for longest: so nobody can crowd out those who need little, or need it for a moment.
+//! The memory budget for request and response bodies. When it is exceeded, the connection that has held the most memory
+//! for the longest time is closed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

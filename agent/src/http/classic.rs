@@ -1,4 +1,4 @@
-//! The classic read-only endpoints, in which agents still are slaves.
+//! The classic read-only endpoints, such as `/state`, which use the term "slave".
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,4 @@
-//! Places for connections. Clients may keep theirs for as long as they like, until others need the place: whoever has a port
-//! to reach could take them all.
+//! Limits concurrent connections, and evicts idle ones when the limit is reached.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -17,7 +16,6 @@ const PATIENCE: Duration = Duration::from_millis(5);
 /// How long one that has just come, or just asked, counts as busy: its next request may be on its way.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(super) struct ConnectionLimiter {
     free: Arc<Semaphore>,

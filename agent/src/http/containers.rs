@@ -1,4 +1,4 @@
-//! Calls about containers that clients launch, by their old names and the new ones.
+//! Operator calls for nested and standalone containers, including the deprecated `*_NESTED_*` forms.
 #![expect(deprecated, reason = "executors still use the old names")]
 
 use std::os::unix::net::UnixStream;
@@ -148,11 +148,11 @@ fn check(id: &str, kind: Type, wanted: &Wanted) -> Result<(), String> {
     if let Wanted::Kill(Some(signal)) = wanted
         && !(1..=libc::SIGRTMAX()).contains(signal)
     {
-        return Err(format!("{signal} is no signal"));
+        return Err(format!("Invalid signal {signal}"));
     }
     let (Wanted::Launch(launch) | Wanted::Session(launch)) = wanted else { return Ok(()) };
     if launch.encoded_len() > LAUNCH_BYTES_MAX {
-        return Err(format!("What a container is made from may have {LAUNCH_BYTES_MAX} bytes"));
+        return Err(format!("A container definition must not exceed {LAUNCH_BYTES_MAX} bytes"));
     }
     protocol::resource::validate_all(&launch.resources).map_err(|error| error.to_string())?;
     check_limits(launch)?;
@@ -160,31 +160,30 @@ fn check(id: &str, kind: Type, wanted: &Wanted) -> Result<(), String> {
     let shares = linux.and_then(|linux| linux.share_cgroups);
     let is_deep = container_id::path(id).count() > 2;
     if is_deep && (!launch.resources.is_empty() || !launch.limits.is_empty()) {
-        return Err("A container in one that is in another has no resources of its own".to_owned());
+        return Err(
+            "A container nested more than one level deep cannot have its own resources".to_owned()
+        );
     }
     if is_nested && shares == Some(false) {
         if is_deep || matches!(wanted, Wanted::Session(_)) {
-            return Err("Neither a session nor a container in one that is in another has cgroups \
-                        of its own: 'share_cgroups' must not be false"
+            return Err("'share_cgroups' must not be false for a session or a container nested more than one level deep"
                 .to_owned());
         }
         // Mesos fails to launch it (its isolators say that no memory is given).
         let is_named = |name| launch.resources.iter().any(|resource| resource.name == name);
         if !is_named("cpus") || !is_named("mem") {
-            return Err("A container with cgroups of its own needs 'cpus' and 'mem' among its \
-                        'resources', which only LAUNCH_CONTAINER has"
+            return Err("A container with its own cgroups requires 'cpus' and 'mem' in 'resources'; use LAUNCH_CONTAINER"
                 .to_owned());
         }
     }
     if !is_nested && shares == Some(true) {
-        return Err("A standalone container has nobody to share cgroups with".to_owned());
+        return Err("A standalone container has no parent to share cgroups with".to_owned());
     }
     let is_plain = |resource: &v1::Resource| {
         resource.reservations.is_empty() && resource.revocable.is_none() && resource.disk.is_none()
     };
     if !launch.resources.iter().all(is_plain) {
-        return Err("A container that a client launches can have no reserved or revocable \
-                    resources and no persistent volumes"
+        return Err("A nested or standalone container cannot use reserved or revocable resources or persistent volumes"
             .to_owned());
     }
     Ok(())
@@ -195,10 +194,10 @@ fn check_limits(launch: &LaunchContainer) -> Result<(), String> {
     for (name, limit) in &launch.limits {
         let (limit, requested) = (limit.value, scalar(&launch.resources, name));
         if !["cpus", "mem"].contains(&name.as_str()) {
-            return Err(format!("Only 'cpus' and 'mem' can be limited, and not '{name}'"));
+            return Err(format!("Only 'cpus' and 'mem' can be limited, not '{name}'"));
         }
         if requested == 0.0 {
-            return Err(format!("There is a limit on '{name}', and none of it is requested"));
+            return Err(format!("A limit on '{name}' requires a request for that resource"));
         }
         if limit.is_nan() || limit < requested {
             return Err(format!(
@@ -235,7 +234,7 @@ fn respond(
             reply::text(StatusCode::NOT_FOUND, message)
         }
         Some(ContainerResponse::IsRunning) => {
-            let message = format!("Container '{id}' has not ended");
+            let message = format!("Container '{id}' has not terminated");
             reply::text(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
         Some(ContainerResponse::Refused(why)) => reply::bad_request(why),
@@ -243,7 +242,7 @@ fn respond(
             let response = ended(*end, kind == Type::WaitNestedContainer);
             reply::message(posted.answer_as, posted.answer_as.encode(&response))
         }
-        None => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is ending"),
+        None => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down"),
     }
 }
 

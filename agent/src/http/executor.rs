@@ -1,4 +1,4 @@
-//! POST /api/v1/executor: what executors say, and the stream by which they hear.
+//! `POST /api/v1/executor`: executor calls and the event stream.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -73,7 +73,7 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
     };
     let executor = call.executor.clone();
     if matches!(asker, Caller::Executor(claims) if !is_its_own(api, &executor, claims)) {
-        return reply::text(StatusCode::FORBIDDEN, "The token is another executor's");
+        return reply::text(StatusCode::FORBIDDEN, "The token belongs to another executor");
     }
     if let ExecutorRequest::Update(status) = &mut call.ask
         && let Some(said) = &mut status.container_status
@@ -86,7 +86,7 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
     let sent = api.inputs.send(Input::Call { call: Box::new(call), reply }).await;
     match (sent, answer.await) {
         (Ok(()), Ok(answer)) => respond(api, executor, answer, events, posted.answer_as, leave),
-        _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is ending"),
+        _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down"),
     }
 }
 
@@ -174,7 +174,7 @@ fn validate(call: Call) -> Result<Option<ValidCall>, String> {
         call::Type::Subscribe => {
             let subscribe = call.subscribe.ok_or_else(|| missing("subscribe"))?;
             if subscribe.unacknowledged_updates.len() > UPDATES_MAX {
-                return Err(format!("One call may have {UPDATES_MAX} updates"));
+                return Err(format!("A call may contain at most {UPDATES_MAX} updates"));
             }
             for update in &subscribe.unacknowledged_updates {
                 validate_status(&update.status, &executor)?;
@@ -191,7 +191,7 @@ fn validate(call: Call) -> Result<Option<ValidCall>, String> {
         call::Type::Message => {
             let data = call.message.ok_or_else(|| missing("message"))?.data;
             if data.len() > MESSAGE_BYTES_MAX {
-                return Err(format!("A message may have {MESSAGE_BYTES_MAX} bytes"));
+                return Err(format!("A message must not exceed {MESSAGE_BYTES_MAX} bytes"));
             }
             ExecutorRequest::Message(data)
         }
@@ -203,22 +203,22 @@ fn validate(call: Call) -> Result<Option<ValidCall>, String> {
 fn validate_status(status: &v1::TaskStatus, executor: &ExecutorKey) -> Result<(), String> {
     use v1::TaskState::{TaskGoneByOperator, TaskStaging, TaskUnknown, TaskUnreachable};
     if !container_id::is_name(&status.task_id.value) {
-        return Err("'task_id' is no name that a task can have".to_owned());
+        return Err("'task_id' is not a valid task ID".to_owned());
     }
     let size = status.encoded_len();
     if size > STATUS_BYTES_MAX {
-        return Err(format!("A status may have {STATUS_BYTES_MAX} bytes, not {size}"));
+        return Err(format!("A status must not exceed {STATUS_BYTES_MAX} bytes, got {size}"));
     }
     if size > FACTS_BYTES_MAX + status.message().len() + status.data().len() {
         return Err(format!(
-            "A status may have {FACTS_BYTES_MAX} bytes beside its message and data"
+            "A status must not exceed {FACTS_BYTES_MAX} bytes, excluding its message and data"
         ));
     }
     if count_parts(status) > PARTS_MAX {
-        return Err(format!("A status may have {PARTS_MAX} labels and addresses"));
+        return Err(format!("A status may contain at most {PARTS_MAX} labels and addresses"));
     }
     let uuid = status.uuid.as_deref().ok_or("Expecting 'uuid' to be present")?;
-    let uuid = uuid::Uuid::from_slice(uuid).map_err(|_| "'uuid' is not of 16 bytes")?;
+    let uuid = uuid::Uuid::from_slice(uuid).map_err(|_| "'uuid' must be 16 bytes long")?;
     // The version nibble tells a real uuid from any other 16 bytes (semantics 323).
     if !(1..=8).contains(&uuid.get_version_num()) {
         return Err("'uuid' has no valid version".to_owned());
@@ -229,7 +229,7 @@ fn validate_status(status: &v1::TaskStatus, executor: &ExecutorKey) -> Result<()
     // The master gives back what a task has that it cannot reach.
     if matches!(status.state(), TaskStaging | TaskUnreachable | TaskUnknown | TaskGoneByOperator) {
         let state = status.state().as_str_name();
-        return Err(format!("{state} is no state that an executor may report"));
+        return Err(format!("An executor may not report {state}"));
     }
     if let Some(check) = &status.check_status {
         use v1::check_info::Type;
@@ -240,12 +240,12 @@ fn validate_status(status: &v1::TaskStatus, executor: &ExecutorKey) -> Result<()
             Type::Unknown => false,
         };
         if !fits {
-            return Err("'check_status' does not hold what its type names".to_owned());
+            return Err("'check_status' lacks the field that its type requires".to_owned());
         }
     }
     match &status.executor_id {
         Some(id) if id.value != executor.executor_id => Err(format!(
-            "'executor_id' of the status is '{id}', and of the call '{}'",
+            "The status has 'executor_id' '{id}', but the call has '{}'",
             executor.executor_id
         )),
         _ => Ok(()),

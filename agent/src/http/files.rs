@@ -1,4 +1,4 @@
-//! Sandbox files: listed, read in parts, downloaded (semantics 268, 285).
+//! Lists, reads and downloads sandbox files.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! Resources as the classic endpoints show them (semantics 288).
+//! Renders resources in the flat JSON form of the classic endpoints.
 
 use std::collections::BTreeMap;
 

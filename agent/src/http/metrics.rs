@@ -1,4 +1,4 @@
-//! Metrics by Mesos's names, and the same for Prometheus.
+//! Renders metrics under their Mesos names and in the Prometheus format.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

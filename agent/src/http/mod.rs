@@ -1,4 +1,4 @@
-//! The agent's HTTP port: executors, operators and the classic read-only endpoints.
+//! The agent's HTTP server: executor API, operator API and classic endpoints.
 
 mod access;
 mod attach;
@@ -156,7 +156,7 @@ pub(crate) async fn serve(
                         Either::Left(stream) => match accept_tls(tls.as_ref(), stream, &seat).await
                         {
                             Ok(stream) => serve_connection(stream, api, seat, false).await,
-                            Err(error) => tracing::debug!(%error, "a connection is no use"),
+                            Err(error) => tracing::debug!(%error, "cannot set up connection"),
                         },
                         Either::Right(stream) => serve_connection(stream, api, seat, true).await,
                     }
@@ -247,7 +247,7 @@ async fn serve_connection(
         }
     };
     if let Err(error) = served {
-        tracing::debug!(error, "a connection broke");
+        tracing::debug!(error, "connection failed");
     }
 }
 
@@ -262,7 +262,10 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     if is_socket && !["/api/v1/executor", "/api/v1"].contains(&path.as_str()) {
-        return reply::text(StatusCode::FORBIDDEN, "Not by the socket for executors");
+        return reply::text(
+            StatusCode::FORBIDDEN,
+            "This endpoint is not available on the executor socket",
+        );
     }
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,

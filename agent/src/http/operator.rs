@@ -1,4 +1,4 @@
-//! POST /api/v1: the operator calls of an agent.
+//! `POST /api/v1`: the agent's operator API.
 
 use agent_model::error_text::error_chain;
 use futures::future::OptionFuture;
@@ -41,7 +41,7 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
         return reply;
     }
     if posted.records_as.is_some() {
-        let message = "A stream of records is no answer to this call";
+        let message = "This call does not support a streaming response";
         return reply::text(StatusCode::NOT_ACCEPTABLE, message);
     }
     // What else it holds is not to be kept while this has to wait for others.

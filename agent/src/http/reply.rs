@@ -1,4 +1,4 @@
-//! Answers.
+//! Builds HTTP responses.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! What is read from requests, within limits.
+//! Parses requests and enforces their size and time limits.
 
 use std::io::Read;
 use std::time::Duration;
@@ -134,7 +134,7 @@ where
         body = read_body(request.into_body(), limit, &part) => body?,
         // others need the memory at once
         () = leave.cancelled() => {
-            let message = "Others need the memory or the connection";
+            let message = "The agent is low on memory or connections; retry later";
             return Err(Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, message)));
         }
     };
@@ -152,7 +152,7 @@ where
             Ok::<_, Box<Reply>>((decode(&body)?, part))
         };
         let read = tokio::task::spawn_blocking(read).await;
-        read.map_err(|_| Box::new(reply::bad_request("The body cannot be read")))??
+        read.map_err(|_| Box::new(reply::bad_request("Cannot read the request body")))??
     };
     let answer_as = ContentType::accepted_by(accept.as_deref());
     let is_stream = streams == Streams::Some
@@ -252,10 +252,12 @@ async fn read_body(mut body: Incoming, limit: usize, part: &Part) -> Result<Byte
             Ok(Some(Ok(frame))) => frame,
             Ok(None) => return Ok(whole.freeze()),
             Ok(Some(Err(error))) => {
-                return Err(Box::new(reply::bad_request(format!("The body broke off: {error}"))));
+                return Err(Box::new(reply::bad_request(format!(
+                    "The request body was interrupted: {error}"
+                ))));
             }
             Err(_) => {
-                let message = "The body did not come in time";
+                let message = "Timed out reading the request body";
                 return Err(Box::new(reply::text(StatusCode::REQUEST_TIMEOUT, message)));
             }
         };
@@ -272,7 +274,9 @@ fn unpack(body: &[u8], limit: usize) -> Result<Bytes, Box<Reply>> {
     let mut unpacked = Vec::new();
     let mut limited = GzDecoder::new(body).take(limit as u64 + 1);
     let read = limited.read_to_end(&mut unpacked);
-    read.map_err(|error| Box::new(reply::bad_request(format!("The body is no gzip: {error}"))))?;
+    read.map_err(|error| {
+        Box::new(reply::bad_request(format!("The body is not valid gzip: {error}")))
+    })?;
     if unpacked.len() > limit {
         return Err(Box::new(larger(limit)));
     }

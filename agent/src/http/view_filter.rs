@@ -1,4 +1,4 @@
-//! What somebody may see of what this agent knows: the rest is left out, not refused (semantics 296).
+//! Removes the objects that a principal may not view from responses.
 
 use agent_core::state::Task;
 use agent_model::keys::{ExecutorKey, TaskKey};

@@ -1,4 +1,4 @@
-//! Read models of the operator API: v1 messages made from what the agent knows.
+//! Builds the v1 messages of the operator API from the agent's state.
 
 use agent_core::state::Task;
 use agent_model::container_id;

@@ -1,4 +1,4 @@
-//! Where others reach the agent: its port, and a Unix socket for executors, also for those whose network does not lead here.
+//! Binds the agent's TCP port and the optional Unix socket for executors.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -32,8 +32,8 @@ pub(crate) async fn port(config: &Config) -> Result<(TcpListener, u16, SocketAdd
 pub(crate) async fn socket(config: &Config) -> Result<Option<(UnixListener, PathBuf)>, RunError> {
     let Some(path) = config.executors.socket(&config.work_dir) else { return Ok(None) };
     if config.tls.requires_client_cert() {
-        let why = "nobody can show a certificate by a socket: leave out --http-executor-domain-sockets or \
-                   --ssl-require-client-cert";
+        let why = "client certificates are not supported on a Unix socket: remove \
+         --http-executor-domain-sockets or --ssl-require-client-cert";
         let source = io::Error::new(io::ErrorKind::InvalidInput, why);
         return Err(RunError::File { path, source });
     }
@@ -80,7 +80,7 @@ fn make_socket(location: &Path, filled: &[PathBuf]) -> io::Result<(UnixListener,
     let (true, Some(directory), Some(name)) =
         (location.is_absolute(), location.parent(), location.file_name())
     else {
-        return refuse("the path of a socket begins with / and ends with its name".to_owned());
+        return refuse("the socket path must be absolute and end in a file name".to_owned());
     };
     fs::create_dir_all(directory)?;
     let directory = directory.canonicalize()?;
@@ -88,12 +88,12 @@ fn make_socket(location: &Path, filled: &[PathBuf]) -> io::Result<(UnixListener,
     let length = path.as_os_str().len();
     if length > PATH_BYTES_MAX {
         return refuse(format!(
-            "a socket's path has at most {PATH_BYTES_MAX} bytes, and this one {length}: name another with \
-             --domain-socket-location"
+            "the socket path is {length} bytes long, but the maximum is {PATH_BYTES_MAX}; set --domain-socket-location"
         ));
     }
     if filled.contains(&directory) {
-        let why = "executors find all that is in its directory, which is one of the agent's: name one of its own";
+        let why = "the socket's directory is visible to executors, so it cannot be one of the agent's; use \
+         a dedicated directory";
         return refuse(why.to_owned());
     }
     for entry in fs::read_dir(&directory)? {
@@ -101,13 +101,16 @@ fn make_socket(location: &Path, filled: &[PathBuf]) -> io::Result<(UnixListener,
         if other != name {
             let other = other.to_string_lossy();
             return refuse(format!(
-                "executors find all that is in its directory, and there is {other}, too"
+                "the socket's directory is visible to executors and must be otherwise empty, but it contains {other}"
             ));
         }
     }
     if fs::symlink_metadata(&path).is_ok_and(|found| found.file_type().is_socket()) {
         if UnixStream::connect(&path).is_ok() {
-            return Err(io::Error::new(io::ErrorKind::AddrInUse, "another agent is there"));
+            return Err(io::Error::new(
+                io::ErrorKind::AddrInUse,
+                "another agent is listening on the socket",
+            ));
         }
         fs::remove_file(&path)?;
     }
@@ -136,7 +139,7 @@ mod tests {
         let flags =
             "--master a:1 --work_dir /w --http_executor_domain_sockets --ssl_require_client_cert";
         let error = socket(&parse(flags).expect("valid flags")).await.expect_err("refused");
-        assert!(error_chain(&error).contains("a certificate by a socket"), "{error}");
+        assert!(error_chain(&error).contains("certificates are not supported"), "{error}");
     }
 
     /// Where Mesos has it. Executors would find what all containers were given.
@@ -161,7 +164,7 @@ mod tests {
         assert!(path.exists(), "it is left");
         check(&path, Ok(()));
         check(&work.path().join("agent.sock"), Err("there is own, too"));
-        check(Path::new("systemd:agent"), Err("begins with /"));
+        check(Path::new("systemd:agent"), Err("must be absolute"));
         check(&work.path().join("long".repeat(30)), Err("at most 107 bytes"));
         fs::remove_file(&path).expect("removed");
         fs::write(&path, "no socket").expect("written");

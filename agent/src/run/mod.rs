@@ -1,4 +1,4 @@
-//! An agent from its start to its end.
+//! Starts the agent, recovers its containers and runs it until shutdown.
 
 mod listen;
 mod work_dir;
@@ -82,7 +82,7 @@ pub enum RunError {
         source: io::Error,
     },
     /// A directory that holds something, and nothing of an agent's.
-    #[error("{path} is not empty and holds no agent: there is {name} in it")]
+    #[error("{path} is neither empty nor an agent work directory: it contains {name}")]
     Foreign {
         /// The directory.
         path: PathBuf,
@@ -90,13 +90,13 @@ pub enum RunError {
         name: String,
     },
     /// The program that is to run as shim is not known.
-    #[error("cannot find this program's own file")]
+    #[error("cannot locate the agent executable")]
     Executable(#[source] io::Error),
     /// The machine does not say which boot this is.
-    #[error("cannot read the boot id of this machine")]
+    #[error("cannot read the host's boot ID")]
     BootId(#[source] io::Error),
     /// The system does not let the agent take a signal.
-    #[error("cannot listen for SIGUSR1")]
+    #[error("cannot install the SIGUSR1 handler")]
     Signal(#[source] io::Error),
     /// What the agent is to offer makes no sense.
     #[error(transparent)]
@@ -108,7 +108,7 @@ pub enum RunError {
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
     /// No executor could prove who it is, and all are to.
-    #[error("--authenticate-http-executors needs --jwt-secret-key")]
+    #[error("--authenticate-http-executors requires --jwt-secret-key")]
     NoKey,
     /// TLS cannot be spoken as the flags say.
     #[error(transparent)]
@@ -120,10 +120,10 @@ pub enum RunError {
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
     /// The master wants this agent to end.
-    #[error("the master wants this agent to end: {0}")]
+    #[error("the master shut down this agent: {0}")]
     Removed(String),
     /// The agent of this work directory was marked gone, and stays it.
-    #[error("this agent was marked gone: clear {0} for its machine to come back as a new agent")]
+    #[error("this agent was marked gone: clear {0} to register this host as a new agent")]
     Gone(PathBuf),
 }
 
@@ -178,7 +178,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
         .guarded_by(access);
     let collected = gc::run(&config, turns.known.clone(), api.sandboxes());
     let lent = oversubscription.run(turns.known.clone(), inputs.clone());
-    tracing::info!(%address, work_dir = %config.work_dir.display(), "the agent serves");
+    tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
     let goodbyes = unregister_on(goodbyes, inputs.clone());
     let session = Session::new(
         inputs,
@@ -208,7 +208,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
 /// Has programs that this process runs take nothing after it that somebody has given it alone.
 fn keep_apart() {
     if let Err(error) = kernel::keep_files_to_ourselves() {
-        tracing::debug!(%error, "containers may find files that this process was given");
+        tracing::debug!(%error, "cannot set close-on-exec on inherited file descriptors; they may leak into containers");
     }
     // Other users than the agent's have to find their way to their files, whatever its own are to be closed to.
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
@@ -266,7 +266,7 @@ fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
     };
     let failed = |source| RunError::File { path: path.clone(), source };
     let key = fs::read(path).map_err(failed)?;
-    let empty = || failed(io::Error::new(io::ErrorKind::InvalidData, "there is no key in it"));
+    let empty = || failed(io::Error::new(io::ErrorKind::InvalidData, "the key file is empty"));
     Tokens::new(&key).map(Some).ok_or_else(empty)
 }
 

@@ -1,5 +1,4 @@
-//! Whether a directory may be an agent's: an empty one, or that of an agent before. What else lies in
-//! it would be shown, filled and cleared away with what is the agent's.
+//! Verifies that the work directory is empty or belongs to an agent. Unrelated files in it could be exposed or deleted.
 
 use std::fs;
 use std::io;
@@ -20,7 +19,7 @@ pub(crate) fn check_own(dir: &Path) -> Result<(), RunError> {
     if let Some(path) =
         ["slaves", STANDALONE].map(|it| dir.join(it)).into_iter().find(|it| it.is_symlink())
     {
-        let source = io::Error::other("it is a link, and has to be a directory or a mount");
+        let source = io::Error::other("expected a directory or a mount point, found a symlink");
         return Err(RunError::Directory { path, source });
     }
     if dir.join(CHECKPOINT).exists() {
@@ -47,7 +46,7 @@ mod tests {
         let refused = check_own(dir.path()).err().map(|error| error.to_string());
         let expected = expected.map(|name| {
             let dir = dir.path().display();
-            format!("{dir} is not empty and holds no agent: there is {name} in it")
+            format!("{dir} is neither empty nor an agent work directory: it contains {name}")
         });
         assert_eq!(refused, expected, "{names:?}");
     }

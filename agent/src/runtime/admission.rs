@@ -1,5 +1,5 @@
-//! Whether there is room to remember what others want remembered. It is asked before they are told yes: the agent ends if it
-//! cannot write what it has decided.
+//! Admission control: reserves checkpoint space before a launch or status update is accepted, because a failed
+//! checkpoint write is fatal.
 
 use std::collections::BTreeMap;
 

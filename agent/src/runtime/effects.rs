@@ -1,4 +1,4 @@
-//! The only place that acts: what was decided is carried out here, after it is on disk.
+//! Executes the state machine's effects.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl Effects {
             }
             Effect::RemoveSandbox(sandbox) => drop(tokio::task::spawn_blocking(move || {
                 if let Err(error) = remove(&sandbox) {
-                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
+                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
                 }
             })),
             Effect::Signal { container_id, number } => {

@@ -1,4 +1,4 @@
-//! The one loop: inputs are decided, events go to disk, and only then effects go out.
+//! The event loop: processes inputs, persists the resulting events and then releases their effects.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};

@@ -1,5 +1,4 @@
-//! Removes the sandboxes of ended containers: by age, and sooner when the disk fills (semantics
-//! 275).
+//! Garbage-collects the sandboxes of terminated containers by age, and sooner as the disk fills.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -62,7 +61,7 @@ pub(crate) async fn run(config: &Config, known: SharedData, counts: Arc<Counts>)
                 let error: io::Error = error;
                 tracing::warn!(%error, "cannot remove old sandboxes");
             }
-            Err(error) => tracing::error!(%error, "the removal of old sandboxes broke"),
+            Err(error) => tracing::error!(%error, "sandbox garbage collection panicked"),
         }
     }
 }
@@ -76,7 +75,7 @@ pub(crate) async fn prune_images(config: &Config, containerizer: Arc<dyn Contain
             continue;
         }
         match containerizer.prune_images(Vec::new()).await {
-            Ok(()) => tracing::info!("removed the images that no container needs"),
+            Ok(()) => tracing::info!("removed unused images"),
             Err(error) => {
                 tracing::warn!(error = error_chain(&error), "cannot remove images");
             }
@@ -139,7 +138,7 @@ fn collect_nested(
             match remove_sandbox(&sandbox) {
                 Ok(()) => count += 1,
                 Err(error) => {
-                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
+                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
                     counts.failed.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -201,7 +200,7 @@ fn is_old(sandbox: &Path, age: Duration) -> bool {
 fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
     let Err(error) = remove_within(sandbox, REMOVAL_LIMIT) else { return true };
     set_modified(sandbox, UNIX_EPOCH);
-    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove");
+    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
     counts.failed.fetch_add(1, Ordering::Relaxed);
     false
 }

@@ -1,4 +1,4 @@
-//! What the agent offers: its flags, and what the machine has where they are silent.
+//! Builds the `AgentInfo` from the flags and the detected host resources.
 
 use std::fmt::Write;
 use std::fs;
@@ -26,21 +26,22 @@ const PORTS: &str = "ports:[31000-32000]";
 #[derive(Debug, thiserror::Error)]
 pub enum InfoError {
     /// The flag cannot be read.
-    #[error("--resources is wrong")]
+    #[error("invalid --resources")]
     Resources(#[from] TextError),
     /// The flag cannot be read.
-    #[error("--attributes is wrong")]
+    #[error("invalid --attributes")]
     Attributes(#[from] AttributeError),
     /// There are not the GPUs that were named.
     #[error("{0}")]
     Gpus(String),
     /// The machine does not say what it has.
-    #[error("cannot find out how much {0} there is; name it in --resources")]
+    #[error("cannot detect the amount of {0}; set it in --resources")]
     Detect(&'static str),
     /// Masters take what has another name for another machine (semantics 227).
     #[error(
-        "the agent's hostname was {before} and is {now}: masters would not take it back, and its tasks would \
-         end; give it --hostname={before}, or begin anew in an empty --work-dir when its tasks have ended"
+        "the agent's hostname changed from {before} to {now}: the masters would reject it and its \
+         tasks would be killed; pass --hostname={before}, or use an empty --work-dir once its \
+         tasks have terminated"
     )]
     Renamed {
         /// Its name when it last ran.
@@ -50,8 +51,7 @@ pub enum InfoError {
     },
     /// The agent is not what it was, and the policy does not allow that.
     #[error(
-        "the agent's {what} changed since it last ran (--reconfiguration-policy={policy}); \
-         its tasks were launched on what it had"
+        "the agent's {what} changed since it last ran, which --reconfiguration-policy={policy} does not allow"
     )]
     Changed {
         /// What changed.
@@ -101,7 +101,7 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
     let gpus = if has_gpus { nvidia::found(config).map_err(InfoError::Gpus)?.len() } else { 0 };
     let named = scalar(&given, "gpus") as usize;
     if has_gpus && named > gpus {
-        let why = format!("--resources has {named} gpus, and there are {gpus}");
+        let why = format!("--resources specifies {named} gpus, but {gpus} are available");
         return Err(InfoError::Gpus(why));
     }
     if gpus > 0 && !is_named("gpus") {

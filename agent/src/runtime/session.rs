@@ -1,4 +1,4 @@
-//! The agent's stream to the leader: found, held, and found again.
+//! Finds the leading master, maintains the stream to it and reconnects.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -115,7 +115,7 @@ impl Session {
             match end {
                 End::Stopped => return,
                 End::Held { masters } => {
-                    tracing::info!(master, "the stream to the leader is gone");
+                    tracing::info!(master, "disconnected from the leader");
                     self.backoff.reset();
                     (tries, complained) = (0, false);
                     self.learn(masters);
@@ -128,8 +128,8 @@ impl Session {
                 End::Unheard { term } if !complained => tracing::warn!(
                     master,
                     term,
-                    "not listened to: of an older term, or another cluster. Masters that went back to an older \
-                     journal are not those that this agent knows: it serves them with an empty work directory"
+                    "ignoring a master with an older term or a different cluster ID. If the masters were \
+                     reset to an older journal, restart this agent with an empty work directory"
                 ),
                 End::Refused | End::Unheard { .. } | End::Lost => {}
             }
@@ -139,7 +139,7 @@ impl Session {
                 // once, until the agent was registered again
                 if !std::mem::replace(&mut complained, true) {
                     let masters = &self.candidates;
-                    tracing::warn!(?masters, "no master takes this agent yet; it goes on trying");
+                    tracing::warn!(?masters, "not registered with any master yet; retrying");
                 }
                 let share = rand::rng().random_range(0.0..1.0);
                 sleep(self.backoff.next(share)).await;
@@ -166,7 +166,7 @@ impl Session {
     /// One try, from Hello to its end; what cut it short comes as an error.
     async fn try_master(&self, master: &str) -> Result<End, End> {
         let channel = rpc::channel(master, &self.way).map_err(|error| {
-            tracing::warn!(%error, "a master's address is of no use");
+            tracing::warn!(%error, "invalid master address");
             End::Lost
         })?;
         let (outbound, OutletReceiver { messages: received, .. }) =
@@ -182,7 +182,7 @@ impl Session {
         let mut inbound = match opened {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
-                tracing::debug!(master, %status, "no stream");
+                tracing::debug!(master, %status, "cannot connect to master");
                 return Err(End::Lost);
             }
             Err(_) => return Err(End::Lost),
@@ -197,7 +197,7 @@ impl Session {
                 Ok(End::NotLeader { leader, masters: answer.masters })
             }
             Some(to_agent::Message::Refused(refused)) => {
-                tracing::warn!(master, reason = refused.reason, "the master refuses this agent");
+                tracing::warn!(master, reason = refused.reason, "the master rejected this agent");
                 let refused = to_agent::Message::Refused(refused);
                 self.tell(Input::Directive(Box::new(refused))).await?;
                 Ok(End::Refused)
@@ -249,7 +249,7 @@ async fn next(inbound: &mut Streaming<ToAgent>) -> Option<to_agent::Message> {
             Ok(Some(ToAgent { message })) => return message,
             Ok(None) => return None,
             Err(status) => {
-                tracing::debug!(%status, "the stream broke");
+                tracing::debug!(%status, "connection to master failed");
                 return None;
             }
         }

@@ -1,4 +1,4 @@
-//! Work on threads of its own that ends soon after nobody waits for it any more.
+//! Runs blocking work that stops soon after its future is dropped.
 
 use std::io::{self, Read};
 
@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 /// An error once it is cancelled.
 pub fn check(cancelled: &CancellationToken) -> io::Result<()> {
     if cancelled.is_cancelled() {
-        return Err(io::Error::other("nobody waits for it any more"));
+        return Err(io::Error::other("the operation was cancelled"));
     }
     Ok(())
 }

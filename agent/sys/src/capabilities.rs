@@ -1,4 +1,4 @@
-//! What a container's processes may do that their user alone may not.
+//! Applies Linux capability sets to a process.
 
 use caps::errors::CapsError;
 use caps::{CapSet, Capability, CapsHashSet};

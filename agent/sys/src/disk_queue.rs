@@ -1,5 +1,5 @@
-//! Files on disks that may never answer. Who asks for one takes a thread until it does; so there are a few at a time for each
-//! user or disk, and nobody waits behind those of another.
+//! Bounds concurrent blocking file access per user or disk, so that an unresponsive disk does not delay access to
+//! others.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -1,5 +1,4 @@
-//! Room that stays free on a disk. What is fetched comes from others, and a full disk would end the agent and keep all tasks
-//! from writing.
+//! Keeps a reserve of free disk space while downloads and archives are written.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -37,7 +36,7 @@ pub fn take(bytes: usize, place: impl AsFd) -> io::Result<()> {
     if has_files && fits(bytes as u64, free, all, SPARE_BYTES) {
         return Ok(());
     }
-    let why = "hardly any room is left on the disk";
+    let why = "not enough free disk space";
     Err(io::Error::new(io::ErrorKind::StorageFull, why))
 }
 

@@ -1,4 +1,4 @@
-//! How much of the disk a directory takes with all below it.
+//! Measures the disk usage of a directory tree.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -14,7 +14,7 @@ pub fn open(path: &Path) -> Result<OwnedFd, String> {
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
     openat2(AT_FDCWD, path, how).map_err(|error| match error {
-        Errno::ELOOP => format!("cannot use {}: there is a link in it", path.display()),
+        Errno::ELOOP => format!("cannot use {}: the path contains a symlink", path.display()),
         error => format!("cannot use {}: {error}", path.display()),
     })
 }

@@ -1,4 +1,4 @@
-//! Work with the rights to files that a user has, and not with the agent's.
+//! Accesses files with another user's credentials.
 
 use std::io;
 use std::thread;
@@ -23,7 +23,7 @@ pub fn as_user<T: Send>(
     let work = || (gettid(), take(user).and_then(|()| work()));
     thread::scope(|scope| {
         let joined = thread::Builder::new().spawn_scoped(scope, work)?.join();
-        let (id, done) = joined.map_err(|_| io::Error::other("the thread did not end well"))?;
+        let (id, done) = joined.map_err(|_| io::Error::other("the worker thread panicked"))?;
         // A thread can be joined before the kernel is done with it. Until then a shim has two, and must not fork.
         while kernel::has_thread(id) {
             thread::yield_now();
@@ -54,7 +54,7 @@ fn take(user: &Credentials) -> io::Result<()> {
     setfsuid(user);
     // They do not tell whether it worked, but who it was before.
     if (setfsgid(group), setfsuid(user)) != (group, user) {
-        let why = "cannot take its user's rights";
+        let why = "cannot switch to the user's filesystem credentials";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
     // Some still open what is others', such as the files of processes in `/proc`.

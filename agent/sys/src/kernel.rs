@@ -1,4 +1,4 @@
-//! The few kernel calls that Rust cannot check, each behind a safe function.
+//! Safe wrappers around the system calls that need `unsafe`.
 #![allow(unsafe_code)]
 
 use std::io;
@@ -76,7 +76,7 @@ fn check_single_threaded() -> io::Result<()> {
     // There are two links beside those of threads.
     match std::fs::metadata("/proc/self/task")?.nlink() {
         3 => Ok(()),
-        _ => Err(io::Error::other("a process with several threads must not fork")),
+        _ => Err(io::Error::other("cannot fork a multithreaded process")),
     }
 }
 

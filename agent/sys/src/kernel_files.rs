@@ -1,5 +1,4 @@
-//! Files in which the kernel tells something, or is told: those of processes and cgroups. Each launch has dozens of them, so
-//! they are spared what [`std::fs`] does for files on a disk.
+//! Reads and writes procfs and cgroupfs files with fewer system calls than [`std::fs`]. Each launch touches dozens.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};

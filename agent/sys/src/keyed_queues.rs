@@ -1,4 +1,4 @@
-//! Queues that do not wait for each other, one for each key.
+//! Independent concurrency limits, one per key.
 
 use std::collections::HashMap;
 use std::hash::Hash;

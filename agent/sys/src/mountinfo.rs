@@ -1,4 +1,4 @@
-//! What is mounted where, as this process sees it: `/proc/self/mountinfo` (proc(5)).
+//! Parses `/proc/self/mountinfo` (proc(5)).
 
 use std::ffi::OsString;
 use std::fs;

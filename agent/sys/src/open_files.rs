@@ -1,4 +1,4 @@
-//! How many files the agent may have open at once: each container takes some.
+//! Raises the agent's open file limit.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -23,7 +23,7 @@ fn raise_limit() -> Option<Limit> {
     let (soft, hard) =
         getrlimit(Resource::RLIMIT_NOFILE).ok().filter(|(soft, hard)| soft < hard)?;
     if let Err(error) = setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
-        tracing::warn!(%error, soft, hard, "cannot raise the limit of open files");
+        tracing::warn!(%error, soft, hard, "cannot raise the open file limit");
         return None;
     }
     Some(Limit { resource: libc::RLIMIT_NOFILE, soft, hard })

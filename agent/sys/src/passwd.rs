@@ -1,4 +1,4 @@
-//! The user that an image wants its programs to run as, looked up in the image's own files.
+//! Looks up users and groups in an image's `/etc/passwd` and `/etc/group`.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -28,7 +28,7 @@ pub fn look_up(wanted: &str, root: &Root) -> Result<Credentials, String> {
     let entry = lines(&users).find(|entry| entry.first() == Some(&user));
     let entry = entry.or_else(|| lines(&users).find(|entry| entry.get(2) == Some(&user)));
     let number = |entry: &[&str], index: usize| entry.get(index)?.parse::<u32>().ok();
-    let missing = |what: &str| format!("the image knows no {what}");
+    let missing = |what: &str| format!("the image has no {what}");
     let id = match &entry {
         Some(entry) => number(entry, 2),
         None => user.parse().ok(),

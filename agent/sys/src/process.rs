@@ -1,5 +1,4 @@
-//! Processes as `/proc` shows them: named so that a reused pid is not mistaken, found as trees,
-//! measured.
+//! Reads process identity, ancestry and usage from `/proc`, guarding against PID reuse.
 
 use std::collections::BTreeMap;
 use std::fs;

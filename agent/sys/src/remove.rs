@@ -1,5 +1,4 @@
-//! Removes what containers had to themselves, whatever they have made of it: trees that are deeper than files can be open
-//! at a time, and places where something is mounted that is not theirs.
+//! Removes untrusted directory trees of any depth, without deleting the contents of filesystems mounted in them.
 
 use std::ffi::{CStr, CString, OsStr};
 use std::io;
@@ -81,7 +80,7 @@ fn clear_within(top: Dir, limit: Duration) -> io::Result<()> {
         if started.elapsed() > limit {
             return Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "there is more in it, which takes longer",
+                "the time limit was reached before the directory was empty",
             ));
         }
         let names = names(&mut removal.top)?;

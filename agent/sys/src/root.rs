@@ -1,5 +1,4 @@
-//! Files below a directory that is somebody else's `/`: links in it lead where they would lead those who live there,
-//! and never out of it.
+//! Resolves paths relative to another root directory, which symlinks cannot escape.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -17,7 +16,6 @@ use crate::impersonate::{Credentials, as_user};
 /// How often a way is tried on which others move things.
 const TRIES: usize = 10_000;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Root {
     directory: OwnedFd,

@@ -1,4 +1,4 @@
-//! Asks a program of the operator's.
+//! Runs an operator-supplied program with a timeout and an output limit.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};
@@ -18,11 +18,11 @@ const COMPLAINT_LIMIT_BYTES: u64 = 1000;
 /// Why a program gave no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum SubprocessError {
-    #[error("gives no answer: {0}")]
+    #[error("failed: {0}")]
     Io(#[from] io::Error),
-    #[error("takes longer than {} s", TIME_LIMIT.as_secs())]
+    #[error("timed out after {} s", TIME_LIMIT.as_secs())]
     Late,
-    #[error("ended with {status}: {}", if complaints.is_empty() { "it does not say why" } else { complaints })]
+    #[error("failed with {status}: {}", if complaints.is_empty() { "no error message" } else { complaints })]
     Failed { status: ExitStatus, complaints: String },
 }
 
@@ -38,7 +38,7 @@ async fn talk(mut command: Command, question: &[u8]) -> Result<Vec<u8>, Subproce
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()?;
-    let closed = || io::Error::other("it cannot be heard");
+    let closed = || io::Error::other("cannot capture the program's output");
     let mut input = program.stdin.take().ok_or_else(closed)?;
     let output = program.stdout.take().ok_or_else(closed)?;
     let complaints = program.stderr.take().ok_or_else(closed)?;
@@ -65,7 +65,7 @@ pub async fn read(from: impl AsyncRead + Unpin) -> io::Result<Vec<u8>> {
     let mut all = Vec::new();
     from.take(SIZE_LIMIT_BYTES + 1).read_to_end(&mut all).await?;
     if all.len() as u64 > SIZE_LIMIT_BYTES {
-        return Err(io::Error::other(format!("it is larger than {SIZE_LIMIT_BYTES} bytes")));
+        return Err(io::Error::other(format!("the content exceeds {SIZE_LIMIT_BYTES} bytes")));
     }
     Ok(all)
 }
@@ -85,9 +85,9 @@ mod tests {
     #[tokio::test]
     async fn programs_read_and_answer() {
         check("tr a-z A-Z", b"ab", Ok("AB")).await;
-        check("echo no >&2; exit 3", b"", Err("ended with exit status: 3: no")).await;
+        check("echo no >&2; exit 3", b"", Err("failed with exit status: 3: no")).await;
         let much = vec![b'x'; SIZE_LIMIT_BYTES as usize + 1];
-        check("cat", &much, Err("gives no answer: it is larger than 1048576 bytes")).await;
+        check("cat", &much, Err("failed: the content exceeds 1048576 bytes")).await;
         check("exec < /dev/null; echo well", &much, Ok("well\n")).await;
     }
 }

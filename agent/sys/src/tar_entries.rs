@@ -1,5 +1,5 @@
-//! What is in a tar archive. Names are held in memory however long they are, and what belongs to no file is read and thrown
-//! away: an archive of a few kilobytes could ask for gigabytes of either.
+//! Iterates over tar entries with bounds on names and metadata. Without them, a small archive could expand to
+//! gigabytes.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -19,7 +19,9 @@ impl<R: Read> Read for BoundedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.content.read(buffer)?;
         let left = self.left.get().checked_sub(count as u64).ok_or_else(|| {
-            io::Error::other(format!("more than {BETWEEN_BYTES} bytes of it belong to no file"))
+            io::Error::other(format!(
+                "the archive has more than {BETWEEN_BYTES} bytes of metadata between files"
+            ))
         })?;
         self.left.set(left);
         Ok(count)
@@ -41,12 +43,11 @@ pub fn each<R: Read, E: From<io::Error>>(
         let Some(entry) = entries.next() else { return Ok(()) };
         let mut entry = entry?;
         if entry.path_bytes().len() > libc::PATH_MAX as usize {
-            return Err(io::Error::other("a name in it is longer than any path").into());
+            return Err(io::Error::other("an entry name exceeds the maximum path length").into());
         }
         let facts = entry.pax_extensions()?.into_iter().flatten();
         if facts.filter_map(Result::ok).any(|fact| fact.key_bytes().starts_with(b"GNU.sparse.")) {
-            let why =
-                "a file in it has holes, as tar writes them with --format=pax: use --format=gnu";
+            let why = "sparse files in pax format are not supported; create the archive with --format=gnu";
             return Err(io::Error::other(why).into());
         }
         left.set(u64::MAX);

@@ -1,4 +1,4 @@
-//! A directory with all below it. Whoever owns it may change it meanwhile: no link is followed, and no path is too long.
+//! Walks a directory tree that may change concurrently, without following symlinks or depending on path length.
 
 use std::ffi::CStr;
 use std::io;

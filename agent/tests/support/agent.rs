@@ -1,4 +1,4 @@
-//! An agent as a real process, with all that it leaves.
+//! Starts, kills and cleans up agent processes.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};

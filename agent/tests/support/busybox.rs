@@ -1,4 +1,4 @@
-//! Images made from Debian's busybox-static.
+//! Builds test images from busybox-static.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ pub(crate) const BUSYBOX: &str = "/bin/busybox";
 pub(crate) fn can_be_had(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| !Path::new(program).exists());
     if let Some(missing) = missing {
-        super::skip(format!("there is no {missing}"));
+        super::skip(format!("requires {missing}"));
     }
     missing.is_none() && can_make_namespaces()
 }

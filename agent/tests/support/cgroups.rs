@@ -1,4 +1,4 @@
-//! The kernel's cgroups as tests look at them: without any of the agent's own code.
+//! Inspects cgroups independently of the agent's code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ pub(crate) fn can_be_had() -> bool {
     let v2 = ["memory", "cpu", "pids"].iter().all(|name| unified.contains(name));
     let can = root && (v1 || v2);
     if !can {
-        super::skip("it needs root, and cgroups of memory, cpu, pids and freezer");
+        super::skip("requires root, and cgroups of memory, cpu, pids and freezer");
     }
     can
 }

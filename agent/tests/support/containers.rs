@@ -1,4 +1,4 @@
-//! Tasks in containers of their own kind, and what they leave.
+//! Builds tasks with container settings and inspects their results.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use super::http::post;
 pub(crate) fn can_make_namespaces() -> bool {
     let can = nix::unistd::geteuid().is_root();
     if !can {
-        super::skip("it needs root");
+        super::skip("requires root");
     }
     can
 }

@@ -1,4 +1,4 @@
-//! Disks that are soon full.
+//! Mounts small filesystems for disk space tests.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What a custom executor says to its agent, and hears.
+//! Sends executor calls and reads executor events.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,4 +1,4 @@
-//! An HTTP client that shows what really came: statuses, headers, chunks.
+//! An HTTP client that exposes raw statuses, headers and chunks.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};

@@ -1,4 +1,4 @@
-//! Images in OCI layouts, as skopeo writes them.
+//! Builds OCI image layouts as skopeo writes them.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! A master that takes in any agent, notes what that says, and says what the test wants.
+//! A fake master that accepts any agent, records its messages and sends directives from the test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;

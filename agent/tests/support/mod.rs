@@ -1,4 +1,4 @@
-//! A master that is none, agents that are real processes, and what the two are given.
+//! Shared test fixtures: a fake master, agent processes and message builders.
 
 mod agent;
 pub(crate) mod busybox;

@@ -1,4 +1,4 @@
-//! Networks made by real plugins, of Debian's containernetworking-plugins.
+//! Configures CNI networks that use containernetworking-plugins.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -75,7 +75,7 @@ impl Drop for Bridge {
 pub(crate) fn can_be_had() -> bool {
     let has_plugins = Path::new(PLUGINS).join("bridge").exists();
     if !has_plugins {
-        super::skip("it needs Debian's containernetworking-plugins");
+        super::skip("requires Debian's containernetworking-plugins");
     }
     has_plugins && can_make_namespaces()
 }

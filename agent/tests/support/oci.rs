@@ -1,4 +1,4 @@
-//! Containers by other runtimes, to compare ours with: crun and runc.
+//! Runs containers with crun and runc for comparison.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;

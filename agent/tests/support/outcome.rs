@@ -1,4 +1,4 @@
-//! Tasks that are run to their end, whichever that is.
+//! Runs a task to a terminal state and returns the outcome.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! A custom executor's side of the API in protobuf, as Mesos's own library speaks it.
+//! An executor API client that uses protobuf, as the Mesos library does.
 
 use std::io::BufReader;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! An HTTP server that answers as its test says, and notes what it was asked.
+//! A scriptable HTTP server that records its requests.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! Clients that have containers on an agent: sessions, what they write and what they are given to read.
+//! A client for nested containers and their I/O streams.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Connections within a container's network, where a server may listen for nobody else.
+//! Opens TCP connections from inside a container's network namespace.
 
 use std::io;
 use std::net::SocketAddr;

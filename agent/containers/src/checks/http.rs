@@ -1,4 +1,4 @@
-//! A GET of a check, in plain text or by TLS.
+//! Sends the GET request of an HTTP or HTTPS check.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,6 +1,4 @@
-//! Health checks and general checks of command tasks: run from here, in the task's sandbox.
-//!
-//! A check knows nothing of what its results mean; that is decided in `decide::check`.
+//! Runs the health checks and general checks of tasks without a custom executor. The core interprets the results.
 
 mod connect;
 mod http;

@@ -1,4 +1,4 @@
-//! One try of a check: a command in the sandbox, an HTTP request, or a connection.
+//! Runs one check attempt: a command, an HTTP request or a TCP connection.
 
 use std::ffi::OsString;
 use std::process::Stdio;
@@ -39,7 +39,7 @@ async fn run_command(info: &CommandInfo, context: &CheckContext) -> CheckResult 
     let mut child = match command.and_then(|mut it| it.spawn().map_err(|error| error.to_string())) {
         Ok(child) => child,
         Err(error) => {
-            tracing::warn!(error, "a check's command cannot be run");
+            tracing::warn!(error, "cannot run check command");
             return CheckResult::Nothing;
         }
     };

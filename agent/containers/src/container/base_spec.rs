@@ -1,4 +1,4 @@
-//! What a shim is to run, before isolators add to it.
+//! Builds a container's initial shim spec, which the isolators then extend.
 
 use std::path::{Path, PathBuf};
 
@@ -85,7 +85,7 @@ fn as_docker_runs(command: &v1::CommandInfo, image: &Runtime) -> Result<CommandL
 }
 
 fn of_words(words: Vec<String>) -> Result<CommandLine, IsolateError> {
-    let refused = || IsolateError::Refused("the command has no value to run".to_owned());
+    let refused = || IsolateError::Refused("the command has no 'value'".to_owned());
     Ok((words.first().ok_or_else(refused)?.clone(), words))
 }
 

@@ -1,4 +1,4 @@
-//! What Docker's own words for networks and file systems mean here.
+//! Translates Docker network modes and parameters.
 
 use std::path::{Component, PathBuf};
 
@@ -23,17 +23,17 @@ impl Parameters {
     pub(crate) fn of(info: Option<&ContainerInfo>) -> Result<Self, String> {
         let mut all = Self::default();
         for given in info.iter().flat_map(|info| &info.docker).flat_map(|it| &it.parameters) {
-            let wrong = |why| format!("Docker's parameter '{}' {why}", given.key);
+            let wrong = |why| format!("Docker parameter '{}' {why}", given.key);
             match (given.key.as_str(), given.value.as_str()) {
                 ("read-only", "" | "true") => all.is_read_only = true,
                 ("read-only", "false") => all.is_read_only = false,
-                ("read-only", _) => return Err(wrong("is true or false")),
+                ("read-only", _) => return Err(wrong("must be true or false")),
                 ("tmpfs", value) => all.memories.push(memory(value).map_err(wrong)?),
-                _ => return Err(wrong("is not supported: 'read-only' and 'tmpfs' are")),
+                _ => return Err(wrong("is not supported (supported: 'read-only', 'tmpfs')")),
             }
         }
         if all.memories.len() > MEMORIES_MAX {
-            return Err(format!("a container may have {MEMORIES_MAX} of Docker's 'tmpfs'"));
+            return Err(format!("a container may have at most {MEMORIES_MAX} 'tmpfs' parameters"));
         }
         // None is to cover another.
         all.memories.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -52,14 +52,14 @@ fn memory(text: &str) -> Result<(PathBuf, Tmpfs), &'static str> {
         path.parent().is_none() || [SANDBOX, "/proc"].iter().any(|it| path.starts_with(it));
     if !path.is_absolute() || !is_straight || is_taken {
         return Err(
-            "needs an absolute path without '..' that is not '/', and neither in /proc nor in the sandbox",
+            "requires an absolute path other than '/', without '..', outside /proc and the sandbox",
         );
     }
     let mut memory = Tmpfs { size_bytes: None, has_no_programs: true };
     for option in options.split(',') {
         match option.strip_prefix("size=") {
             Some(size) => {
-                memory.size_bytes = Some(bytes(size).ok_or("requires a size such as 64m")?);
+                memory.size_bytes = Some(bytes(size).ok_or("requires a size such as 64m")?)
             }
             None if ["exec", "noexec"].contains(&option) => {
                 memory.has_no_programs = option != "exec";
@@ -67,7 +67,7 @@ fn memory(text: &str) -> Result<(PathBuf, Tmpfs), &'static str> {
             None if ["", "rw", "nosuid", "nodev", "mode=1777"].contains(&option) => {}
             None => {
                 return Err(
-                    "knows the options size, exec and noexec, and is always rw,nosuid,nodev,mode=1777",
+                    "supports only the options size, exec and noexec, and is always mounted rw,nosuid,nodev,mode=1777",
                 );
             }
         }

@@ -1,13 +1,4 @@
-//! Containers: what they are made from, and the traits behind which they are made.
-//!
-//! ```text
-//!  launch ──▶ sandbox ──▶ isolators prepare ──▶ fetcher ──▶ launcher starts the shim ──▶ isolators isolate
-//!  wait   ◀── exit, or a limit that an isolator watches
-//!  release ─▶ isolators free what others may get at once
-//!  remove ──▶ isolators clean up ──▶ runtime directory gone
-//! ```
-//!
-//! The agent may die between any two of these steps, so each can be repeated.
+//! The description of a container during its launch, and launch errors.
 
 pub(crate) mod base_spec;
 pub(crate) mod docker;
@@ -142,15 +133,15 @@ pub enum LaunchError {
     /// It was killed before anything of it ran.
     #[error("the container was killed while it was being launched")]
     Cancelled,
-    #[error("cannot make the sandbox")]
+    #[error("cannot create the sandbox")]
     Sandbox(#[source] std::io::Error),
-    #[error("cannot get the secret '{name}'")]
+    #[error("cannot resolve secret '{name}'")]
     Secret { name: String, source: SecretError },
-    #[error("cannot get the image '{name}'")]
+    #[error("cannot provision image '{name}'")]
     Image { name: String, source: ImageError },
     #[error("cannot fetch the URIs")]
     Fetch(#[from] FetchError),
-    #[error("the isolator {isolator} refuses the container")]
+    #[error("isolator {isolator} rejected the container")]
     Isolate { isolator: &'static str, source: IsolateError },
     /// The container exceeded a limit while its URIs were being fetched.
     #[error("{0}")]

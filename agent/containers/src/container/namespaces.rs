@@ -1,4 +1,4 @@
-//! Whether this machine lets an agent give namespaces to its containers, and those that no process holds.
+//! Detects namespace support, and manages namespaces that persist without a process.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,7 +16,7 @@ const SYS_ADMIN: u64 = 1 << 21;
 /// Looks for one kind of namespace by its name in `/proc/self/ns`. Errors say in words what is missing.
 pub(crate) fn check(kind: &str) -> Result<(), String> {
     if !fs::exists(format!("/proc/self/ns/{kind}")).unwrap_or(false) {
-        return Err(format!("the kernel has no namespaces of the kind {kind}"));
+        return Err(format!("the kernel does not support {kind} namespaces"));
     }
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     if can_be_made(&status) {
@@ -32,7 +32,7 @@ pub(crate) fn check_root() -> Result<(), String> {
     // Only the thread goes there. Who may not look keeps no one from entering either.
     match std::thread::spawn(is_in_chroot).join() {
         Ok(Ok(true)) => {
-            Err("the agent is in a chroot: pivot_root gives it a root that containers cannot leave"
+            Err("the agent runs in a chroot, which containers could escape; use pivot_root instead"
                 .to_owned())
         }
         _ => Ok(()),
@@ -63,7 +63,9 @@ pub(crate) fn keep(file: &Path, kind: &str, flag: CloneFlags) -> io::Result<()> 
         let (own, none) = (Path::new("/proc/thread-self/ns").join(kind), None::<&str>);
         mount(Some(&own), &file, none, MsFlags::MS_BIND, none)
     });
-    made.join().map_err(|_| io::Error::other("the thread that makes it broke"))?.map_err(Into::into)
+    made.join()
+        .map_err(|_| io::Error::other("the thread creating the namespace panicked"))?
+        .map_err(Into::into)
 }
 
 /// Does something in the network that a file stands for, on a thread that ends there.
@@ -76,7 +78,7 @@ pub(crate) fn in_network<T: Send>(
         work()
     };
     let done = std::thread::scope(|scope| scope.spawn(go).join());
-    done.map_err(|_| io::Error::other("the thread that goes to a network broke"))?
+    done.map_err(|_| io::Error::other("the thread entering the network namespace panicked"))?
 }
 
 /// Whether a file stands for a namespace, rather than for nothing.
@@ -98,7 +100,7 @@ mod tests {
     fn an_agent_in_a_chroot_is_told_so() {
         assert_eq!(check_root(), Ok(()));
         if !nix::unistd::geteuid().is_root() {
-            agent_sys::testing::skip("in part, since only root enters a chroot");
+            agent_sys::testing::skip("the chroot check requires root");
             return;
         }
         let inside = std::thread::spawn(|| {

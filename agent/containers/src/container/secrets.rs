@@ -1,5 +1,4 @@
-//! Secrets of containers: those that they name are put in, and those that are to be files are volumes (isolator
-//! `volume/secret`).
+//! Resolves the secret references in a container's environment, volumes and images.
 
 use protocol::v1;
 

@@ -1,4 +1,4 @@
-//! Containers run as their own user.
+//! Resolves the user that a container runs as.
 
 use std::ffi::CString;
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! Containers that could not be given other limits than they have: nothing holds them to what they asked for, so they end.
+//! Tracks containers whose resource update failed. They are killed, because their limits cannot be enforced.
 
 use std::collections::BTreeMap;
 

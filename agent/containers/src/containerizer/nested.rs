@@ -1,6 +1,5 @@
-//! Containers that clients launch in others. A guest lives in its host's namespaces, with its rights and within its
-//! limits; it has a program, streams and an end of its own, and ends with its host. One that asks for more has a place
-//! [apart](super::apart).
+//! Nested containers that join their parent's namespaces, privileges and limits. Each has its own command, streams and
+//! exit status, and terminates with its parent. For those that need more, see `nested_isolated`.
 
 use std::fs;
 use std::io;
@@ -38,7 +37,7 @@ pub(crate) fn specify(
     users: &SwitchUser,
 ) -> Result<Spec, IsolateError> {
     if let Some(what) = own_part(guest) {
-        return Err(IsolateError::Refused(format!("a session has no {what} of its own")));
+        return Err(IsolateError::Refused(format!("a session cannot have its own {what}")));
     }
     let hosts = spec.user.clone();
     // an empty name would be the agent's
@@ -75,7 +74,7 @@ pub(crate) fn specify(
     };
     if name.is_some() {
         make_sandbox(&host_sandbox, hosts.as_ref(), own, spec.user.as_ref()).map_err(|source| {
-            let doing = format!("cannot make the sandbox {}", spec.directory.display());
+            let doing = format!("cannot create the sandbox {}", spec.directory.display());
             IsolateError::Io { doing, source }
         })?;
     }
@@ -124,7 +123,7 @@ pub(crate) fn own_part(guest: &NestedLaunch) -> Option<&'static str> {
         (info.docker.is_some() || mesos.image.is_some(), "image"),
         (!info.volumes.is_empty(), "volumes"),
         (!info.network_infos.is_empty() || info.hostname.is_some(), "networks"),
-        (info.rlimit_info.is_some() || linux != v1::LinuxInfo::default(), "rights and limits"),
+        (info.rlimit_info.is_some() || linux != v1::LinuxInfo::default(), "privileges and limits"),
         (!guest.command.uris.is_empty(), "URIs"),
     ];
     asked.into_iter().find_map(|(is_asked, what)| is_asked.then_some(what))
@@ -150,7 +149,7 @@ fn make_sandbox(
     })?;
     for file in made {
         if hosts.is_some_and(|hosts| fstat(&file).is_ok_and(|it| it.st_uid != hosts.user)) {
-            return Err(io::Error::other("somebody else's directory is in its place"));
+            return Err(io::Error::other("the directory exists and belongs to another user"));
         }
         sandbox::give(file, owner)?;
     }

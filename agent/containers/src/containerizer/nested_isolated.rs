@@ -1,8 +1,8 @@
-//! Guests with a place of their own: an image, volumes, files that are fetched. They are made as tasks are, but live
-//! within their host's limits, whatever their own, and in its network, and end with it.
+//! Nested containers with their own image, volumes or URIs. They are launched like tasks, but stay within their
+//! parent's limits, use its network and terminate with it.
 //!
-//! Their sandboxes are not in their host's, where its processes may put links at any moment, but beside it, where nobody
-//! writes but the agent. In the host's is a link.
+//! The parent could plant symlinks in its sandbox at any time, so the nested sandbox is a sibling directory that only
+//! the agent can create. The parent's sandbox contains a symlink to it.
 
 use std::io;
 use std::iter::successors;
@@ -39,7 +39,7 @@ pub(crate) fn describe(
     let (Ok(Some(first)), Ok(spec), Some(sandbox)) =
         (directory.started(), directory.read_spec(), place(&guest.id, spec_of))
     else {
-        return Err(IsolateError::Refused("the container that it is to live in has ended".into()));
+        return Err(IsolateError::Refused("the parent container has terminated".into()));
     };
     if guest.owner.is_some() || own_part(&guest).is_none() {
         let spec = specify(&guest, first, spec, users)?;

@@ -1,5 +1,5 @@
-//! Containers that have ended, and after which the isolators have not cleaned up yet. Their ends are told meanwhile, so the
-//! next task may come for something that a plugin or a program has still to take back.
+//! Tracks terminated containers whose isolator cleanup is unfinished. Their termination is already reported, so a new
+//! launch may have to wait for a resource that a plugin still holds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What tasks ask for and this agent cannot give.
+//! Rejects containers that request features this agent does not support.
 
 use agent_config::isolation::IsolatorKind;
 use agent_model::launch::IsolateError;
@@ -17,7 +17,7 @@ pub(crate) fn refuse_unsupported(
     isolation: &Isolation,
 ) -> Result<(), IsolateError> {
     if container.networks().is_some() && !isolation.has(IsolatorKind::Network) {
-        let why = "this agent has no named networks (network/cni is off)".to_owned();
+        let why = "named networks require the isolator network/cni".to_owned();
         return Err(IsolateError::Refused(why));
     }
     let mut closed = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
@@ -37,27 +37,27 @@ pub(crate) fn refuse_unsupported(
     let refused = [
         (
             linux.share_pid_namespace == Some(false) && !isolation.has(IsolatorKind::OwnPids),
-            "process ids of a task's own (namespaces/pid is off)",
+            "PID namespaces (namespaces/pid is disabled)",
         ),
         (
             is_own_ipc && !isolation.has(IsolatorKind::OwnIpc),
-            "an IPC namespace of a container's own (namespaces/ipc is off)",
+            "IPC namespaces (namespaces/ipc is disabled)",
         ),
         (
             has_own && !isolation.holds_limits(),
-            "cgroups of a task's own (its isolators for them are off)",
+            "per-task cgroups (cgroups/cpu or cgroups/mem is disabled)",
         ),
         (
             !container.infos().flat_map(|info| &info.volumes).all(is_known),
-            "volumes but those of host paths, sandbox paths, images and secrets",
+            "volumes other than host paths, sandbox paths, images and secrets",
         ),
         (
             wants_capabilities && !isolation.has(IsolatorKind::Capabilities),
-            "capabilities of a container's own (linux/capabilities is off)",
+            "per-container capabilities (linux/capabilities is disabled)",
         ),
         (
             wants_profile && !isolation.has(IsolatorKind::Seccomp),
-            "seccomp profiles (linux/seccomp is off)",
+            "seccomp profiles (linux/seccomp is disabled)",
         ),
     ];
     match refused.into_iter().chain(of_images(info)).find(|(is_asked, _)| *is_asked) {
@@ -80,17 +80,14 @@ fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
         (is_nameless, "images without a name ('docker.name')"),
         (
             docker.network() == Network::User && !has_network,
-            "Docker's network USER without a network's name in 'network_infos'",
+            "Docker network mode USER without a network name in 'network_infos'",
         ),
-        (
-            !docker.port_mappings.is_empty() && !has_network,
-            "port mappings in the machine's network",
-        ),
-        (!docker.volume_driver().is_empty(), "volumes of Docker's drivers ('volume_driver')"),
-        (docker.privileged(), "privileged containers: a task may ask for capabilities"),
+        (!docker.port_mappings.is_empty() && !has_network, "port mappings on the host network"),
+        (!docker.volume_driver().is_empty(), "Docker volume drivers ('volume_driver')"),
+        (docker.privileged(), "privileged containers; request capabilities instead"),
         (
             !docker.parameters.is_empty() && info.r#type() != v1::container_info::Type::Docker,
-            "parameters of Docker's command line in containers of another type",
+            "Docker parameters in containers that are not of type DOCKER",
         ),
     ]
 }

@@ -1,4 +1,4 @@
-//! Servers outside the cluster, from which files and images come: whom they have to be known to, and the way there.
+//! The HTTP client for downloads and image pulls, with its trusted CAs and proxy settings.
 
 use std::error::Error;
 use std::io;
@@ -75,7 +75,7 @@ impl HttpClient {
 fn trusted(ca_file: Option<&Path>) -> Result<RootCertStore, TlsError> {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
-        tracing::warn!(%error, "cannot read some of the certificates that this machine trusts");
+        tracing::warn!(%error, "cannot load some of the host's trusted CA certificates");
     }
     let mut trusted = RootCertStore::empty();
     trusted.add_parsable_certificates(found.certs);

@@ -15,31 +15,29 @@ pub(crate) const REDIRECTS: usize = 10;
 /// Why a file could not be downloaded.
 #[derive(Debug, thiserror::Error)]
 pub enum DownloadError {
-    #[error("it is not a valid URI")]
+    #[error("invalid URI")]
     Uri(#[from] http::uri::InvalidUri),
-    #[error("cannot reach the server")]
+    #[error("cannot connect to the server")]
     Connect(#[from] hyper_util::client::legacy::Error),
-    #[error("the connection broke")]
+    #[error("the connection was interrupted")]
     Read(#[from] hyper::Error),
-    #[error("the FTP server does not send it")]
+    #[error("the FTP request failed")]
     Ftp(#[from] FtpError),
-    #[error("the connection for the file broke")]
+    #[error("the FTP data connection was interrupted")]
     Cut(#[source] io::Error),
-    #[error("the server answered {0}")]
+    #[error("the server returned {0}")]
     Status(StatusCode),
-    #[error("the server redirects to nowhere")]
+    #[error("the redirect has no valid Location header")]
     Redirect,
-    #[error(
-        "the server redirects to an address of {0}, and only those of http and https are followed"
-    )]
+    #[error("cannot follow a redirect to scheme {0}: only http and https are allowed")]
     Scheme(String),
-    #[error("the server redirects more than {REDIRECTS} times")]
+    #[error("more than {REDIRECTS} redirects")]
     Circle,
-    #[error("nothing came for {} s", .0.as_secs())]
+    #[error("timed out: no data received for {} s", .0.as_secs())]
     Stalled(Duration),
     #[error("the file is larger than {0} bytes")]
     TooLarge(u64),
-    #[error("less than a byte a second came for {} s", .0.as_secs())]
+    #[error("timed out: less than one byte per second received for {} s", .0.as_secs())]
     Slow(Duration),
 }
 

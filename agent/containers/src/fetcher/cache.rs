@@ -1,8 +1,7 @@
-//! Files that were fetched for tasks which said `cache`, kept for others that want the same. Each user has files of
-//! its own.
+//! The per-user LRU cache for URIs with `cache` set.
 //!
-//! Whoever wants a file first has it fetched; who comes meanwhile waits for it. When room is needed, those go that
-//! nobody wanted for longest. One that is being read can go, too: the kernel keeps it as long as it is open.
+//! Concurrent requests for a URI share one download. A file can be evicted while it is read, because open descriptors
+//! stay valid.
 
 use std::collections::HashMap;
 use std::fs::{self, DirBuilder, File};
@@ -22,7 +21,6 @@ use super::{ContentError, Sources};
 /// Files that are kept, however small: a disk can hold so many only.
 const FILES_MAX: usize = 4_096;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Cache {
     directory: PathBuf,
@@ -121,7 +119,7 @@ impl Cache {
             Ok(()) => self.files().keep(coming.key.clone(), coming.room.take()),
             // The sandbox may have the room that is not here.
             Err(ContentError::Write(error)) => {
-                tracing::warn!(uri = coming.key.1, %error, "cannot write to the fetcher's cache");
+                tracing::warn!(uri = coming.key.1, %error, "cannot write to the fetcher cache");
             }
             Err(error) => return Err(error.into()),
         }
@@ -179,7 +177,7 @@ impl Files {
         if let Err(error) = fs::remove_file(&room.path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %room.path.display(), %error, "cannot remove a fetched file");
+            tracing::warn!(path = %room.path.display(), %error, "cannot remove cached file");
         }
         self.used_bytes -= room.size_bytes;
     }

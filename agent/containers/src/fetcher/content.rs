@@ -1,4 +1,4 @@
-//! What a URI leads to, open to be read: a file of this machine, or one that comes from a server.
+//! Opens the content of a URI: a local file or a download.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,7 +21,6 @@ use crate::storage::agent_directories::AgentDirectories;
 /// Files up to this size wait for nobody.
 const SMALL_BYTES: u64 = 1 << 20;
 
-/// See the module.
 pub(super) enum Content {
     File(File),
     Download(Download),
@@ -39,15 +38,15 @@ pub struct Sources {
 /// Why there is nothing to be had of a URI.
 #[derive(Debug, thiserror::Error)]
 pub enum ContentError {
-    #[error("it is neither a whole path nor a URI of a scheme that can be fetched")]
+    #[error("expected an absolute path or a URI with a supported scheme")]
     Scheme,
-    #[error("cannot read it")]
+    #[error("cannot read the source")]
     Read(#[source] io::Error),
-    #[error("cannot write it")]
+    #[error("cannot write the destination")]
     Write(#[source] io::Error),
-    #[error("its content has another SHA-256 digest: {0}")]
+    #[error("SHA-256 digest mismatch: got {0}")]
     Digest(String),
-    #[error("Hadoop's client {0}")]
+    #[error("the Hadoop client {0}")]
     Client(String),
     #[error(transparent)]
     Download(#[from] DownloadError),
@@ -74,7 +73,9 @@ impl Content {
                     let file = open(&path, reader.as_ref())?;
                     let real = proc_fd_path(&file).read_link()?;
                     if hidden.places()?.iter().any(|hidden| real.starts_with(hidden)) {
-                        return Err(io::Error::other("it belongs to the agent"));
+                        return Err(io::Error::other(
+                            "the file is in a private directory of the agent",
+                        ));
                     }
                     Ok(file)
                 };
@@ -147,7 +148,7 @@ pub(super) fn open(path: &Path, reader: Option<&Credentials>) -> io::Result<File
     let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let file = as_user(reader, || Ok(File::from(openat2(AT_FDCWD, path, how)?)))?;
     if !file.metadata()?.is_file() || fstatfs(&file)?.filesystem_type() == PROC_SUPER_MAGIC {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
     }
     Ok(file)
 }

@@ -1,4 +1,4 @@
-//! What a file must be, whoever it comes from: `https://example.com/a.tar.gz#sha256=<64 digits>`.
+//! Verifies the digest in a URI fragment: `https://example.com/a.tar.gz#sha256=<64 hex digits>`.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};

@@ -1,4 +1,4 @@
-//! Files from servers: redirects, stalls and other people's mistakes.
+//! Downloads files, with redirects, stall detection and a size limit.
 
 use std::fs::File;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Files from FTP servers.
+//! Downloads files over FTP.
 
 use std::net::IpAddr;
 
@@ -95,7 +95,7 @@ mod tests {
                 Some(rest.split_once(',')?.0.to_owned())
             });
             let Some(address) = address else {
-                agent_sys::testing::skip("there is no python3-pyftpdlib");
+                agent_sys::testing::skip("requires python3-pyftpdlib");
                 return None;
             };
             Some(Self { process, address, directory, _log: log })

@@ -1,4 +1,4 @@
-//! Files that Hadoop's own client brings: it knows HDFS, and whatever else it is set up for.
+//! Fetches HDFS and other Hadoop URIs by running the Hadoop client.
 
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -86,7 +86,7 @@ impl Hadoop {
             this.launcher.wait(&id).await;
             let removed = this.launcher.remove(&id).and_then(|()| remove(&place));
             if let Err(error) = removed {
-                tracing::warn!(%error, "cannot remove what Hadoop's client left");
+                tracing::warn!(%error, "cannot remove the Hadoop client's temporary files");
             }
             fetched
         });
@@ -105,8 +105,7 @@ impl Hadoop {
         let file = place.join("fetched");
         let launched = self.launcher.launch(id, self.spec(place, uri, &file, reader), None).await;
         launched.map_err(|error| {
-            let why =
-                format!("cannot be run (--hadoop-home says where it is): {}", error_chain(&error));
+            let why = format!("cannot be started (check --hadoop-home): {}", error_chain(&error));
             ContentError::Client(why)
         })?;
         let mut end = self.launcher.wait(id);
@@ -115,7 +114,7 @@ impl Hadoop {
             tokio::select! {
                 exit = &mut end => break exit,
                 () = unwanted.cancelled() => {
-                    return Err(ContentError::Client("is not waited for".to_owned()));
+                    return Err(ContentError::Client("was cancelled".to_owned()));
                 }
                 () = sleep(LOOK_EVERY) => progress.check(place, self.stall_timeout)?,
             }
@@ -124,7 +123,7 @@ impl Hadoop {
             return open(&file, reader).map_err(ContentError::Read);
         }
         let complaint = complaint(&place.join("stderr"), reader).unwrap_or_default();
-        Err(ContentError::Client(format!("has failed: {}", complaint.trim())))
+        Err(ContentError::Client(format!("failed: {}", complaint.trim())))
     }
 
     fn spec(&self, place: &Path, uri: &str, file: &Path, reader: Option<&Credentials>) -> Spec {

@@ -1,4 +1,4 @@
-//! Brings what a command names by URI into its sandbox.
+//! The fetcher: downloads a command's URIs into its sandbox.
 
 mod archive;
 mod cache;
@@ -37,15 +37,15 @@ static AT_WORK: Semaphore = Semaphore::const_new(64);
 /// Why a URI could not be brought into the sandbox.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    #[error("'{uri}' names no file")]
+    #[error("'{uri}' has no file name")]
     Name { uri: String },
     #[error("the output file '{output}' is not a path inside the sandbox")]
     Output { output: String },
     #[error("cannot fetch '{uri}'")]
     Content { uri: String, source: Arc<ContentError> },
-    #[error("cannot unpack '{uri}'")]
+    #[error("cannot extract '{uri}'")]
     Unpack { uri: String, source: ArchiveError },
-    #[error("the fetcher was stopped")]
+    #[error("the fetch was cancelled")]
     Stopped,
 }
 
@@ -107,7 +107,7 @@ impl Fetcher {
             let (place, owner) = (sandbox.to_owned(), owner.cloned());
             let renewed = run_blocking(move || sandbox::renew(&place, owner.as_ref())).await;
             if let Err(error) = renewed {
-                tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove what was fetched");
+                tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove fetched file");
             }
         }
         result

@@ -1,4 +1,4 @@
-//! Files on their way into a sandbox.
+//! Temporary files that hold a fetch until it is complete.
 
 use std::ffi::OsStr;
 use std::fs::File;

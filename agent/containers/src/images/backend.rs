@@ -1,4 +1,4 @@
-//! How images become the files of containers: as the operator says, or else as the machine can.
+//! Selects the image provisioner backend from the flag or by probing the host.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub fn choose(config: &Config) -> Result<Backend, String> {
     match try_overlay(&config.work_dir) {
         Err(why) if wanted.is_some() => Err(why),
         Err(why) => {
-            tracing::warn!(why, "each container with an image gets a copy of it");
+            tracing::warn!(why, "overlayfs is unavailable; using the copy backend for images");
             Ok(Backend::Copy)
         }
         Ok(()) => Ok(Backend::Overlay),
@@ -42,7 +42,7 @@ fn try_overlay(work_dir: &Path) -> Result<(), String> {
         layer::hide(&Root::open(&store.join(layer))?, Path::new("/etc"), b".wh.hosts")?;
         layer::hide(&Root::open(&store.join(layer))?, Path::new("/mnt"), layer::OPAQUE)
     };
-    let hidden = hide().map_err(|error| format!("layers cannot hide files there: {error}"));
+    let hidden = hide().map_err(|error| format!("cannot create overlayfs whiteouts: {error}"));
     let root = ImageRoot {
         store: store.clone(),
         layers: vec![layer.to_owned()],

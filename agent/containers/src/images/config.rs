@@ -1,4 +1,4 @@
-//! What an image says of itself: its layers, and how it wants to be run.
+//! Parses image configs: layers and runtime settings.
 
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};

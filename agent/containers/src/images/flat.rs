@@ -1,5 +1,4 @@
-//! Images as one directory each, for agents that do not have the kernel stack their layers
-//! (`--image-provisioner-backend copy` and `bind`).
+//! Flattens an image's layers into one directory, for the `copy` and `bind` backends.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};

@@ -1,4 +1,4 @@
-//! Layers, unpacked as overlayfs wants them, or as they are.
+//! Extracts image layers, optionally converting whiteouts to the overlayfs format.
 
 use std::cell::Cell;
 use std::ffi::OsStr;
@@ -101,10 +101,10 @@ fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io
         let path = entry.path()?.into_owned();
         let failed = |error: io::Error| {
             let why = error_chain(&error);
-            io::Error::new(error.kind(), format!("cannot unpack '{}': {why}", path.display()))
+            io::Error::new(error.kind(), format!("cannot extract '{}': {why}", path.display()))
         };
         if path.components().any(|part| part == Component::ParentDir) {
-            return Err(io::Error::other(format!("'{}' leads out of it", path.display())));
+            return Err(io::Error::other(format!("'{}' escapes the layer", path.display())));
         }
         // of the directory itself nothing has to be said
         let Some(name) = path.file_name() else { return Ok(()) };
@@ -115,7 +115,7 @@ fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io
             unnamed += above.components().count();
             if unnamed > UNNAMED_MAX {
                 return Err(io::Error::other(
-                    "too many of its files are in directories that it does not name",
+                    "too many files are in directories that have no entry in the layer",
                 ));
             }
             make_parent(&root, &above).map_err(failed)?
@@ -243,7 +243,7 @@ impl<R: Read> Hashing<R> {
         if digest == found {
             return Ok(());
         }
-        Err(io::Error::other(format!("its content is {found}")))
+        Err(io::Error::other(format!("digest mismatch: got {found}")))
     }
 }
 
@@ -255,7 +255,7 @@ impl<R: Read> Read for Hashing<R> {
         self.size += count as u64;
         let most = disk_space::unpacked_max(self.packed.get());
         if self.size > most {
-            return Err(io::Error::other(format!("it unpacks to more than {most} bytes")));
+            return Err(io::Error::other(format!("the extracted layer exceeds {most} bytes")));
         }
         Ok(count)
     }
@@ -307,7 +307,7 @@ mod tests {
             assert_eq!(fs::read_to_string(place.join("a/b")).expect("a file"), "hello");
         }
         let error = unpack(&plain[..], &digest(b"x"), &work.path().join("wrong"), true, &awaited());
-        assert!(error.expect_err("another digest").to_string().contains("its content is"));
+        assert!(error.expect_err("another digest").to_string().contains("digest mismatch"));
     }
 
     #[test]
@@ -316,7 +316,7 @@ mod tests {
         let hostile = archive(&[("../escaped", "x")]);
         let place = work.path().join("layer");
         let unpacked = unpack(&hostile[..], &digest(&hostile), &place, true, &awaited());
-        assert!(unpacked.expect_err("refused").to_string().contains("leads out"));
+        assert!(unpacked.expect_err("refused").to_string().contains("escapes the layer"));
         assert!(!work.path().join("escaped").exists());
     }
 

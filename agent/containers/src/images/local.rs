@@ -1,5 +1,5 @@
-//! Images in a directory of this machine: archives as `docker save` writes them, `<repository>:<tag>.tar`, and OCI
-//! layouts, `<repository>/index.json` with all that it names.
+//! Loads images from a local directory: `docker save` archives (`<repository>:<tag>.tar`) and OCI layouts
+//! (`<repository>/index.json`).
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -24,7 +24,7 @@ pub(super) fn find(directory: &Path, reference: &Reference) -> Result<PulledImag
         return read_layout(&layout, version);
     }
     let place = directory.display();
-    Err(ImageError::Fetch(format!("there is no {repository}:{version}.tar in {place}")))
+    Err(ImageError::Fetch(format!("cannot find {repository}:{version}.tar in {place}")))
 }
 
 fn read_archive(archive: &Path) -> Result<PulledImage, ImageError> {
@@ -37,14 +37,14 @@ fn read_archive(archive: &Path) -> Result<PulledImage, ImageError> {
     let pieces = pieces(archive).map_err(failed("read", archive))?;
     let piece = |name: &str| {
         pieces.get(name).cloned().ok_or_else(|| {
-            ImageError::Fetch(format!("there is no {name} in {}", archive.display()))
+            ImageError::Fetch(format!("cannot find {name} in {}", archive.display()))
         })
     };
     let read = |name: &str| piece(name)?.read().map_err(failed("read", archive));
     let manifests: Vec<Manifest> = serde_json::from_slice(&read("manifest.json")?)?;
     let [manifest] = &manifests[..] else {
         let (archive, count) = (archive.display(), manifests.len());
-        return Err(ImageError::Fetch(format!("{archive} holds {count} images, and not one")));
+        return Err(ImageError::Fetch(format!("{archive} contains {count} images, expected one")));
     };
     let layers = manifest.layers.iter().map(|name| piece(name)).collect::<Result<_, _>>()?;
     PulledImage::whole(&read(&manifest.config)?, layers)
@@ -126,9 +126,10 @@ impl Manifest {
         let fits = |it: &&Descriptor| {
             it.platform.as_ref().is_none_or(|it| it.architecture == ours && it.os == "linux")
         };
-        self.manifests.iter().find(fits).ok_or_else(|| {
-            ImageError::Fetch(format!("there is no image for linux on {ours} under this name"))
-        })
+        self.manifests
+            .iter()
+            .find(fits)
+            .ok_or_else(|| ImageError::Fetch(format!("the image has no manifest for linux/{ours}")))
     }
 }
 
@@ -138,7 +139,7 @@ fn read_layout(layout: &Path, version: &str) -> Result<PulledImage, ImageError> 
         Some((kind, digits)) if !digits.contains(['/', '.']) && !kind.contains(['/', '.']) => {
             Ok(layout.join("blobs").join(kind).join(digits))
         }
-        _ => Err(ImageError::Fetch(format!("'{}' is no digest", it.digest))),
+        _ => Err(ImageError::Fetch(format!("invalid digest '{}'", it.digest))),
     };
     let index: Manifest = serde_json::from_slice(&read(&layout.join("index.json"))?)?;
     let name = "org.opencontainers.image.ref.name";

@@ -1,10 +1,10 @@
-//! Container images: from where they come to layers that are ready to be mounted.
+//! The image store: pulls images and prepares their layers for mounting.
 //!
-//! | in `<work_dir>/images` | holds |
+//! | in `<work_dir>/images` | content |
 //! |---|---|
-//! | `layers/<digest>` | a layer as overlayfs wants it, named by the digest of its content, or [all of an image](flat) |
-//! | `names/<name>` | an [`Image`]: which layers a name meant when it was fetched |
-//! | `partial/` | what is being fetched |
+//! | `layers/<digest>` | an extracted layer or a flattened image |
+//! | `names/<name>` | an [`Image`]: the layers that the reference resolved to when it was pulled |
+//! | `partial/` | pulls in progress |
 
 pub mod backend;
 mod config;
@@ -54,7 +54,7 @@ const UNPACKED_AT_ONCE: u32 = 4;
 /// Why there is no such image.
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
-    #[error("'{0}' is not the name of an image")]
+    #[error("invalid image name '{0}'")]
     Name(String),
     #[error("{0}")]
     Fetch(String),
@@ -63,11 +63,11 @@ pub enum ImageError {
     Closed(String),
     #[error("{doing}")]
     Io { doing: String, source: io::Error },
-    #[error("the layer {digest} cannot be unpacked")]
+    #[error("cannot extract layer {digest}")]
     Layer { digest: String, source: io::Error },
-    #[error("the image's description makes no sense")]
+    #[error("invalid image manifest or config")]
     Json(#[from] serde_json::Error),
-    #[error("the logins for registries make no sense: {0}")]
+    #[error("invalid registry credentials: {0}")]
     Logins(String),
 }
 
@@ -116,7 +116,7 @@ pub struct StagingDirectory {
 impl Drop for StagingDirectory {
     fn drop(&mut self) {
         if let Err(error) = remove(&self.directory) {
-            tracing::warn!(%error, "cannot remove what is left of images");
+            tracing::warn!(%error, "cannot remove stale image files");
         }
     }
 }
@@ -302,7 +302,7 @@ mod tests {
             image = get(&silent) => panic!("{image:?}"),
             image = get("127.0.0.1:1/image") => {
                 let why = image.expect_err("nobody is there").to_string();
-                assert!(why.contains("cannot reach the registry"), "{why}");
+                assert!(why.contains("cannot connect to the registry"), "{why}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Images that nobody needs any more are removed when an operator says so.
+//! Removes unused images.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Images from a registry, over HTTP: what a name means is asked for first, then each part by its digest.
+//! Pulls images from a registry: first the manifest, then each blob by digest.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -74,7 +74,7 @@ fn fetch_error(text: &str) -> ImageError {
 
 /// Some registries deny to strangers that they have an image.
 fn refusal(status: StatusCode, asked: &str) -> ImageError {
-    let why = format!("the registry answers {status} to {asked}");
+    let why = format!("the registry returned {status} for {asked}");
     let closed = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::NOT_FOUND];
     if closed.contains(&status) { ImageError::Closed(why) } else { ImageError::Fetch(why) }
 }
@@ -125,7 +125,7 @@ impl Session {
         while let Some(data) = self.next(&mut body).await? {
             text.extend_from_slice(&data);
             if text.len() > DESCRIPTION_LIMIT_BYTES {
-                return Err(fetch_error("the image's description is too long"));
+                return Err(fetch_error("the image manifest or config is too large"));
             }
         }
         let found = digest_text(&digest(&SHA256, &text));
@@ -133,9 +133,9 @@ impl Session {
             return Ok(text);
         }
         let signed = schema1::signed(&text);
-        signed
-            .filter(|signed| digest_text(&digest(&SHA256, signed)) == version)
-            .ok_or_else(|| fetch_error(&format!("the registry sends {found} for {version}")))
+        signed.filter(|signed| digest_text(&digest(&SHA256, signed)) == version).ok_or_else(|| {
+            fetch_error(&format!("digest mismatch: the registry returned {found} for {version}"))
+        })
     }
 
     /// Its content is checked once it is unpacked.
@@ -158,7 +158,8 @@ impl Session {
     async fn next(&self, body: &mut Incoming) -> Result<Option<Bytes>, ImageError> {
         loop {
             let frame = timeout(self.web.stall_timeout, body.frame()).await;
-            let frame = frame.map_err(|_| fetch_error("the registry sends nothing any more"))?;
+            let frame =
+                frame.map_err(|_| fetch_error("timed out waiting for data from the registry"))?;
             match frame.transpose().map_err(|error| fetch_error(&error.to_string()))? {
                 None => return Ok(None),
                 Some(frame) => {
@@ -190,25 +191,27 @@ impl Session {
     async fn log_in(&self, challenge: &str) -> Result<String, ImageError> {
         let Some(address) = token_address(challenge) else {
             let stranger = || {
-                ImageError::Closed("the registry lets nobody in whom it does not know".to_owned())
+                ImageError::Closed(
+                    "the registry requires authentication (see --docker-config)".to_owned(),
+                )
             };
             return self.login.clone().ok_or_else(stranger);
         };
         let response = self.ask(&address, self.login.as_deref()).await?;
         if response.status() != StatusCode::OK {
-            return Err(refusal(response.status(), "the agent's login"));
+            return Err(refusal(response.status(), "the token request"));
         }
         let mut body = response.into_body();
         let mut text = Vec::new();
         while let Some(data) = self.next(&mut body).await? {
             text.extend_from_slice(&data);
             if text.len() > DESCRIPTION_LIMIT_BYTES {
-                return Err(fetch_error("the registry's token is too long"));
+                return Err(fetch_error("the registry token is too large"));
             }
         }
         let answer: serde_json::Value = serde_json::from_slice(&text)?;
         let token = answer["token"].as_str().or_else(|| answer["access_token"].as_str());
-        let token = token.ok_or_else(|| fetch_error("the registry gives no token"))?;
+        let token = token.ok_or_else(|| fetch_error("the registry returned no token"))?;
         Ok(format!("Bearer {token}"))
     }
 
@@ -217,7 +220,7 @@ impl Session {
         address: &str,
         pass: Option<&str>,
     ) -> Result<Response<Incoming>, ImageError> {
-        let invalid = |_| fetch_error(&format!("'{address}' is no address"));
+        let invalid = |_| fetch_error(&format!("invalid URL '{address}'"));
         let mut uri: Uri = address.parse().map_err(invalid)?;
         let first = uri.clone();
         for _ in 0..=REDIRECTS {
@@ -230,14 +233,17 @@ impl Session {
             let request =
                 request.body(Empty::new()).map_err(|error| fetch_error(&error.to_string()))?;
             let asked = timeout(self.web.stall_timeout, self.web.ask(request)).await;
-            let asked = asked.map_err(|_| fetch_error("the registry does not answer"))?;
+            let asked = asked.map_err(|_| fetch_error("the registry request timed out"))?;
             let response = asked.map_err(|error| {
-                fetch_error(&format!("cannot reach the registry at {uri}: {}", error_chain(&error)))
+                fetch_error(&format!(
+                    "cannot connect to the registry at {uri}: {}",
+                    error_chain(&error)
+                ))
             })?;
             // Nor do they say where the agent is to log in.
             if response.status() == StatusCode::UNAUTHORIZED && !is_same {
                 let host = uri.authority().map_or("", Authority::as_str);
-                let why = format!("the registry redirects to {host}, which answers 401");
+                let why = format!("the registry redirected to {host}, which returned 401");
                 return Err(fetch_error(&why));
             }
             if !response.status().is_redirection() {
@@ -245,9 +251,11 @@ impl Session {
             }
             let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
             let next = location.and_then(|location| follow(&uri, location).ok());
-            uri = next.ok_or_else(|| fetch_error("the registry redirects to nowhere"))?;
+            uri = next.ok_or_else(|| {
+                fetch_error("the registry's redirect has no valid Location header")
+            })?;
         }
-        Err(fetch_error("the registry redirects in circles"))
+        Err(fetch_error("too many redirects from the registry"))
     }
 }
 

@@ -1,5 +1,4 @@
-//! Descriptions of images as registries give those that were pushed before 2016 ("schema 1"): layers by the digests of
-//! their archives, the newest first, and beside each how the image was to be run when that was added.
+//! Parses legacy schema 1 manifests, which list layers newest first, each with its runtime config.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -8,7 +7,6 @@ use serde_json::Value;
 
 use super::Runtime;
 
-/// See the module.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Description {

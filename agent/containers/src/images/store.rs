@@ -1,4 +1,4 @@
-//! From an image as it came to the directories that containers are made from.
+//! Extracts a pulled image into the layer store.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
@@ -164,19 +164,18 @@ impl<'a> Layer<'a> {
 }
 
 fn name(digest: &str) -> Result<String, ImageError> {
-    layer::name(digest)
-        .ok_or_else(|| ImageError::Fetch(format!("'{digest}' is no digest of a layer")))
+    layer::name(digest).ok_or_else(|| ImageError::Fetch(format!("invalid layer digest '{digest}'")))
 }
 
 fn open(blob: Option<&Blob>) -> io::Result<impl Read + use<>> {
-    blob.ok_or_else(|| io::Error::other("it was removed meanwhile"))?.open()
+    blob.ok_or_else(|| io::Error::other("the layer was removed during the pull"))?.open()
 }
 
 impl PulledImage {
     /// An image that knows its layers by their content.
     pub(super) fn new(config: Config, layers: Vec<Option<Blob>>) -> Result<Self, ImageError> {
         if config.layers.len() != layers.len() {
-            return Err(ImageError::Fetch("the image has not the layers that it names".to_owned()));
+            return Err(ImageError::Fetch("the image's layers do not match its config".to_owned()));
         }
         let digests = config.layers.into_iter().map(Digest::Content);
         Ok(Self { runtime: config.runtime, layers: digests.zip(layers).collect() })

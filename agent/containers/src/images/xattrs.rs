@@ -1,5 +1,5 @@
-//! Extended attributes of an image's files (xattr(7)): which capabilities a program has for whoever runs it, and what users
-//! have noted. No others: those of `trusted` are the kernel's own, for layers.
+//! Restores file capabilities and `user.*` extended attributes of image files. Others are dropped: overlayfs reserves
+//! `trusted.*`.
 
 use std::ffi::OsStr;
 use std::io::{self, Read};
@@ -79,7 +79,7 @@ mod tests {
         std::fs::write(&copied, "").expect("written");
         copy(&unpacked, &copied).expect("copied");
         if lsetxattr(work.path(), "user.note", b"x", XattrFlags::empty()) == Err(Errno::NOTSUP) {
-            return agent_sys::testing::skip("this file system has no such attributes");
+            return agent_sys::testing::skip("requires extended attributes");
         }
         let mut found = [0; 64];
         let length = llistxattr(&copied, &mut found[..]).expect("listed");

@@ -1,4 +1,4 @@
-//! What the processes of a container have open, as the kernel shows it in `/proc` (`proc_pid_fd(5)`).
+//! Lists the open file descriptors of a container's processes (`proc_pid_fd(5)`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -63,7 +63,7 @@ def hold():
 threading.Thread(target=hold).start()";
         let mut python = Command::new("python3");
         python.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let Ok(mut child) = python.spawn() else { return skip("there is no python3") };
+        let Ok(mut child) = python.spawn() else { return skip("requires python3") };
         let said = BufReader::new(child.stdout.take().expect("a pipe")).lines().next();
         said.expect("a line").expect("text");
         assert!(of_tree(child.id() as i32).any(|it| it.name == Path::new("/dev/full")));

@@ -1,12 +1,12 @@
-//! Isolators of the operator's own: programs that `--isolation` names by their paths. Each is run with one word, reads a JSON
-//! object, and refuses or fails by ending with another status than 0; what it writes to its standard error is then told.
+//! External isolators: executables listed by path in `--isolation`. Each gets one argument and a JSON object on
+//! standard input. A nonzero exit status is a failure, and standard error is its message.
 //!
-//! | word | what it reads | when |
+//! | argument | input | when |
 //! |---|---|---|
-//! | `recover` | `containers` | the agent has started: what other containers left is to go |
-//! | `prepare` | its id, `sandbox`, `user`, `resources`, `command`, `container` | nothing of it runs; may print an [`Addition`] |
-//! | `isolate` | `container_id`, `pid` | its first process runs; said again by each agent that takes it over |
-//! | `cleanup` | `container_id` | it has ended, or was never prepared; may be said again |
+//! | `recover` | `containers` | at agent startup; clean up after containers that are not listed |
+//! | `prepare` | `container_id`, `sandbox`, `user`, `resources`, `command`, `container` | before the start; may print an `Addition` |
+//! | `isolate` | `container_id`, `pid` | after the start, and again after each agent restart |
+//! | `cleanup` | `container_id` | after termination, even without `prepare`; may be repeated |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,7 +27,6 @@ use super::Isolator;
 use super::filesystem::linux::MountTarget;
 use crate::container::Container;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct ExternalIsolator(PathBuf);
 
@@ -45,7 +44,7 @@ struct Addition {
 
 /// Why an answer is none.
 #[derive(Debug, thiserror::Error)]
-#[error("prints something else than a container can have: {0}")]
+#[error("printed invalid output: {0}")]
 struct NoAddition(serde_json::Error);
 
 #[derive(Debug, Deserialize)]
@@ -64,7 +63,7 @@ impl ExternalIsolator {
             Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => {
                 Ok(Self(path.to_owned()))
             }
-            Ok(_) => Err("it is no program".to_owned()),
+            Ok(_) => Err("not an executable file".to_owned()),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -91,7 +90,7 @@ impl Isolator for ExternalIsolator {
 
     fn recover(&self, known: &BTreeSet<String>) {
         if let Err(error) = self.ask("recover", &json!({ "containers": known })) {
-            tracing::warn!(%error, "an isolator does not recover");
+            tracing::warn!(%error, "external isolator failed to recover");
         }
     }
 

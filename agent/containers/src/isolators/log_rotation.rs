@@ -1,4 +1,4 @@
-//! Isolator: what a container writes takes no more room than its files are given.
+//! Isolator that enables rotation of a container's `stdout` and `stderr`.
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::log::Rotations;
@@ -7,7 +7,6 @@ use agent_shim::container::spec::{Spec, Streams};
 use super::Isolator;
 use crate::container::Container;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct LogRotation(pub Rotations);
 

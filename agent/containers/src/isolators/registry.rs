@@ -1,5 +1,4 @@
-//! Which isolators an agent works with: those that its operator names, or else those that this
-//! machine can have.
+//! The table of isolators, with their order and dependencies, and their construction from the flags.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -47,7 +46,7 @@ use crate::storage::volume_directories::VolumeDirectories;
 
 /// Something that was asked for cannot be had here.
 #[derive(Debug, thiserror::Error)]
-#[error("{what} cannot be had on this machine: {why}")]
+#[error("cannot use {what} on this host: {why}")]
 pub struct IsolationError {
     /// The flag with its value.
     pub what: String,
@@ -125,7 +124,7 @@ impl Isolation {
             isolators.push(Box::new(program));
         }
         let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
-        tracing::info!(isolators = names.join(","), "containers are isolated");
+        tracing::info!(isolators = names.join(","), "isolators enabled");
         Ok(Self { isolators, optional, hidden })
     }
 
@@ -146,7 +145,7 @@ impl Isolation {
 }
 
 fn warn(what: &dyn Display, why: &str) {
-    tracing::warn!("{what} is off: {why}");
+    tracing::warn!("{what} is disabled: {why}");
 }
 
 /// Whether the kernel is to keep a container's processes together.
@@ -208,7 +207,7 @@ fn make(
     hidden: &AgentDirectories,
 ) -> Result<Box<dyn Isolator>, String> {
     if let Some(needed) = needs(kind).filter(|needed| !others.contains(needed)) {
-        return Err(format!("it needs the isolator {needed}"));
+        return Err(format!("requires the isolator {needed}"));
     }
     let flags = &config.isolation;
     let cgroups = cgroups.clone();

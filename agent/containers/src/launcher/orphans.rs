@@ -1,11 +1,10 @@
-//! Containers that no agent will ever know again end before this one offers what they use:
+//! Kills orphaned containers before the agent offers their resources. A container is an orphan if:
 //!
-//! - those whose runtime directory was removed, with which nobody finds them and nobody can tell them anything;
-//! - those of an agent that does not run, and at whose address this one is: the cluster has given that one up;
-//! - those in this agent's own runtime directory that it does not know.
+//! - its runtime directory was deleted;
+//! - its agent is not running and this agent has taken over that address; or
+//! - it is in this agent's runtime directory but not in the checkpoint.
 //!
-//! What an agent has left that is merely down runs on. Each shim shows by itself which of these it is, so that nothing
-//! has to be remembered, and no cgroups are needed.
+//! Containers of an agent that is merely down keep running. Detection inspects only the shims and needs no cgroups.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -46,7 +45,7 @@ pub fn hold(runtime_dir: &Path) -> io::Result<File> {
     let started = Instant::now();
     while let Err(error) = directory.try_lock() {
         if started.elapsed() > HELD {
-            return Err(io::Error::other(format!("another agent has it: {error}")));
+            return Err(io::Error::other(format!("locked by another agent: {error}")));
         }
         std::thread::sleep(PAUSE);
     }
@@ -65,7 +64,7 @@ pub fn end(address: &str, runtime_dir: &Path, known: &BTreeSet<String>) {
     let mut left: Vec<_> =
         shims().filter(|shim| is_unknown(shim) || shim.is_orphan(address)).collect();
     for Shim { process, container_id, .. } in &left {
-        tracing::warn!(container_id, pid = process.pid, "ending a container that no agent knows");
+        tracing::warn!(container_id, pid = process.pid, "killing orphaned container");
         // one that has ended meanwhile needs no signal
         let _ = kill(Pid::from_raw(process.pid), Signal::SIGINT);
     }
@@ -73,7 +72,10 @@ pub fn end(address: &str, runtime_dir: &Path, known: &BTreeSet<String>) {
     while !left.is_empty() {
         if started.elapsed() > END_LIMIT {
             for Shim { process, container_id, .. } in &left {
-                tracing::warn!(container_id, "its shim does not end it: killing that");
+                tracing::warn!(
+                    container_id,
+                    "shim did not terminate its container; killing the shim"
+                );
                 let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
             }
             return;
@@ -143,7 +145,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let held = hold(directory.path()).expect("free");
         let error = hold(directory.path()).expect_err("held").to_string();
-        assert!(error.starts_with("another agent has it"), "{error}");
+        assert!(error.starts_with("locked by another agent"), "{error}");
         drop(held);
         hold(directory.path()).expect("free again");
     }

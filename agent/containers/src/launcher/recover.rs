@@ -1,5 +1,4 @@
-//! After a restart of the agent: which containers still run, which ended meanwhile, which are
-//! nobody's.
+//! Classifies containers after an agent restart as running, terminated, never started or unknown.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +20,7 @@ use super::shim::end_orphans;
 /// Looks at one container. After this, no late shim can start it.
 pub fn recover(directory: &RuntimeDirectory, is_same_boot: bool) -> io::Result<RecoveredContainer> {
     if !is_same_boot {
-        let why = "The machine was restarted, or the agent has another runtime directory";
+        let why = "The host rebooted, or the agent's runtime directory changed";
         let failure = Some(why.to_owned());
         let lost = Exit { failure, killed: Some(KillReason::Reboot), ..Exit::default() };
         // What was durable before the power went still is true.
@@ -35,8 +34,8 @@ pub fn recover(directory: &RuntimeDirectory, is_same_boot: bool) -> io::Result<R
             Ok(RecoveredContainer::NeverRan)
         }
         Err(error) if !is_shortage(&error) => {
-            let failure = format!("What is known of its container cannot be read: {error}");
-            tracing::warn!(directory = %directory.0.display(), failure, "ending a container");
+            let failure = format!("Cannot read the container's runtime state: {error}");
+            tracing::warn!(directory = %directory.0.display(), failure, "cannot isolate container; killing it");
             end(directory);
             Ok(RecoveredContainer::Gone(Exit { failure: Some(failure), ..Exit::default() }))
         }
@@ -47,7 +46,7 @@ pub fn recover(directory: &RuntimeDirectory, is_same_boot: bool) -> io::Result<R
 fn take(directory: &RuntimeDirectory) -> io::Result<RecoveredContainer> {
     if directory.0.is_dir() {
         let myself = Process::find(std::process::id() as i32)
-            .ok_or_else(|| io::Error::other("/proc does not show this process"))?;
+            .ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
         // A shim that has been stopped may still hold the lock for that.
         let is_taken = directory.has_claim() || !directory.claim(&myself, true)?;
         // An agent before this one may have claimed it, and died before it could say so.
@@ -74,15 +73,15 @@ pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Resul
         // Clients give names of their own. What else is there is somebody else's.
         let has_our_name = entry.file_name().to_str().is_some_and(container_id::is_one);
         if !has_our_name && !directory.control().exists() {
-            tracing::warn!(directory = %entry.path().display(), "leaving what is no container");
+            tracing::warn!(directory = %entry.path().display(), "ignoring runtime directory entry that is not a container");
             continue;
         }
-        tracing::warn!(directory = %entry.path().display(), "removing an unknown container");
+        tracing::warn!(directory = %entry.path().display(), "removing unknown container");
         end(&directory);
         if let Err(error) = remove(&directory.0) {
             // No reason for an agent not to start: it is in nobody's way.
             let directory = directory.0.display();
-            tracing::warn!(%directory, %error, "cannot remove what an unknown container left");
+            tracing::warn!(%directory, %error, "cannot clean up unknown container");
         }
     }
     Ok(())

@@ -1,5 +1,4 @@
-//! The plain launcher: a shim per container, found again by its runtime directory after a restart
-//! of the agent.
+//! The launcher that runs one shim per container and communicates through its runtime directory.
 
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -152,7 +151,7 @@ impl Launcher for ShimLauncher {
                 tokio::spawn(async move { patiently(|| send(&directory, order)).await });
             }
             // No reader: the shim has ended, and its end is about to be told.
-            Err(error) => tracing::debug!(container_id, %error, "the shim takes no orders"),
+            Err(error) => tracing::debug!(container_id, %error, "cannot send command to shim"),
             Ok(()) => {}
         }
     }
@@ -232,7 +231,7 @@ async fn outcome(directory: &RuntimeDirectory) -> Result<Process, LauncherError>
     let exit = patiently(|| directory.exit()).await.map_err(LauncherError::Shim)?;
     let failure = exit.and_then(|exit| exit.failure);
     Err(LauncherError::Program(
-        failure.unwrap_or_else(|| "the shim died before its container ran".to_owned()),
+        failure.unwrap_or_else(|| "the shim exited before the container started".to_owned()),
     ))
 }
 
@@ -263,9 +262,10 @@ fn or_orphaned(exit: io::Result<Option<Exit>>, directory: &RuntimeDirectory) -> 
     let failure = match exit {
         Ok(Some(exit)) => return exit,
         Ok(None) => {
-            "the container's shim died, and nobody knows how the container ended".to_owned()
+            "the container's shim exited unexpectedly; the container's exit status is unknown"
+                .to_owned()
         }
-        Err(error) => format!("the container's exit status cannot be read: {error}"),
+        Err(error) => format!("cannot read the container's exit status: {error}"),
     };
     end_orphans(directory);
     Exit { failure: Some(failure), ..Exit::default() }

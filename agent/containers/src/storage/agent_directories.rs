@@ -1,4 +1,4 @@
-//! The directories that are the agent's alone, wherever they are mounted.
+//! Identifies the agent's private directories under all their mount points.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,6 @@ use agent_sys::mountinfo;
 
 use super::volume_paths;
 
-/// See the module.
 #[derive(Debug, Clone, Default)]
 pub struct AgentDirectories {
     pub work_dir: PathBuf,

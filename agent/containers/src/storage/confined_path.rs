@@ -1,4 +1,4 @@
-//! Paths in sandboxes, which no link leads out of but the agent's own.
+//! Resolves paths inside a sandbox. Only symlinks created by the agent may lead out of it.
 
 use std::ffi::OsStr;
 use std::io;
@@ -70,7 +70,7 @@ pub(crate) fn is_below(path: &Path, directory: impl AsRef<Path>) -> bool {
 fn check_free(path: &Path) -> io::Result<()> {
     let first = path.components().next().map(Component::as_os_str);
     let is_own = first.is_some_and(|first| OWN.iter().any(|own| first == *own));
-    let why = "it lies where the agent has what is its own";
+    let why = "the path is reserved for the agent";
     if is_own { Err(io::Error::new(io::ErrorKind::PermissionDenied, why)) } else { Ok(()) }
 }
 

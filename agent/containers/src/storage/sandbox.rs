@@ -1,4 +1,4 @@
-//! Where containers work: one directory each, with their output in it.
+//! Creates sandbox directories and their output files.
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, Permissions};
@@ -79,7 +79,7 @@ pub(crate) fn make_files(
     let directory = openat2(AT_FDCWD, sandbox, how)?;
     let found = fstat(&directory)?.st_uid;
     if found != geteuid().as_raw() && owner.is_none_or(|owner| owner.user != found) {
-        return Err(io::Error::other("somebody else's directory is in its place"));
+        return Err(io::Error::other("the directory exists and belongs to another user"));
     }
     for name in ["stdout", "stderr"] {
         make_file(&directory, name, owner_of_files)?;

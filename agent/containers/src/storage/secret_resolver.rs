@@ -1,4 +1,4 @@
-//! Secrets that tasks name and do not hold.
+//! Secret resolvers backed by a directory or an external program.
 
 use std::fmt;
 use std::fs;
@@ -15,13 +15,13 @@ use tokio::process::Command;
 /// Why a secret is not to be had. Never says what it is.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    #[error("this agent resolves no secrets (--secret-resolver is not set)")]
+    #[error("--secret-resolver is not set on this agent")]
     NoResolver,
-    #[error("its name or key is no name of a file")]
+    #[error("the secret's name or key is not a valid file name")]
     Name,
-    #[error("its name or key would be an option of the resolver's")]
+    #[error("the secret's name and key must not start with '-'")]
     Option,
-    #[error("cannot read it")]
+    #[error("cannot read the secret")]
     Read(#[from] io::Error),
     #[error("the resolver {0}")]
     Resolver(#[from] SubprocessError),
@@ -121,11 +121,11 @@ mod tests {
         let resolver = resolver(Some(directory.path().to_owned())).expect("a directory");
         check(&*resolver, ("plain", None), Ok("a\n")).await;
         check(&*resolver, ("of", Some("key")), Ok("b")).await;
-        check(&*resolver, ("moon", None), Err("cannot read it")).await;
-        check(&*resolver, ("of", None), Err("cannot read it")).await;
-        check(&*resolver, ("..", None), Err("no name")).await;
-        check(&*resolver, ("of", Some("../plain")), Err("no name")).await;
-        check(&*resolver, ("large", None), Err("cannot read it")).await;
+        check(&*resolver, ("moon", None), Err("cannot read the secret")).await;
+        check(&*resolver, ("of", None), Err("cannot read the secret")).await;
+        check(&*resolver, ("..", None), Err("not a valid file name")).await;
+        check(&*resolver, ("of", Some("../plain")), Err("not a valid file name")).await;
+        check(&*resolver, ("large", None), Err("cannot read the secret")).await;
     }
 
     /// gaps 72
@@ -138,9 +138,9 @@ mod tests {
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("changed");
         let resolver = resolver(Some(program)).expect("a program");
         check(&*resolver, ("a b", None), Ok("a b/")).await;
-        check(&*resolver, ("a", Some("--all")), Err("an option")).await;
+        check(&*resolver, ("a", Some("--all")), Err("must not start with '-'")).await;
         check(&*resolver, ("a", Some("$k")), Ok("a/$k")).await;
-        check(&*resolver, ("moon", None), Err("ended with exit status: 3: no moon")).await;
+        check(&*resolver, ("moon", None), Err("failed with exit status: 3: no moon")).await;
     }
 
     #[tokio::test]

@@ -50,11 +50,11 @@ pub(crate) fn disks(config: &Config) -> Result<Vec<PathBuf>, String> {
         if let Err(missing) = straight(&config.work_dir, &root)
             && let Err(error) = fs::create_dir_all(&missing)
         {
-            tracing::warn!(disk = %missing.display(), %error, "a disk for volumes cannot be used");
+            tracing::warn!(disk = %missing.display(), %error, "cannot use volume disk");
         }
         let (Ok(root) | Err(root)) = straight(&config.work_dir, &root);
         if root.parent().is_none() {
-            return Err("the root of a disk for volumes cannot be '/'".to_owned());
+            return Err("the root of a volume disk cannot be '/'".to_owned());
         }
         roots.insert(root);
     }

@@ -1,4 +1,4 @@
-//! The framework has heard an update: the next one of that task may go.
+//! Handles status update acknowledgements and sends the task's next update.
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use protocol::agents::Acknowledge;

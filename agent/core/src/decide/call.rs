@@ -1,4 +1,4 @@
-//! What executors ask (POST /api/v1/executor), after its shape was checked.
+//! Handles validated executor calls.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What the results of a task's checks mean.
+//! Turns check results into status updates and kills.
 
 use std::time::Instant;
 

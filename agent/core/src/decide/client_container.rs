@@ -1,4 +1,4 @@
-//! Containers that clients launch by the agent's API: in others, whose guests they are, or standalone.
+//! Handles client containers: nested and standalone containers launched through the operator API.
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -116,7 +116,7 @@ impl Transition<'_> {
         } else if self.live.shortage.is_some() && owner.is_none() {
             // By a session somebody may make room.
             Some(ContainerResponse::Refused(
-                "the agent's disk has no room to remember it".to_owned(),
+                "not enough disk space to checkpoint the container".to_owned(),
             ))
         } else {
             host.and_then(|host| self.refuse_host(host, owner.is_some()))
@@ -163,7 +163,7 @@ impl Transition<'_> {
     fn refuse_host(&self, host: &str, is_session: bool) -> Option<ContainerResponse> {
         if !is_session && self.state.guests.get(host).is_some_and(|guest| guest.is_session) {
             let why =
-                format!("{host} is a session, without a sandbox: name the container it is in");
+                format!("{host} is a session and has no sandbox; use its parent container instead");
             return Some(ContainerResponse::Refused(why));
         }
         let of_task = self.live.containers.get(host).map(|live| live.process);
@@ -171,14 +171,14 @@ impl Transition<'_> {
         match of_task.or(of_guest) {
             Some(Some(_)) => None,
             Some(None) => {
-                Some(ContainerResponse::Refused(format!("the container {host} does not run yet")))
+                Some(ContainerResponse::Refused(format!("container {host} is not running yet")))
             }
             None if self.state.guests.contains_key(host) => {
-                Some(ContainerResponse::Refused(format!("the container {host} has ended")))
+                Some(ContainerResponse::Refused(format!("container {host} has terminated")))
             }
-            None if self.is_container(host) => Some(ContainerResponse::Refused(format!(
-                "no process runs in the container {host}: name one of those in it"
-            ))),
+            None if self.is_container(host) => {
+                Some(ContainerResponse::Refused(format!("container {host} is not running")))
+            }
             None => Some(ContainerResponse::IsUnknown),
         }
     }

@@ -1,4 +1,4 @@
-//! Containers begin, fail to, and end.
+//! Handles the launch, start and termination of task and executor containers.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -235,7 +235,7 @@ impl Transition<'_> {
         if !is_cancelled {
             self.live.counts.container_launch_errors += 1;
             let (executor_id, error) = (&key.executor_id, error_chain(error));
-            tracing::warn!(executor_id, error, "container not launched");
+            tracing::warn!(executor_id, error, "cannot launch container");
         }
         let given_up = Exit::default();
         let preemption = self.preemption(key, container_id, &given_up).filter(|_| is_cancelled);

@@ -1,4 +1,4 @@
-//! What containers of clients leave when they end, and when their ids are free again.
+//! Cleans up terminated containers and frees their ids for reuse.
 
 use std::os::fd::OwnedFd;
 

@@ -1,4 +1,4 @@
-//! Task groups: launched together, and killed together (semantics 263).
+//! Handles task groups, whose tasks are launched and killed together.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Clients wait for the containers of a default executor's tasks, and signal them: in Mesos these are nested containers like
-//! their own.
+//! Handles wait, kill and remove calls for a default executor's task containers, which Mesos treats as nested
+//! containers.
 
 use agent_model::container_id;
 use agent_model::keys::ExecutorKey;

@@ -1,4 +1,4 @@
-//! The master wants a task to end.
+//! Handles the master's request to kill a task.
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use protocol::agents::Kill;

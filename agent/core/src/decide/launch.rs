@@ -1,4 +1,4 @@
-//! The master wants a task to run.
+//! Validates and accepts task launches.
 
 use agent_model::check::Check;
 use agent_model::container_id::is_name;
@@ -28,9 +28,9 @@ const ALLOWANCE: [(&str, f64); 2] = [("cpus", 0.1), ("mem", 32.0)];
 /// What is said, for the reason that Mesos gives, of a limit that nothing here would hold a task to (semantics 153).
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
 
-const NO_ROOM: &str = "The agent's disk has no room to remember it";
-const NO_SHARE: &str = "The agent remembers as much for this framework as it can: \
-    its tasks have to end, and their updates to be acknowledged";
+const NO_ROOM: &str = "The agent has no disk space to checkpoint the task";
+const NO_SHARE: &str = "The framework has used up its share of the agent's checkpoint; wait for tasks to \
+ terminate and acknowledge their updates";
 
 /// Why a task is not launched (semantics 259).
 pub(super) type Rejection = (Reason, &'static str);
@@ -88,7 +88,7 @@ impl Transition<'_> {
                 starts_executor,
             };
             let is_default = launched.executor.r#type() == v1::executor_info::Type::Default;
-            let alone = (Reason::TaskInvalid, "A default executor takes only task groups");
+            let alone = (Reason::TaskInvalid, "The default executor accepts only task groups");
             let refusal = self.refusal(&order).or(is_default.then_some(alone));
             match refusal {
                 None => self.accept(launched),
@@ -113,7 +113,10 @@ impl Transition<'_> {
         let task_ids = order.tasks.iter().map(|task| &task.task_id.value);
         let mut ids = [&key.framework_id, &key.executor_id].into_iter().chain(task_ids);
         if !ids.all(|id| is_name(id)) {
-            return Some((Reason::TaskInvalid, "An id of the task cannot be part of a path"));
+            return Some((
+                Reason::TaskInvalid,
+                "The task, executor or framework ID is not a valid path component",
+            ));
         }
         let principal = order.framework.principal.as_deref().map(Into::into);
         let rights = Rights::new(self.settings.acls.clone(), principal);
@@ -133,7 +136,10 @@ impl Transition<'_> {
         }
         let of_tasks = order.tasks.iter().flat_map(|task| &task.resources);
         if self.awaits_volume(of_tasks.chain(&order.executor.resources)) {
-            return Some((Reason::GcError, "The agent's disk has no room to remember its volume"));
+            return Some((
+                Reason::GcError,
+                "The agent has no disk space to checkpoint the task's volume",
+            ));
         }
         if order.kind != Kind::Custom
             && let Some(problem) = order.tasks.iter().find_map(|task| Check::all_of(task).err())
@@ -148,13 +154,17 @@ impl Transition<'_> {
             // It ended while the task was on its way: started anew, it would run without the
             // master's knowledge.
             let is_missing = order.starts_executor == Some(false);
-            return is_missing.then_some((Reason::ExecutorTerminated, "The executor has ended"));
+            return is_missing
+                .then_some((Reason::ExecutorTerminated, "The executor has terminated"));
         };
         if order.kind == Kind::Command || order.kind != Kind::of(known) {
-            return Some((Reason::TaskInvalid, "The executor's id is already that of another"));
+            return Some((
+                Reason::TaskInvalid,
+                "The executor ID is in use by a different executor",
+            ));
         }
         if order.starts_executor == Some(true) {
-            return Some((Reason::ExecutorTerminated, "The executor runs already"));
+            return Some((Reason::ExecutorTerminated, "The executor is already running"));
         }
         known
             .is_shut_down

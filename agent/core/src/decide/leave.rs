@@ -1,4 +1,4 @@
-//! The agent ends for good, and its containers before it.
+//! Shuts the agent down permanently, after terminating its containers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl Transition<'_> {
     }
 
     fn leave(&mut self, end: StopReason, farewell: Unregistration) {
-        tracing::warn!(?end, "this agent ends, and its tasks with it");
+        tracing::warn!(?end, "agent is shutting down; killing its tasks");
         self.live.leaving = Some(Departure { end, farewell });
         self.say_farewell();
         let frameworks: Vec<String> = self.state.frameworks.keys().cloned().collect();
@@ -102,7 +102,7 @@ impl Transition<'_> {
     /// Nothing is waited for any longer.
     pub(super) fn leave_behind(&mut self) {
         let Some(leaving) = self.live.leaving.clone() else { return };
-        tracing::warn!(containers = ?self.remains(), "this agent ends, and leaves these behind");
+        tracing::warn!(containers = ?self.remains(), "agent is exiting before these containers were cleaned up");
         self.stop(leaving);
     }
 

@@ -1,4 +1,4 @@
-//! What the agent knows only while it runs: streams, timers, updates on their way.
+//! Volatile state that is not checkpointed: streams, timers and retries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The master believes that tasks run here which the agent did not name.
+//! Reconciles tasks that the master expects but the agent did not report.
 
 use agent_model::keys::TaskKey;
 use protocol::agents::Reconcile;

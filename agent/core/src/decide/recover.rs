@@ -1,4 +1,4 @@
-//! The agent starts, with containers of an earlier run.
+//! Recovers the containers of a previous agent run.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Transition<'_> {
             RecoveredContainer::Gone(exit) => self.container_exited(key, container_id, &exit),
             // Somebody has emptied the runtime directory.
             RecoveredContainer::NeverRan if self.has_run(key, container_id) => {
-                let failure = Some("Nothing is left of its container".to_owned());
+                let failure = Some("The container's runtime state is missing".to_owned());
                 self.container_exited(key, container_id, &Exit { failure, ..Exit::default() });
             }
             RecoveredContainer::NeverRan => self.launch_again(key, container_id),

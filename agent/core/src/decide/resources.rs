@@ -1,4 +1,4 @@
-//! The master's view of reservations and volumes changes.
+//! Applies changes to reservations and persistent volumes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

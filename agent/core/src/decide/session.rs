@@ -1,4 +1,4 @@
-//! Streams to masters come and go.
+//! Handles registration with the master, and disconnection.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Executors and frameworks are told to end.
+//! Shuts down executors and frameworks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Status updates: made, stored, sent one at a time per task.
+//! Creates, stores and sends status updates, one at a time per task.
 
 use agent_model::container_id;
 use agent_model::keys::{ExecutorKey, TaskKey};

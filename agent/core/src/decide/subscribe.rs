@@ -1,4 +1,4 @@
-//! An executor subscribes, for the first time or again.
+//! Handles executor subscription and delivers pending tasks.
 
 use std::sync::Arc;
 

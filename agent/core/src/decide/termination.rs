@@ -1,4 +1,4 @@
-//! What the end of a container means, in states, reasons and words.
+//! Maps a container's termination to a task state, reason and message.
 
 use agent_model::error_text::error_chain;
 use agent_model::exit::{Exit, KillReason, Limitation, LimitedResource};
@@ -85,7 +85,7 @@ fn exit_in_words(exit: &Exit) -> String {
         return exit
             .failure
             .clone()
-            .unwrap_or_else(|| "Command ended in an unknown way".to_owned());
+            .unwrap_or_else(|| "Command terminated with unknown status".to_owned());
     };
     let signal = status & 0x7f;
     if signal == 0 {

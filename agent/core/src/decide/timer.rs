@@ -1,4 +1,4 @@
-//! Moments that were waited for.
+//! Handles expired timers.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Transition<'_> {
             state: self.gone_state(&key.framework_id),
             reason: Reason::ExecutorReregistrationTimeout,
             message: format!(
-                "Executor did not register again within {limit} after the agent restarted"
+                "Executor did not reregister within {limit} after the agent restarted"
             ),
             limitation: None,
         }

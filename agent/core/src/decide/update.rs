@@ -1,4 +1,4 @@
-//! An executor says how a task of its is.
+//! Handles status updates from executors.
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use prost::Message;
@@ -29,7 +29,7 @@ impl Transition<'_> {
         let is_last = status.state().is_terminal();
         let is_busy =
             !is_last && (waiting > WAITING_BYTES_MAX || self.is_full(&key.framework_id, status));
-        let why = "The framework has yet to acknowledge what was said before";
+        let why = "Too many unacknowledged status updates; retry later";
         self.refuse_stranger(key, status).or(is_busy.then_some(ExecutorResponse::Busy(why)))
     }
 
@@ -40,7 +40,7 @@ impl Transition<'_> {
     ) -> Option<ExecutorResponse> {
         let task = self.state.tasks.get(&TaskKey::of(&key.framework_id, status))?;
         let is_its = task.executor_id.as_ref() == Some(&key.executor_id);
-        (!is_its).then_some(ExecutorResponse::Forbidden("The task is another executor's"))
+        (!is_its).then_some(ExecutorResponse::Forbidden("The task belongs to another executor"))
     }
 
     /// Whether there is no room for this, on the disk or among all that the framework has not acknowledged.

@@ -1,5 +1,4 @@
-//! The volumes of a custom executor come and go with its tasks. It hears of a task when those of the task are there
-//! (semantics 255).
+//! Keeps a custom executor's volumes in step with its tasks. A task is delivered only after its volumes are attached.
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::{LaunchFailure, VolumeOutcome};

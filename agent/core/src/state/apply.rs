@@ -1,4 +1,4 @@
-//! The fold: how an event changes the state. It cannot fail; what makes no sense changes nothing.
+//! Applies an event to the state. This cannot fail: an inapplicable event changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

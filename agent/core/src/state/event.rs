@@ -1,4 +1,4 @@
-//! What can happen to an agent that it must not forget.
+//! Checkpoint events. Their serialized names are part of the stored format.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Everything the agent knows that outlives its process.
+//! The durable state of the agent.
 
 pub mod apply;
 pub mod event;

@@ -1,5 +1,4 @@
-//! Updates of one task that its framework has not acknowledged. There may be many, and each executor's next one asks what is
-//! among them.
+//! The queue of a task's unacknowledged status updates, indexed for duplicate detection.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,4 +1,4 @@
-//! A Mesos message inside a checkpoint: its protobuf bytes, so that fields only ever get added.
+//! Stores a Mesos message in the checkpoint as protobuf bytes, which keeps the format extensible.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -1,4 +1,4 @@
-//! What the kernel tells in the files of cgroups.
+//! Reads and parses cgroup control files.
 
 use std::fs;
 use std::io::{self, Write};

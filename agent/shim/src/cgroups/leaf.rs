@@ -1,7 +1,7 @@
-//! Room for containers with limits of their own in one that has processes.
+//! Moves a container's processes to a leaf cgroup.
 //!
-//! In v2 a group cannot have both processes and groups below it that are limited. So the processes of a container step
-//! aside once another one in it is to be held to something: into a group of their own beside that one's.
+//! In cgroups v2, a cgroup cannot have both processes and children with controllers. The move happens when the first
+//! nested container needs its own limits.
 
 use std::fs;
 use std::io;

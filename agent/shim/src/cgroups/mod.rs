@@ -1,19 +1,14 @@
-//! Control groups, of the old kind (v1: a hierarchy per subsystem) and the new (v2: one for all),
-//! behind one small face.
-//!
-//! Everything of ours is below `<root>/<agent>`, in each hierarchy:
+//! A common interface to cgroups v1 and v2.
 //!
 //! | | v1 | v2 |
 //! |---|---|---|
-//! | a container | `<mount>/<subsystem>/<root>/<agent>/<id>` | `<mount>/<root>/<agent>/<id>` |
-//! | one in it | `<mount>/<subsystem>/<root>/<agent>/<id>/<own>` | `<mount>/<root>/<agent>/<id>/<own>` |
+//! | container | `<mount>/<subsystem>/<root>/<agent>/<id>` | `<mount>/<root>/<agent>/<id>` |
+//! | nested container | `<mount>/<subsystem>/<root>/<agent>/<id>/<own>` | `<mount>/<root>/<agent>/<id>/<own>` |
 //!
-//! `<agent>` tells agents apart that share a machine and a root, so that none cleans up after
-//! another: it is the device and inode of the work directory, which stay what they are for as long
-//! as cgroups do.
+//! `<agent>` is the device and inode of the work directory. It keeps agents on one host from removing each other's
+//! cgroups.
 //!
-//! Nothing is remembered: what exists is asked of the kernel, so that an agent that is killed at any
-//! moment finds all that it left.
+//! No state is stored: the kernel is queried instead, so an agent finds all its cgroups after a crash.
 
 pub mod files;
 pub(crate) mod leaf;
@@ -137,7 +132,7 @@ impl Cgroups {
             return Err(format!("no cgroups are mounted at {}", mount.display()));
         }
         let agent = directory_id::identity(work_dir)
-            .map_err(|error| format!("cannot look at {}: {error}", work_dir.display()))?;
+            .map_err(|error| format!("cannot inspect {}: {error}", work_dir.display()))?;
         let hierarchy = |subsystem: Subsystem| {
             if is_unified {
                 return mount.to_owned();
@@ -182,13 +177,13 @@ impl Cgroups {
         }
         let base = self.top(subsystem);
         fs::create_dir_all(&base)
-            .map_err(|error| format!("cannot make the cgroup {}: {error}", base.display()))?;
+            .map_err(|error| format!("cannot create cgroup {}: {error}", base.display()))?;
         let mut chain: Vec<_> =
             base.ancestors().take_while(|above| above.starts_with(hierarchy)).collect();
         chain.reverse();
         if subsystem == Subsystem::Cpuset && !self.is_unified {
             inherit_cpuset(&chain).map_err(|error| {
-                format!("cannot set the processors of {}: {error}", base.display())
+                format!("cannot initialize the cpuset of {}: {error}", base.display())
             })?;
         }
         if self.is_unified
@@ -197,7 +192,7 @@ impl Cgroups {
             for directory in chain {
                 switch_on(directory, controller).map_err(|error| {
                     let directory = directory.display();
-                    format!("cannot switch on the controller {controller} in {directory}: {error}")
+                    format!("cannot enable controller {controller} in {directory}: {error}")
                 })?;
             }
         }

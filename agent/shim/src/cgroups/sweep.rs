@@ -1,4 +1,4 @@
-//! Cgroups that nobody needs any more are removed.
+//! Removes unused cgroups.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -79,7 +79,7 @@ impl Cgroups {
                 self.remove_others(wanted, top, &directory)?;
                 continue;
             }
-            tracing::warn!(cgroup = %directory.display(), "removing an unknown cgroup");
+            tracing::warn!(cgroup = %directory.display(), "removing unknown cgroup");
             self.end(&directory)?;
             remove(&directory)?;
         }
@@ -107,7 +107,7 @@ impl Cgroups {
             if containers.iter().any(|it| living.iter().any(|id| is_within(id, it))) {
                 continue;
             }
-            tracing::warn!(cgroup = %place.display(), "removing what an agent has left");
+            tracing::warn!(cgroup = %place.display(), "removing cgroups abandoned by another agent");
             for place in places {
                 self.end(&place)?;
                 remove(&place)?;

@@ -1,5 +1,4 @@
-//! The service that systemd runs an agent as. When it stops, systemd kills all that is in its cgroup, which would be
-//! the containers, too.
+//! Moves shims out of the agent's systemd service cgroup, so that stopping the service does not kill containers.
 
 use std::fs;
 use std::io;

@@ -1,3 +1,5 @@
+//! Tests of the cgroup layout.
+
 use super::*;
 
 /// Hierarchies as directories, and the agent's place below them.

@@ -1,5 +1,4 @@
-//! All processes of a container as the kernel counts them, to be killed as one: nothing that forks
-//! can outrun it, and nothing that leaves its parents can escape it.
+//! Kills all processes of a container's cgroup, including those that fork or daemonize.
 
 use std::fs;
 use std::io;
@@ -98,7 +97,7 @@ impl Tree {
                 return false;
             }
             if let Err(error) = self.kill() {
-                tracing::warn!(cgroup = %self.directory.display(), %error, "cannot kill a cgroup");
+                tracing::warn!(cgroup = %self.directory.display(), %error, "cannot kill cgroup");
             }
             std::thread::sleep(PAUSE);
         }

@@ -1,4 +1,4 @@
-//! An image's files as a container's `/`: its layers, with what the container changes on top of them.
+//! Mounts an image as a container's root filesystem, with a writable layer on top.
 
 use std::fs;
 use std::io;
@@ -72,12 +72,12 @@ const READ_ONLY: [&str; 5] =
 /// How an image's files become those of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ValueEnum)]
 pub enum Backend {
-    /// The kernel stacks its layers, and the container's changes on top.
+    /// Stack the layers and a writable layer with overlayfs.
     #[default]
     Overlay,
-    /// Each container has a copy of them.
+    /// Copy the image for each container.
     Copy,
-    /// Containers have them together, and can change none.
+    /// Share one read-only copy between containers.
     Bind,
 }
 
@@ -101,7 +101,6 @@ pub fn make_places(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageRoot {
     /// Directory of all layers.
@@ -129,10 +128,10 @@ impl ImageRoot {
     pub fn try_out(self, hidden: &[&str], removed: &str) -> Result<(), String> {
         with_own_mounts(|| {
             let merged = self.mount(Some(BASE))?;
-            fs::remove_file(merged.join(removed)).map_err(say("cannot change an image"))?;
+            fs::remove_file(merged.join(removed)).map_err(say("cannot write to the overlay"))?;
             let mut gone = hidden.iter().chain([&removed]);
             match gone.find(|path| merged.join(path).exists()) {
-                Some(path) => Err(format!("/{path} is still there when it was taken away")),
+                Some(path) => Err(format!("/{path} is still visible after its deletion")),
                 None => Ok(()),
             }
         })
@@ -160,7 +159,7 @@ impl ImageRoot {
         for own in ["dev", "proc", "sys"] {
             // what is mounted there later could be led past what hides the kernel's files
             if merged.join(own).is_symlink() {
-                return Err(format!("the image has a link at /{own}"));
+                return Err(format!("the image has a symlink at /{own}"));
             }
         }
         mount_processes(&place(&root, "/proc")?, processes)?;
@@ -173,15 +172,15 @@ impl ImageRoot {
         // by now its path may lead elsewhere
         fchdir(&root).map_err(say("cannot enter the image's root"))?;
         // The old root goes on top of the new one, and away.
-        pivot_root(".", ".").map_err(say("cannot change the root"))?;
-        umount2(".", MntFlags::MNT_DETACH).map_err(say("cannot leave the machine's root"))?;
+        pivot_root(".", ".").map_err(say("cannot pivot to the new root"))?;
+        umount2(".", MntFlags::MNT_DETACH).map_err(say("cannot unmount the host's root"))?;
         chdir("/").map_err(say("cannot enter the new root"))
     }
 
     /// Mounts it at no place yet, for what is not to be the root of anything.
     pub(crate) fn mount_nowhere(&self) -> Result<OwnedFd, String> {
         let merged = self.mount(None)?;
-        let cannot = "cannot take an image's files along";
+        let cannot = "cannot clone the image mount";
         let mounted = Root::open(&merged).and_then(|merged| mounts::again(merged, false));
         let mounted = mounted.map_err(say(cannot))?;
         umount2(&merged, MntFlags::MNT_DETACH).map_err(say(cannot))?;
@@ -204,7 +203,7 @@ impl ImageRoot {
             }
             attach(&whole, Root::open(&merged)?)
         };
-        mount().map_err(say("cannot mount the image's files"))?;
+        mount().map_err(say("cannot mount the image"))?;
         Ok(merged)
     }
 
@@ -222,14 +221,14 @@ impl ImageRoot {
     /// Makes a directory that is the container's own.
     fn make(&self, name: &str) -> Result<PathBuf, String> {
         let path = self.changes.join(name);
-        fs::create_dir_all(&path).map_err(say(&format!("cannot make {}", path.display())))?;
+        fs::create_dir_all(&path).map_err(say(&format!("cannot create {}", path.display())))?;
         Ok(path)
     }
 
     /// Goes where all layers have short names, and gives these, the highest first: a mount's options have room for 4096
     /// bytes. If their own are too long together there are links to them.
     fn enter_layers(&self, lowest: Option<&str>) -> Result<String, String> {
-        let entered = say("cannot enter the directory of layers");
+        let entered = say("cannot enter the layer directory");
         let mut layers = Vec::new();
         for layer in self.layers.iter().rev().map(String::as_str).chain(lowest) {
             // Overlayfs takes each once. Where one comes again it covers all that it was before.
@@ -244,7 +243,7 @@ impl ImageRoot {
         chdir(&self.make("layers")?).map_err(entered)?;
         for (number, layer) in layers.iter().enumerate() {
             symlink(self.store.join(layer), number.to_string())
-                .map_err(say("cannot make a link to a layer"))?;
+                .map_err(say("cannot create a symlink to a layer"))?;
         }
         Ok((0..layers.len()).map(|number| number.to_string()).collect::<Vec<_>>().join(":"))
     }
@@ -254,13 +253,13 @@ impl ImageRoot {
 fn with_own_mounts<T: Send>(work: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
     let work = || {
         // They are this thread's alone, which ends at once.
-        unshare(CloneFlags::CLONE_NEWNS).map_err(say("cannot make a namespace"))?;
+        unshare(CloneFlags::CLONE_NEWNS).map_err(say("cannot create a mount namespace"))?;
         let (slave, none) = (MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>);
-        mount(none, "/", none, slave, none).map_err(say("cannot keep mounts apart"))?;
+        mount(none, "/", none, slave, none).map_err(say("cannot disable mount propagation"))?;
         work()
     };
     let done = thread::scope(|scope| scope.spawn(work).join());
-    done.unwrap_or_else(|_| Err("the thread that looks at an image broke".to_owned()))
+    done.unwrap_or_else(|_| Err("the thread inspecting the image panicked".to_owned()))
 }
 
 /// A path among the options of a mount, which commas part.
@@ -269,7 +268,7 @@ fn escape(path: &Path) -> String {
 }
 
 fn place(root: &Root, path: &str) -> Result<OwnedFd, String> {
-    root.make_directory(Path::new(path)).map_err(say(&format!("cannot make {path}")))
+    root.make_directory(Path::new(path)).map_err(say(&format!("cannot create {path}")))
 }
 
 fn fill_devices(root: &Root, ends: &ChildStreams) -> Result<(), String> {
@@ -279,14 +278,14 @@ fn fill_devices(root: &Root, ends: &ChildStreams) -> Result<(), String> {
     attach(&own, place(root, "/dev")?).map_err(say("cannot mount /dev"))?;
     let devices = root.find(Path::new("/dev"), OFlag::O_PATH).map_err(say("cannot open /dev"))?;
     for (name, number) in DEVICES {
-        make_device(&devices, name, number).map_err(say(&format!("cannot make /dev/{name}")))?;
+        make_device(&devices, name, number).map_err(say(&format!("cannot create /dev/{name}")))?;
     }
     for (name, target) in LINKS {
-        symlinkat(target, &devices, name).map_err(say(&format!("cannot make /dev/{name}")))?;
+        symlinkat(target, &devices, name).map_err(say(&format!("cannot create /dev/{name}")))?;
     }
     mount_terminals(ends, &place(root, "/dev/pts")?)?;
     let Some((_, own)) = ends.terminal() else { return Ok(()) };
-    let console = root.make_file(Path::new("/dev/console")).map_err(say("cannot make a file"))?;
+    let console = root.make_file(Path::new("/dev/console")).map_err(say("cannot create a file"))?;
     let own = mounts::again(own, false);
     own.and_then(|own| attach(&own, console)).map_err(say("cannot mount /dev/console"))
 }
@@ -353,7 +352,7 @@ fn close_kernel_files(root: &Root) -> Result<(), String> {
             make_mount_read_only(&closed, true)?;
             attach(&closed, &place)
         };
-        close().map_err(say(&format!("cannot close {path}")))?;
+        close().map_err(say(&format!("cannot make {path} read-only")))?;
     }
     Ok(())
 }

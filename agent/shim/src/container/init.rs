@@ -1,5 +1,5 @@
-//! The first process of a container that has process ids of its own. It runs the program, reaps what that
-//! leaves behind, and takes all the others with it when it ends: the kernel sees to that.
+//! The init process of a PID namespace: runs the program and reaps orphans. When it exits, the kernel kills the
+//! remaining processes.
 
 use std::fs::File;
 use std::io::Write;
@@ -52,9 +52,9 @@ pub(crate) fn run(spec: &Spec, ends: &ChildStreams, failures: OwnedFd, status: O
 /// may see, and tied to its shim.
 fn prepare(spec: &Spec, ends: &ChildStreams) -> Result<(), String> {
     enter_cgroups(spec)?;
-    setsid().map_err(say("cannot make a session"))?;
+    setsid().map_err(say("cannot create a session"))?;
     namespaces::enter(spec, ends, None)?;
-    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot tie the container to its shim"))
+    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot set the container's parent-death signal"))
 }
 
 /// Lets go of what the shim had open, and of where it was: others in the container could go to the machine's files by way
@@ -64,7 +64,7 @@ fn let_go_but(kept: &[RawFd], ends: &ChildStreams) -> Result<(), String> {
     // Images write their logs to `/proc/1/fd/1`.
     ends.take()?;
     // Nor may root without capabilities take this program, which is the machine's, for a file of its own (`/proc/1/exe`).
-    set_dumpable(false).map_err(say("cannot hide the first process"))?;
+    set_dumpable(false).map_err(say("cannot make the init process non-dumpable"))?;
     close_all_but(kept)
 }
 

@@ -1,9 +1,8 @@
-//! Starting a program that others see which run already: a session or a check in their container, or one that only shares
-//! their process ids.
+//! Starts a program in an existing PID namespace: a session, a check or a nested container.
 //!
-//! They may trace it or stop it, and would go where it can. So a process that they do not see does all that takes rights and
-//! open files, gives them up, and only then forks the one that becomes the program. That waits until it is held to the
-//! container's limits; to count the hidden process against them would be wrong.
+//! Processes in that namespace can trace or stop the new one. A helper outside it therefore does the privileged setup,
+//! drops privileges and descriptors, and only then forks. The child waits until it is in the container's cgroups, so
+//! that the helper does not count towards their limits.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -58,7 +57,7 @@ pub(crate) fn start_sharing_pids(
         let processes = namespaces::processes_of(other)?;
         namespaces::enter(spec, ends, Some(&processes))?;
         // After this a process can have no threads, which the former may need.
-        setns(other, CloneFlags::CLONE_NEWPID).map_err(say("cannot share process ids"))?;
+        setns(other, CloneFlags::CLONE_NEWPID).map_err(say("cannot join the PID namespace"))?;
         ends.take()
     };
     start(spec, &kept(other, ends), enter, || lead(spec, ends))
@@ -76,13 +75,13 @@ fn kept(container: &OwnedFd, ends: &ChildStreams) -> Vec<RawFd> {
 
 /// Becomes the program as the first of a session.
 fn lead(spec: &Spec, ends: &ChildStreams) -> Result<Infallible, String> {
-    setsid().map_err(say("cannot make a session"))?;
+    setsid().map_err(say("cannot create a session"))?;
     ends.take_terminal()?;
     end_with_parent(spec)
 }
 
 fn end_with_parent(spec: &Spec) -> Result<Infallible, String> {
-    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot tie the program to its shim"))?;
+    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot set the program's parent-death signal"))?;
     execute(spec)
 }
 
@@ -95,11 +94,11 @@ fn start(
     become_program: impl Fn() -> Result<Infallible, String>,
 ) -> Result<Pid, String> {
     // The hidden process is one of the user's, too, when it forks: a lower limit on them waits. To raise one takes rights.
-    let most = getrlimit(Resource::RLIMIT_NPROC).map_err(say("cannot read limits"))?.1;
+    let most = getrlimit(Resource::RLIMIT_NPROC).map_err(say("cannot read rlimits"))?.1;
     let waits = |limit: &Limit| limit.resource == libc::RLIMIT_NPROC && limit.hard <= most;
     let (later, now) = spec.limits.iter().copied().partition(waits);
     let (hidden_spec, later): (Spec, Vec<Limit>) = (Spec { limits: now, ..spec.clone() }, later);
-    let pipe = || pipe2(OFlag::O_CLOEXEC).map_err(say("cannot make a pipe"));
+    let pipe = || pipe2(OFlag::O_CLOEXEC).map_err(say("cannot create a pipe"));
     let ((leave, go), (failures, writer)) = (pipe()?, pipe()?);
     let kept = [kept, &[leave.as_raw_fd(), writer.as_raw_fd()]].concat();
     let hidden = |process: Spawned| {
@@ -110,7 +109,7 @@ fn start(
         enter_directory(spec)?;
         take_rights(&hidden_spec)?;
         // nobody with the same rights may trace what still runs this program, and is held to no profile yet
-        set_dumpable(false).map_err(say("cannot hide a process"))?;
+        set_dumpable(false).map_err(say("cannot make the helper process non-dumpable"))?;
         if let Some(pid) = process.fork_sibling().map_err(say("cannot start a process"))? {
             return Ok(pid);
         }
@@ -118,11 +117,11 @@ fn start(
             Ok(1) => {
                 later.iter().try_for_each(|limit| apply(*limit)).and_then(|()| become_program())
             }
-            _ => Err("its shim has ended".to_owned()),
+            _ => Err("the shim has exited".to_owned()),
         };
         report_and_exit(&writer, &failure);
     };
-    let mut forked = Err("the process that was to start the program was killed".to_owned());
+    let mut forked = Err("the helper process was killed before it started the program".to_owned());
     let helper = spawn_single_threaded(|process| forked = hidden(process));
     reap(helper.map_err(say("cannot start a process"))?)?;
     // this process shares its memory, and what is said of that
@@ -148,13 +147,13 @@ fn hear(failures: &mut File, program: Pid) -> Result<(), String> {
         let is_held = is_stopped(program) || started.elapsed() > START_LIMIT;
         let mut ready = [PollFd::new(failures.as_fd(), PollFlags::POLLIN)];
         match poll(&mut ready, LOOK_EVERY_MS) {
-            Ok(0) if is_held => return Err("something kept the program from starting".to_owned()),
+            Ok(0) if is_held => return Err("the program was prevented from starting".to_owned()),
             Ok(0) | Err(nix::Error::EINTR) => continue,
             Ok(_) => {}
-            Err(error) => return Err(say("cannot hear how the program started")(error)),
+            Err(error) => return Err(say("cannot read the program's startup result")(error)),
         }
         let mut piece = [0; FAILURE_LIMIT_BYTES as usize];
-        let count = failures.read(&mut piece).map_err(say("cannot hear how it started"))?;
+        let count = failures.read(&mut piece).map_err(say("cannot read the startup result"))?;
         failure.extend_from_slice(piece.get(..count).unwrap_or_default());
         if count == 0 {
             let failure = String::from_utf8_lossy(&failure).into_owned();

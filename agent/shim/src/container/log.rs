@@ -1,5 +1,4 @@
-//! What a program writes, in a file of its sandbox that does not grow without end: once `stdout` is full it becomes
-//! `stdout.1`, what was that `stdout.2`, and so on, and the oldest goes.
+//! Rotates container output: a full `stdout` becomes `stdout.1`, older files shift, and the oldest is deleted.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -100,7 +99,7 @@ pub(crate) fn open_both(sandbox: &Path, owner: Option<&Credentials>) -> Result<[
     let sandbox = file::open(sandbox)?;
     let open = |name| open(&sandbox, name, None, OFlag::empty());
     let both = || Ok(open("stdout").and_then(|stdout| Ok([stdout, open("stderr")?])));
-    as_user_on_this_thread(owner, both).map_err(say("cannot open the sandbox's files"))?
+    as_user_on_this_thread(owner, both).map_err(say("cannot open the sandbox's output files"))?
 }
 
 /// Opens a file of a sandbox to add to it, as its owner may. No link is followed, and nobody who put something else in its
@@ -118,7 +117,7 @@ fn open(
     let file = file.map_err(say(&format!("cannot open the sandbox file {name}")))?;
     match file.metadata() {
         Ok(metadata) if metadata.is_file() => Ok(file),
-        _ => Err(format!("the sandbox's {name} is no file")),
+        _ => Err(format!("{name} in the sandbox is not a regular file")),
     }
 }
 

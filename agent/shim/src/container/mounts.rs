@@ -1,5 +1,5 @@
-//! Mounts that are made at no place, and put there by descriptors alone. Where a container has things mounted as it likes a
-//! path may lead anywhere, also one in `/proc` that stands for a descriptor.
+//! Creates detached mounts and attaches them by descriptor. Paths, including those in `/proc`, cannot be trusted in a
+//! container that controls its mounts.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

@@ -1,4 +1,4 @@
-//! What a container has to itself of the kernel's.
+//! Creates and joins a container's namespaces.
 
 use std::fs::{self, File};
 use std::io;
@@ -45,7 +45,7 @@ pub(crate) fn join(spec: &Spec, container: impl AsFd) -> Result<(), String> {
     if all.is_empty() {
         return Ok(());
     }
-    let (cannot, myself) = ("cannot look at the container's namespaces", File::open("/proc/self"));
+    let (cannot, myself) = ("cannot inspect the container's namespaces", File::open("/proc/self"));
     let (myself, users) = (myself.map_err(say(cannot))?, fs::metadata("/proc/self/ns/user"));
     setns(container, all).map_err(say("cannot enter the container"))?;
     if all.contains(CloneFlags::CLONE_NEWNS) {
@@ -66,7 +66,7 @@ fn namespace_of(first: Process, kind: &str) -> io::Result<OwnedFd> {
     let namespace = File::open(format!("/proc/{}/ns/{kind}", first.pid));
     // Only now is it sure whose it is.
     if !first.is_alive() {
-        return Err(io::Error::other("the container has ended"));
+        return Err(io::Error::other("the container has terminated"));
     }
     Ok(namespace?.into())
 }
@@ -74,7 +74,9 @@ fn namespace_of(first: Process, kind: &str) -> io::Result<OwnedFd> {
 /// Who goes there with more rights would take what a user has mounted for the machine's.
 fn check_owner(mounts: &OwnedFd, users: &fs::Metadata) -> io::Result<()> {
     if File::from(kernel::owner_of_namespace(mounts)?).metadata()?.ino() != users.ino() {
-        return Err(io::Error::other("the container's first process has mounts of its own making"));
+        return Err(io::Error::other(
+            "the container's first process has switched to a different mount namespace",
+        ));
     }
     Ok(())
 }
@@ -88,36 +90,40 @@ pub(crate) fn enter(
     processes: Option<&OwnedFd>,
 ) -> Result<(), String> {
     if let Some(network) = &spec.network {
-        let namespace = File::open(network).map_err(say("cannot find the container's network"))?;
-        setns(namespace, CloneFlags::CLONE_NEWNET).map_err(say("cannot enter its network"))?;
+        let namespace =
+            File::open(network).map_err(say("cannot open the container's network namespace"))?;
+        setns(namespace, CloneFlags::CLONE_NEWNET)
+            .map_err(say("cannot enter the network namespace"))?;
     }
     if let Some(ipc) = &spec.ipc {
-        let namespace = File::open(ipc).map_err(say("cannot find its executor's queues"))?;
-        setns(namespace, CloneFlags::CLONE_NEWIPC).map_err(say("cannot share queues"))?;
+        let namespace = File::open(ipc).map_err(say("cannot open the executor's IPC namespace"))?;
+        setns(namespace, CloneFlags::CLONE_NEWIPC)
+            .map_err(say("cannot enter the IPC namespace"))?;
     }
     let host = spec.ends_with.filter(|above| above.shares_ipc);
     let memory = host.map(|host| share_ipc(host.first)).transpose();
-    let memory =
-        memory.map_err(say("cannot share queues and memory, as all do that are not PRIVATE"))?;
+    let memory = memory.map_err(say(
+        "cannot join the parent's IPC namespace (set ipc_mode PRIVATE for a separate one)",
+    ))?;
     let own = own(spec);
     if own.is_empty() {
         return Ok(());
     }
-    unshare(own).map_err(say("cannot make namespaces"))?;
+    unshare(own).map_err(say("cannot create namespaces"))?;
     let shared =
         spec.file_system.as_ref().map(|it| it.take_shared(spec.user.as_ref())).transpose()?;
     if own.contains(CloneFlags::CLONE_NEWNS) {
         // what the machine mounts is still seen here, and what else is mounted here is seen nowhere else
         let (slave, none) = (MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>);
-        mount(none, "/", none, slave, none).map_err(say("cannot keep mounts apart"))?;
+        mount(none, "/", none, slave, none).map_err(say("cannot disable mount propagation"))?;
     }
     if let Some(name) = &spec.hostname {
-        sethostname(name).map_err(say("cannot set the host name"))?;
+        sethostname(name).map_err(say("cannot set the hostname"))?;
     }
     // An image covers them, if nothing was taken from where they are shown.
     let sees_any = spec.file_system.as_ref().is_none_or(|it| !it.is_image() || it.takes_any());
     let shown = if spec.has_own_pids && sees_any { find_processes() } else { Ok(Vec::new()) };
-    let shown = shown.map_err(say("cannot look for the machine's processes"))?;
+    let shown = shown.map_err(say("cannot list the host's proc mounts"))?;
     if processes.is_none() {
         // Before anything is taken from the machine: by its processes a container would find the files of others.
         shown.iter().try_for_each(|(_, place)| mount_processes(place, None))?;
@@ -170,13 +176,13 @@ pub(crate) fn mount_processes(place: &OwnedFd, other: Option<&OwnedFd>) -> Resul
 
 /// The `/proc` of a container, mounted at no place: only who is in there could mount a new one.
 pub(crate) fn processes_of(container: &OwnedFd) -> Result<OwnedFd, String> {
-    let cannot = "cannot find the /proc of the other container";
+    let cannot = "cannot find the parent container's /proc";
     let found = take_from(container, "/proc").map_err(say(cannot))?;
     let kind = fstatfs(&found).map_err(say(cannot))?.f_type;
     if kind == PROC_SUPER_MAGIC {
         Ok(found)
     } else {
-        Err(format!("{cannot}: it is another file system"))
+        Err(format!("{cannot}: a different filesystem is mounted there"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Paths in a spec that need not be text, as `#[serde(with)]` wants them. Those that are text are written as such.
+//! Serializes paths that may not be UTF-8, for `#[serde(with)]`. UTF-8 paths are written as strings.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

@@ -1,4 +1,4 @@
-//! Signals to a whole tree of processes, and the end of it.
+//! Signals, kills and reaps a process tree.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! From a fork to the container's own program: session, files, limits, user, exec.
+//! The steps between fork and exec: session, descriptors, limits and user.
 
 use std::convert::Infallible;
 use std::ffi::{CStr, CString};
@@ -78,7 +78,8 @@ pub(crate) fn spawn(work: impl Fn() -> Result<Infallible, String>) -> Result<Pid
         && process::stat(pid.as_raw()).is_some_and(|it| it.ends_as_fork)
     {
         let seconds = START_LIMIT.as_secs();
-        failure.get_or_insert(format!("the program did not start within {seconds} s: the machine is overloaded, or it was stopped"));
+        failure.get_or_insert(format!("the program did not start within {seconds} s: the host is overloaded, or the process was \
+         stopped"));
     }
     let Some(failure) = failure else { return Ok(pid) };
     waitpid(pid, None).map_err(say("cannot reap a process"))?;
@@ -119,26 +120,27 @@ pub(crate) fn enter_cgroups(spec: &Spec) -> Result<(), String> {
 /// The same for another process; 0 is this one.
 pub(crate) fn put_into_cgroups(spec: &Spec, pid: Pid) -> Result<(), String> {
     spec.cgroups.iter().try_for_each(|entrance| {
-        leaf::enter(entrance, pid)
-            .map_err(|error| format!("cannot enter the cgroup by {}: {error}", entrance.display()))
+        leaf::enter(entrance, pid).map_err(|error| {
+            format!("cannot join the cgroup through {}: {error}", entrance.display())
+        })
     })
 }
 
 pub(crate) fn set_oom_score(spec: &Spec) -> Result<(), String> {
     let Some(score) = spec.oom_score else { return Ok(()) };
     fs::write("/proc/self/oom_score_adj", score.to_string())
-        .map_err(say("cannot set the score for when memory runs out"))
+        .map_err(say("cannot set oom_score_adj"))
 }
 
 pub(crate) fn become_program(spec: &Spec, ends: &ChildStreams) -> Result<Infallible, String> {
-    setsid().map_err(say("cannot make a session"))?;
+    setsid().map_err(say("cannot create a session"))?;
     reset_signals()?;
     ends.take_terminal()?;
     ends.take()?;
     enter_directory(spec)?;
     take_rights(spec)?;
     // After the switch, which clears it: a shim that is killed must not leave its container behind.
-    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot tie the program to its shim"))?;
+    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot set the program's parent-death signal"))?;
     execute(spec)
 }
 
@@ -178,7 +180,8 @@ pub(crate) fn close_all_but(kept: &[RawFd]) -> Result<(), String> {
     for descriptor in kept.into_iter().chain([RawFd::MAX]) {
         // The container may have another `/proc`, which does not say what is open.
         if descriptor > next {
-            kernel::close_all(next, descriptor - 1).map_err(say("cannot close files"))?;
+            kernel::close_all(next, descriptor - 1)
+                .map_err(say("cannot close file descriptors"))?;
         }
         next = next.max(descriptor.saturating_add(1));
     }
@@ -191,7 +194,7 @@ pub(crate) fn take_rights(spec: &Spec) -> Result<(), String> {
         apply(*limit)?;
     }
     if let Some(capabilities) = &spec.capabilities {
-        capabilities.bound().map_err(say("cannot give up capabilities"))?;
+        capabilities.bound().map_err(say("cannot drop capabilities"))?;
     }
     if let Some(user) = &spec.user {
         // From here on others of that user can stop this process, for which its shim waits.
@@ -199,10 +202,10 @@ pub(crate) fn take_rights(spec: &Spec) -> Result<(), String> {
         switch_to(user).map_err(say("cannot switch to the task's user"))?;
     }
     if let Some(capabilities) = &spec.capabilities {
-        capabilities.take().map_err(say("cannot take the container's capabilities"))?;
+        capabilities.take().map_err(say("cannot set the container's capabilities"))?;
     }
     if spec.no_new_privileges {
-        set_no_new_privs().map_err(say("cannot give up new privileges"))?;
+        set_no_new_privs().map_err(say("cannot set no_new_privs"))?;
     }
     Ok(())
 }
@@ -215,7 +218,7 @@ pub(crate) fn apply(limit: Limit) -> Result<(), String> {
     kernel::set_resource_limit(limit.resource, limit.soft, limit.hard).map_err(|error| {
         let Limit { soft, hard, .. } = limit;
         format!(
-            "cannot set resource limit {} to {soft} of {hard}: {error}",
+            "cannot set resource limit {} (soft {soft}, hard {hard}): {error}",
             rlimit::name(limit.resource)
         )
     })
@@ -244,11 +247,11 @@ const SHELL: &CStr = c"/bin/sh";
 pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
     let home = home(spec);
     for filter in &spec.seccomp {
-        filter.apply().map_err(say("cannot filter system calls"))?;
+        filter.apply().map_err(say("cannot install the seccomp filter"))?;
     }
     let name = spec.program.as_ref().or(spec.arguments.first()).ok_or("no program to run")?;
     let text = |text: &str| {
-        CString::new(text).map_err(|_| format!("'{}' holds a NUL byte", text.escape_default()))
+        CString::new(text).map_err(|_| format!("'{}' contains a NUL byte", text.escape_default()))
     };
     let arguments: Vec<CString> =
         spec.arguments.iter().map(|argument| text(argument)).collect::<Result<_, _>>()?;

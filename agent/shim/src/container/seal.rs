@@ -1,4 +1,4 @@
-//! The machine's files become read-only to a container, around all that has been mounted for it.
+//! Makes the host filesystem read-only for a container while preserving the container's own mounts.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -35,18 +35,19 @@ pub(crate) fn seal<'a>(
         // It would keep a volume in use that was taken away. Where nothing is mounted yet nothing has to go.
         let _ = umount2(*path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
     }
-    let root = Root::open(Path::new("/")).map_err(say("cannot open the machine's files"))?;
-    make_mount_read_only(&root, true).map_err(say("cannot close the machine's files"))?;
+    let root = Root::open(Path::new("/")).map_err(say("cannot open the host filesystem"))?;
+    make_mount_read_only(&root, true).map_err(say("cannot make the host filesystem read-only"))?;
     for (path, tree) in private.iter().chain(&kept) {
         let made = make_place(path, tree, private);
-        made.map_err(say(&format!("cannot make {}", path.display())))?;
+        made.map_err(say(&format!("cannot create {}", path.display())))?;
         attach(tree, open(path)?).map_err(say(&format!("cannot mount {}", path.display())))?;
     }
     Ok(())
 }
 
 pub(crate) fn take(target: &Path, source: OwnedFd) -> Result<Tree<'_>, String> {
-    let tree = again(source, true).map_err(say(&format!("cannot take {}", target.display())))?;
+    let tree = again(source, true)
+        .map_err(say(&format!("cannot clone the mount at {}", target.display())))?;
     Ok((target, tree))
 }
 

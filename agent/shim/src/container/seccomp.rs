@@ -1,4 +1,4 @@
-//! Filters of system calls, as the agent hands them to a shim.
+//! The serialized form of compiled seccomp filters.
 
 use seccompiler::{BpfProgram, sock_filter};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! What an agent and a shim tell each other, by the files of a [runtime directory](super::runtime_directory).
+//! The container spec and the commands that the agent passes to a shim through its [runtime
+//! directory](crate::runtime_directory).
 
 use std::fs;
 use std::io;
@@ -219,7 +220,7 @@ pub fn nest_cgroup(spec: Spec, own: &str) -> Result<Spec, IsolateError> {
     let tree = host.within(own);
     match fs::create_dir(tree.directory()) {
         Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
-            let doing = format!("cannot make the cgroup {}", tree.directory().display());
+            let doing = format!("cannot create cgroup {}", tree.directory().display());
             return Err(IsolateError::Io { doing, source });
         }
         _ => {}

@@ -1,4 +1,4 @@
-//! Where a program reads and writes if not in the files of its sandbox alone: a terminal or pipes of its shim's.
+//! Connects a program's standard streams to a terminal or to the shim's pipes.
 
 use std::fs::File;
 use std::io;
@@ -59,7 +59,7 @@ impl ChildStreams {
     /// Has the terminal, if it is one, be that of the session which this process leads.
     pub(crate) fn take_terminal(&self) -> Result<(), String> {
         if self.is_terminal {
-            ioctl_tiocsctty(&self.stdin).map_err(say("cannot take the terminal"))?;
+            ioctl_tiocsctty(&self.stdin).map_err(say("cannot set the controlling terminal"))?;
         }
         Ok(())
     }
@@ -86,12 +86,13 @@ pub(crate) fn open(
 ) -> Result<(ChildStreams, ShimStreams), String> {
     let (mut ends, kept) = match size {
         Some(size) => open_terminal(spec, size).map_err(say("cannot open a terminal"))?,
-        None => open_pipes().map_err(say("cannot make pipes"))?,
+        None => open_pipes().map_err(say("cannot create pipes"))?,
     };
     if let Some(user) = &spec.user {
         // so that it can open them by name, as /dev/stderr
         for end in [&ends.stdin, &ends.stdout, &ends.stderr] {
-            fchown(end, Some(user.user), None).map_err(say("cannot give the streams away"))?;
+            fchown(end, Some(user.user), None)
+                .map_err(say("cannot change the owner of the standard streams"))?;
         }
     }
     if spec.streams.is_some_and(|streams| streams.has_no_input) {
@@ -99,7 +100,8 @@ pub(crate) fn open(
         ends.stdin = nothing(spec)?;
     }
     for file in [Some(&kept.input), Some(&kept.output), kept.error.as_ref()].into_iter().flatten() {
-        fcntl(file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(say("cannot set up streams"))?;
+        fcntl(file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))
+            .map_err(say("cannot set up the standard streams"))?;
     }
     Ok((ends, kept))
 }
@@ -134,11 +136,13 @@ fn open_terminal(spec: &Spec, size: WindowSize) -> io::Result<(ChildStreams, Shi
     // A volume may have another device there, and some act when they are opened.
     let device = fstat(&found)?;
     if device.st_rdev != makedev(5, 2) {
-        return Err(io::Error::other("the container's /dev/ptmx makes none"));
+        return Err(io::Error::other(
+            "the container's /dev/ptmx is not a pseudoterminal multiplexer",
+        ));
     }
     // Somebody in there could open the other end of one that he has mounted.
     if device.st_uid != 0 {
-        return Err(io::Error::other("the container's terminals are of its own making"));
+        return Err(io::Error::other("the container has replaced its /dev/pts"));
     }
     let flags = OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let master = openat(AT_FDCWD, &proc_fd_path(&found), flags, Mode::empty())?;

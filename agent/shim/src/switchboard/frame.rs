@@ -1,5 +1,5 @@
-//! What an agent and a shim say to one another about a program's standard streams, one frame after another: a
-//! byte that says what it is, four that count what follows (little endian), and that.
+//! The stream protocol between agent and shim. A frame is a type byte, a four-byte little-endian length and the
+//! payload.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -9,7 +9,6 @@ use crate::container::spec::WindowSize;
 pub const FRAME_BYTES_MAX: usize = 64 << 10;
 const HEAD_BYTES: usize = 5;
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
     /// For the program to read. An empty one is the end of all input.
@@ -26,7 +25,7 @@ pub enum Frame {
 
 /// A frame that nobody writes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no frame begins with the bytes {0:?}")]
+#[error("invalid frame header {0:?}")]
 pub struct BadFrame(Vec<u8>);
 
 impl Frame {

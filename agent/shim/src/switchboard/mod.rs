@@ -1,11 +1,10 @@
-//! Stands between a program's standard streams and those who watch and type: it outlives the agent, as the
-//! container does.
+//! The I/O switchboard: relays a program's standard streams to attached clients, and survives agent restarts.
 //!
 //! ```text
-//!  program ◀── input ◀────┬── agent, for each who types
-//!          ── output ──▶──┼─▶ agent, for each who watches: who does not keep up misses some
-//!                         ├─▶ the owner of a session, who misses nothing: the program waits for it
-//!                         └─▶ the sandbox's file, unless it is a session
+//!  program ◀── input ◀────┬── attached input clients
+//!          ── output ──▶──┼─▶ attached output clients (a slow client loses output)
+//!                         ├─▶ the session's owner (lossless, with backpressure)
+//!                         └─▶ the sandbox files, except in a session
 //! ```
 
 pub mod frame;
@@ -38,7 +37,6 @@ const LAST_LOOK_MS: u8 = 100;
 /// What ends the input of those who read a terminal.
 const END_OF_TRANSMISSION: u8 = 4;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Switchboard {
     listener: UnixListener,

@@ -1,4 +1,4 @@
-//! One connection of an agent to a shim.
+//! One connection from the agent to the switchboard.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};

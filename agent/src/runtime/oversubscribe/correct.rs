@@ -1,4 +1,4 @@
-//! When too much is lent out.
+//! Quality-of-service controllers, which select revocable containers for preemption.
 
 use std::fmt::Debug;
 use std::fs;
@@ -63,7 +63,7 @@ impl QosController for Load {
         }
         let reached = fs::read_to_string(LOAD).ok().and_then(|text| self.0.are_reached(&text));
         let Some(reached) = reached else {
-            tracing::warn!("cannot read this machine's load from {LOAD}: nothing is taken back");
+            tracing::warn!("cannot read the load average from {LOAD}; no containers are preempted");
             return Vec::new();
         };
         let correct = |holder: &Holder| Correction {

@@ -1,4 +1,4 @@
-//! How much may be lent out.
+//! Resource estimators, which determine the revocable resources to offer.
 
 use std::fmt::Debug;
 
@@ -97,12 +97,12 @@ mod tests {
 
     #[test]
     fn flags_that_make_no_sense_are_refused() {
-        check("--resource-estimator fixed", Err("needs --oversubscribed-resources"));
-        check("--oversubscribed-resources cpus:1", Err("of use with"));
+        check("--resource-estimator fixed", Err("requires --oversubscribed-resources"));
+        check("--oversubscribed-resources cpus:1", Err("requires --resource-estimator=fixed"));
         let fixed =
             |text: &str| format!("--resource-estimator fixed --oversubscribed-resources={text}");
-        check(&fixed(""), Err("needs --oversubscribed-resources"));
-        check(&fixed("cpus"), Err("is wrong"));
-        check(&fixed("cpus(a):1"), Err("no reservations and no volumes: cpus"));
+        check(&fixed(""), Err("requires --oversubscribed-resources"));
+        check(&fixed("cpus"), Err("invalid --oversubscribed-resources"));
+        check(&fixed("cpus(a):1"), Err("without reservations or volumes: cpus"));
     }
 }

@@ -1,5 +1,4 @@
-//! Lends out what tasks hold and do not use, and takes it back when the machine has too much to do
-//! (surface 14): an estimator says how much may be lent out, a controller which containers have to go.
+//! Oversubscription: periodically runs the resource estimator and the quality-of-service controller.
 
 mod correct;
 mod estimate;
@@ -27,21 +26,21 @@ const CORRECTION_PAUSE_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub enum OversubscriptionError {
     /// The flag cannot be read.
-    #[error("--oversubscribed-resources is wrong")]
+    #[error("invalid --oversubscribed-resources")]
     Text(#[from] TextError),
     /// What is lent out is nobody's for good.
     #[error(
-        "--oversubscribed-resources lends out plain amounts, no reservations and no volumes: {0}"
+        "--oversubscribed-resources accepts only plain quantities, without reservations or volumes: {0}"
     )]
     NotPlain(String),
     /// There is nothing to lend out.
-    #[error("--resource-estimator=fixed needs --oversubscribed-resources")]
+    #[error("--resource-estimator=fixed requires --oversubscribed-resources")]
     NothingFixed,
     /// Resources were named that nobody would lend out.
-    #[error("--oversubscribed-resources is of use with --resource-estimator=fixed only")]
+    #[error("--oversubscribed-resources requires --resource-estimator=fixed")]
     NotFixed,
     /// The controller would never do anything.
-    #[error("--qos-controller=load needs --load-threshold-5min or --load-threshold-15min, or both")]
+    #[error("--qos-controller=load requires --load-threshold-5min or --load-threshold-15min")]
     NoThreshold,
 }
 

@@ -1,5 +1,5 @@
-//! A container of type DOCKER has no field for the password of its registry. It brings Docker's own file among its URIs, as
-//! Mesos's docs/docker-containerizer.md says ("Private Docker repository").
+//! Reads registry credentials from a Docker config file among a container's URIs. As in Mesos, this is how containers
+//! of type DOCKER authenticate to a private registry.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,4 +1,13 @@
-//! The containerizer: sandbox, isolators, fetcher and launcher in their order.
+//! The containerizer: sequences the sandbox, isolators, fetcher and launcher.
+//!
+//! ```text
+//!  launch ──▶ sandbox ──▶ isolators prepare ──▶ fetcher ──▶ launcher starts the shim ──▶ isolators isolate
+//!  wait   ◀── exit, or a limitation reported by an isolator
+//!  release ─▶ isolators free resources for immediate reuse
+//!  remove ──▶ isolators clean up ──▶ runtime directory is deleted
+//! ```
+//!
+//! The agent may crash between any two steps, so every step is idempotent.
 
 mod docker_config;
 mod provision;
@@ -108,7 +117,11 @@ impl MesosContainerizer {
     /// Isolates a container that an earlier agent process has launched, which may have had no time for it.
     pub fn isolate(&self, container_id: &str, process: Process) {
         if let Err(error) = self.parts.isolate(container_id, process) {
-            tracing::warn!(container_id, error = error_chain(&error), "ending a container");
+            tracing::warn!(
+                container_id,
+                error = error_chain(&error),
+                "cannot isolate container; killing it"
+            );
         }
     }
 
@@ -302,13 +315,13 @@ impl Containerizer for MesosContainerizer {
         for isolator in &self.parts.isolation.isolators {
             if let Err(error) = isolator.cleanup(container_id) {
                 let (isolator, error) = (isolator.name(), error_chain(&error));
-                tracing::warn!(container_id, isolator, error, "cannot clean up after a container");
+                tracing::warn!(container_id, isolator, error, "cannot clean up container");
                 self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
             }
         }
         self.parts.leftovers.remove(container_id);
         if let Err(error) = self.parts.launcher.remove(container_id) {
-            tracing::warn!(container_id, %error, "cannot remove a container's directory");
+            tracing::warn!(container_id, %error, "cannot remove container runtime directory");
             self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
         }
         self.parts.images.release(container_id);
@@ -330,7 +343,7 @@ impl Containerizer for MesosContainerizer {
         let guests = own.iter().flat_map(|own| sandbox::beside(own)).collect::<Vec<_>>();
         for directory in linked.into_iter().chain(own).chain(guests) {
             if let Err(error) = nested::remove_sandbox(&directory) {
-                tracing::warn!(container_id, %error, "cannot remove a sandbox");
+                tracing::warn!(container_id, %error, "cannot remove sandbox");
             }
         }
     }
@@ -440,7 +453,7 @@ impl Components {
             exit = &mut end => (exit, None),
             (limitation, _, _) = select_all(watched) => {
                 if let Err(error) = self.launcher.directory(container_id).record_limitation(&limitation) {
-                    tracing::warn!(container_id, %error, "cannot write down why a container is ended");
+                    tracing::warn!(container_id, %error, "cannot persist container limitation");
                 }
                 self.kill(container_id, Duration::ZERO);
                 (end.await, Some(limitation))

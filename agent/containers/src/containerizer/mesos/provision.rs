@@ -1,4 +1,4 @@
-//! What a container names and does not hold: secrets, images and files.
+//! Provisions a container's secrets, images and URIs.
 
 use std::future::pending;
 use std::pin::pin;
@@ -63,7 +63,7 @@ impl Components {
 
     async fn get_image(&self, wanted: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
         if !self.isolation.has(IsolatorKind::FileSystem) {
-            let why = "this agent mounts no images (filesystem/linux is off)".to_owned();
+            let why = "images require the isolator filesystem/linux".to_owned();
             let source = IsolateError::Refused(why);
             return Err(LaunchError::Isolate { isolator: "mesos", source });
         }
@@ -83,7 +83,7 @@ impl Components {
             return Ok(());
         }
         self.images.copy(copies, cancelled).await.map_err(|source| {
-            let source = IsolateError::Io { doing: "cannot copy an image".to_owned(), source };
+            let source = IsolateError::Io { doing: "cannot copy image".to_owned(), source };
             LaunchError::Isolate { isolator: "filesystem/linux", source }
         })
     }

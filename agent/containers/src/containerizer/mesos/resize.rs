@@ -1,4 +1,4 @@
-//! A container is given more or less than it had.
+//! Updates the resources of a running container.
 
 use agent_model::allocation::Allocation;
 use agent_model::error_text::error_chain;
@@ -40,7 +40,7 @@ impl Components {
                 let is_short =
                     matches!(&error, IsolateError::Io { source, .. } if is_shortage(source));
                 let (isolator, error) = (isolator.name(), error_chain(&error));
-                tracing::warn!(container_id, isolator, error, "cannot resize a container");
+                tracing::warn!(container_id, isolator, error, "cannot update container resources");
                 if is_short {
                     continue;
                 }

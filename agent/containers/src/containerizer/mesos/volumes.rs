@@ -1,4 +1,4 @@
-//! The persistent volumes of a container that runs are changed.
+//! Attaches and detaches the persistent volumes of a running container.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,11 @@ impl Components {
     ) -> Vec<VolumeOutcome> {
         let taken = self.in_running(&id, staying, |it, id, host| it.take_volumes(id, host)).await;
         if let Err(error) = taken {
-            tracing::warn!(container_id = id, error = error_chain(&error), "a volume stays");
+            tracing::warn!(
+                container_id = id,
+                error = error_chain(&error),
+                "cannot detach persistent volume"
+            );
         }
         let mut outcomes = Vec::new();
         for volume in new {
@@ -39,7 +43,8 @@ impl Components {
             let add = move |it: &dyn Isolator, id: &str, host: &RunningParent| {
                 it.add_volume(id, host, &one)
             };
-            outcomes.push((volume, self.in_running(&id, Vec::new(), add).await.map_err(Into::into)));
+            outcomes
+                .push((volume, self.in_running(&id, Vec::new(), add).await.map_err(Into::into)));
         }
         outcomes
     }

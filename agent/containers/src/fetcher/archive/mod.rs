@@ -1,7 +1,6 @@
-//! Archives, unpacked so that nothing lands outside the sandbox.
+//! Extracts archives without writing outside the sandbox.
 //!
-//! Every name is checked, and every directory on the way to it must be a real one: a link that the
-//! archive itself brought is never walked through.
+//! Every entry name is validated, and symlinks created by the archive are never followed.
 
 mod zipped;
 
@@ -34,19 +33,19 @@ const XZ_MEMORY_BYTES: u64 = 128 << 20;
 /// Why an archive was not unpacked.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    #[error("the archive cannot be read")]
+    #[error("cannot read the archive")]
     Read(#[from] io::Error),
-    #[error("the archive cannot be read as zip")]
+    #[error("cannot read the zip archive")]
     Zip(#[from] zip::result::ZipError),
-    #[error("the archive's entry '{0}' leads out of the sandbox")]
+    #[error("archive entry '{0}' escapes the sandbox")]
     Escapes(String),
     #[error("the archive has more than {ENTRY_LIMIT} entries")]
     TooMany,
-    #[error("the archive unpacks to more than {0} bytes")]
+    #[error("the extracted archive exceeds {0} bytes")]
     TooLarge(u64),
-    #[error("the list of the archive's files is larger than {ZIP_LIST_BYTES} bytes")]
+    #[error("the zip central directory exceeds {ZIP_LIST_BYTES} bytes")]
     ListTooLarge,
-    #[error("cannot unpack the entry '{name}'")]
+    #[error("cannot extract entry '{name}'")]
     Entry { name: String, source: io::Error },
 }
 
@@ -101,7 +100,7 @@ fn unpack_into(target: &mut Target<'_>, name: &Path, file: File) -> Result<(), A
     }
     // Names lie about this, and some servers unpack what they send.
     let content: Box<dyn Read> = match file.fill_buf()? {
-        [] => return Err(io::Error::other("it is empty").into()),
+        [] => return Err(io::Error::other("the archive is empty").into()),
         start if kind == Kind::File || start.starts_with(b"\x1f\x8b") => {
             Box::new(MultiGzDecoder::new(file))
         }
@@ -361,7 +360,7 @@ mod tests {
             let file = File::open(file).expect("opened");
             let unpacked = unpack(Path::new(name), file, directory.path(), None, &cancelled);
             let error = unpacked.expect_err("cancelled");
-            assert!(format!("{error:?}").contains("nobody waits"), "{error:?}");
+            assert!(format!("{error:?}").contains("was cancelled"), "{error:?}");
         }
     }
 
@@ -430,7 +429,7 @@ mod tests {
                 .args([name, "--mtime=@86400", "inside"])
                 .current_dir(&directory);
             if !tar.status().expect("tar").success() {
-                agent_sys::testing::skip("tar cannot make it");
+                agent_sys::testing::skip("tar cannot create the archive");
                 continue;
             }
             fs::write(directory.path().join("inside"), "overwritten").expect("written");

@@ -1,4 +1,4 @@
-//! Zips. Their list of files is at their end and is read at once, so it is looked at before it is believed.
+//! Extracts zip archives. The central directory is loaded whole, so its size is validated first.
 
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -56,7 +56,7 @@ impl<R: Read> Read for Listed<'_, R> {
         cancellable::check(self.cancelled)?;
         let left = usize::try_from(self.bytes_left.get()).unwrap_or(usize::MAX);
         if left == 0 {
-            return Err(io::Error::other("its list of files cannot be found"));
+            return Err(io::Error::other("the zip central directory is missing"));
         }
         let most = buffer.len().min(left);
         let count = self.file.read(&mut buffer[..most])?;

@@ -1,4 +1,4 @@
-//! Isolator `cgroups/blkio`: tells how much containers read from each disk and write to it.
+//! Isolator `cgroups/blkio`: reports block I/O statistics per device.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,6 @@ use super::membership::CgroupMembership;
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Blkio {
     cgroups: Arc<Cgroups>,

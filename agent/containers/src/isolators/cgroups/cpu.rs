@@ -1,5 +1,4 @@
-//! Isolator `cgroups/cpu`: processors are shared out in proportion to what was asked for, and limited
-//! where a limit is wanted.
+//! Isolator `cgroups/cpu`: sets CPU shares from requests and CFS quotas from limits.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,7 +34,6 @@ const MOST_QUOTA_US: f64 = ((1_u64 << 44) - 1) as f64;
 const MICROSECONDS: f64 = 1e6;
 const NANOSECONDS: f64 = 1e9;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Cpu {
     cgroups: Arc<Cgroups>,

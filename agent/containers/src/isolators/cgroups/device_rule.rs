@@ -1,4 +1,4 @@
-//! Which devices may be used, and how: as lines for cgroups of v1, and as a program that the kernel runs for those of v2.
+//! Device access rules, rendered as text for cgroups v1 and as an eBPF program for cgroups v2.
 
 use std::fmt;
 use std::fs;
@@ -63,18 +63,18 @@ impl Rule {
     /// A device by its number. Errors say in words what is wrong with it.
     pub(super) fn of(allowed: &DeviceAccess) -> Result<Self, String> {
         let path = allowed.device.path();
-        let wrong = |why: &str| format!("--allowed-devices names '{path}', which {why}");
+        let wrong = |why: &str| format!("'{path}' in --allowed-devices {why}");
         let device =
             fs::metadata(path).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
         let kind = device.file_type();
         if !kind.is_block_device() && !kind.is_char_device() {
-            return Err(wrong("is no device"));
+            return Err(wrong("is not a device"));
         }
         let access = &allowed.access;
         let ways = [(access.read(), READ), (access.write(), WRITE), (access.mknod(), MAKE_NODE)];
         let ways = ways.iter().filter(|(is_allowed, _)| *is_allowed).map(|(_, way)| way).sum();
         if ways == 0 {
-            return Err(wrong("may be used in no way"));
+            return Err(wrong("has no access mode"));
         }
         let number = |part: u64| Some(part as u32);
         let (major, minor) = (number(major(device.rdev())), number(minor(device.rdev())));
@@ -157,8 +157,8 @@ mod tests {
     fn devices_are_named_by_their_numbers() {
         check("/dev/null", (true, true), Ok("c 1:3 rw"));
         check("/dev/zero", (true, false), Ok("c 1:5 r"));
-        check("/dev/null", (false, false), Err("in no way"));
-        check("/etc/passwd", (true, true), Err("is no device"));
+        check("/dev/null", (false, false), Err("no access mode"));
+        check("/etc/passwd", (true, true), Err("is not a device"));
         check("/dev/no-such", (true, true), Err("cannot be read"));
         assert_eq!(nodes(true).to_string(), "b *:* m");
         assert_eq!(usable(136, None).to_string(), "c 136:* rwm");

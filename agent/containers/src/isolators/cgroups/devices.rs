@@ -1,5 +1,4 @@
-//! Isolator `cgroups/devices`: containers reach no devices but the harmless ones and those that the operator allows,
-//! whoever they run as.
+//! Isolator `cgroups/devices`: restricts containers to the default devices and `--allowed-devices`.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,7 +18,6 @@ use super::{failed, prepare};
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Devices {
     cgroups: Arc<Cgroups>,
@@ -40,7 +38,8 @@ impl Devices {
         let named = allowed.iter().map(|it| it.device.path().into()).collect();
         let load = || kernel::load_device_program(&device_rule::program(&rules));
         let program = cgroups.is_unified().then(load).transpose();
-        let program = program.map_err(|error| format!("the kernel takes no program: {error}"))?;
+        let program = program
+            .map_err(|error| format!("the kernel rejected the eBPF device filter: {error}"))?;
         Ok(Self { cgroups, rules, named, program })
     }
 
@@ -55,8 +54,8 @@ impl Devices {
         let (allowed, others): (io::Result<Vec<_>>, io::Result<Vec<_>>) =
             (rules(allowed), rules(others));
         let (allowed, others) = (
-            allowed.map_err(not_set(directory, "look at them"))?,
-            others.map_err(not_set(directory, "look at them"))?,
+            allowed.map_err(not_set(directory, "read the current rules"))?,
+            others.map_err(not_set(directory, "read the current rules"))?,
         );
         if self.program.is_some() {
             let program = device_rule::program(&[&self.rules[..], &allowed].concat());
@@ -90,7 +89,7 @@ fn say(directory: &Path, file: &str, rules: &[Rule]) -> Result<(), IsolateError>
 }
 
 fn not_set(directory: &Path, what: &str) -> impl FnOnce(io::Error) -> IsolateError + use<> {
-    let doing = format!("cannot set the devices of {} ({what})", directory.display());
+    let doing = format!("cannot set the device rules of {} ({what})", directory.display());
     |source| IsolateError::Io { doing, source }
 }
 

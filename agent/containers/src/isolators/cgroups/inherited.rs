@@ -1,5 +1,5 @@
-//! Limits that an earlier agent has set by isolators which this one is without. They hold for as long as their containers
-//! run: so they grow with those, and who reaches one is told.
+//! Maintains CPU and memory limits set by a previous agent run whose isolators are now disabled. The limits remain in
+//! force, so they are still resized and OOM kills are still reported.
 
 use agent_model::allocation::Allocation;
 use agent_model::exit::Limitation;
@@ -10,7 +10,6 @@ use super::cpu::Cpu;
 use super::mem::Memory;
 use crate::isolators::Isolator;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct InheritedLimits {
     pub(crate) cpu: Option<Cpu>,

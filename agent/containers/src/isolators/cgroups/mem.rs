@@ -1,5 +1,4 @@
-//! Isolator `cgroups/mem`: a container cannot use more memory than it may, and one that tries is told
-//! so, with the numbers.
+//! Isolator `cgroups/mem`: limits memory and reports OOM kills with usage figures.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,7 +29,6 @@ const LEAST_MB: f64 = 32.0;
 /// in particular, 1000 for who goes first.
 const FIRST_TO_GO: f64 = 1000.0;
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Memory {
     cgroups: Arc<Cgroups>,
@@ -48,7 +46,7 @@ impl Memory {
     pub(crate) fn check_swap(&self) -> Result<(), String> {
         let file = self.swap_file();
         if self.limits_swap && !self.cgroups.top(Subsystem::Memory).join(file).exists() {
-            return Err(format!("the kernel does not account for swap (no {file})"));
+            return Err(format!("swap accounting is disabled in the kernel (no {file})"));
         }
         Ok(())
     }
@@ -111,7 +109,7 @@ impl Memory {
             if self.cgroups.is_unified() { "memory.peak" } else { "memory.max_usage_in_bytes" };
         let limit_mb = self.limit(directory).unwrap_or_default() / MEBIBYTE;
         let used_mb = files::number(directory, used).map(|used| used.div_ceil(MEBIBYTE));
-        let used = used_mb.map_or("an unknown amount".to_owned(), |used| format!("{used}MB"));
+        let used = used_mb.map_or("unknown".to_owned(), |used| format!("{used}MB"));
         let message =
             format!("Memory limit exceeded: Requested: {limit_mb}MB Maximum Used: {used}");
         Limitation { resource: LimitedResource::Memory { limit_mb }, message }

@@ -1,5 +1,5 @@
-//! Isolators `cgroups/cpuset`, `cgroups/hugetlb` and `cgroups/perf_event`: containers have cgroups to themselves there, for
-//! operators and their tools to set limits and to count events. The agent does neither: no task can ask for it.
+//! Isolators `cgroups/cpuset`, `cgroups/hugetlb` and `cgroups/perf_event`: create a cgroup per container for external
+//! tools. The agent sets no limits in them.
 
 use std::sync::Arc;
 
@@ -12,7 +12,6 @@ use super::{failed, prepare};
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct CgroupMembership {
     cgroups: Arc<Cgroups>,

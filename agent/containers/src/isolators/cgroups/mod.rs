@@ -1,5 +1,4 @@
-//! Isolators that hold containers to what they asked for, by control groups: one per subsystem, and
-//! this one, which all of them need.
+//! The `cgroups/*` isolators, and the base isolator that creates and removes each container's cgroup.
 
 pub(crate) mod blkio;
 pub(crate) mod cpu;
@@ -102,12 +101,12 @@ fn enter(spec: &mut Spec, entrance: PathBuf) {
 }
 
 fn failed(directory: &Path) -> impl FnOnce(io::Error) -> IsolateError {
-    let doing = format!("cannot make the cgroup {}", directory.display());
+    let doing = format!("cannot create cgroup {}", directory.display());
     |source| IsolateError::Io { doing, source }
 }
 
 /// What a file of a cgroup could not be made to say.
 fn not_set(directory: &Path) -> impl Fn(cgroups_rs::error::Error) -> IsolateError {
-    let doing = format!("cannot set a limit of the cgroup {}", directory.display());
+    let doing = format!("cannot set a limit on cgroup {}", directory.display());
     move |error| IsolateError::Io { doing: doing.clone(), source: io::Error::other(error) }
 }

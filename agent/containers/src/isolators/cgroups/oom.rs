@@ -1,4 +1,4 @@
-//! Whether the kernel has killed a process of a cgroup for want of memory within its limit.
+//! Detects OOM kills caused by a cgroup's memory limit.
 
 use std::fs;
 use std::io;
@@ -45,7 +45,7 @@ pub(super) async fn killed(directory: &Path, is_unified: bool) {
     if let Err(error) = watched {
         // Its end tells all the same; only children that are killed alone go unnoticed until then.
         let directory = directory.display();
-        tracing::warn!(%directory, %error, "cannot watch the memory of a cgroup");
+        tracing::warn!(%directory, %error, "cannot watch cgroup for OOM events");
         std::future::pending::<()>().await;
     }
 }

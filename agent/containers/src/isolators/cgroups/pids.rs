@@ -1,5 +1,4 @@
-//! Isolator `cgroups/pids`: how many processes and threads a container may have at once. A fork bomb
-//! gets no further.
+//! Isolator `cgroups/pids`: limits the number of processes and threads in a container.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +22,6 @@ const RESOURCE: &str = "pids";
 /// One of so many processes is never a container's.
 const SPARE_SHARE: u64 = 8;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Pids {
     cgroups: Arc<Cgroups>,
@@ -35,7 +33,7 @@ impl Pids {
     pub(crate) fn new(cgroups: Arc<Cgroups>, most: u32) -> Self {
         let this = Self { cgroups, most };
         if let Err(error) = this.leave_some() {
-            tracing::warn!(%error, "containers may take all processes that the machine can have");
+            tracing::warn!(%error, "cannot limit the total number of processes; containers may exhaust the host's PIDs");
         }
         this
     }

@@ -1,6 +1,5 @@
-//! How often the kernel looked for memory to take back within a container's limit (v1), and how hard that was.
-//!
-//! The kernel adds these events up by itself, and nobody wakes for them. Each agent process begins anew.
+//! Counts memory pressure events (cgroups v1). The kernel accumulates them without waking the agent. The counters reset
+//! when the agent restarts.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -48,7 +47,7 @@ impl Pressure {
                 let counters = events.into_iter().map(|events| Counter { events, read: 0 });
                 self.counters().insert(container_id.to_owned(), counters.collect());
             }
-            Err(error) => tracing::debug!(container_id, %error, "cannot count memory pressure"),
+            Err(error) => tracing::debug!(container_id, %error, "cannot monitor memory pressure"),
         }
     }
 

@@ -1,5 +1,5 @@
-//! The agent's directories, which containers are not to see. Each container has to go to them to hide them, and on the way may
-//! be a disk that does not answer: then it hides that disk instead, of which it could have had nothing.
+//! Determines which agent directories to hide from containers. If a disk on the path to one is unresponsive, the whole
+//! disk is hidden instead.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use crate::storage::agent_directories::AgentDirectories;
 use crate::storage::volume_paths::ANSWER_LIMIT;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct HiddenDirectories {
     own: AgentDirectories,
@@ -62,7 +61,7 @@ impl HiddenDirectories {
     /// Waits until each way that there is now has answered, or is overdue.
     pub(crate) async fn reach(self: Arc<Self>) {
         if let Err(error) = self.look() {
-            tracing::warn!(%error, "cannot read what is mounted: what was there before is hidden");
+            tracing::warn!(%error, "cannot read the mount table; hiding the previously known mounts");
         }
         let ways = self.ways().clone();
         let unknown = ways.iter().filter(|way| !is_remembered(&way.directory));
@@ -77,7 +76,7 @@ impl HiddenDirectories {
         let overdue = overdue.filter(|attempt| attempt.due <= Instant::now());
         let mut all: Vec<_> = ways.iter().map(|way| way.directory.clone()).collect();
         for disk in overdue.filter_map(|attempt| self.disk_of(&attempt.reached)) {
-            tracing::warn!(disk = %disk.display(), "a container does not see a disk that does not answer");
+            tracing::warn!(disk = %disk.display(), "disk is unresponsive; hiding it from the container");
             all.retain(|directory| !directory.starts_with(&disk));
             all.push(disk);
         }

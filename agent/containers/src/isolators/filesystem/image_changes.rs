@@ -1,5 +1,5 @@
-//! Where containers have what they change of their images: in the work directory, since it may be much, and a runtime directory
-//! that is elsewhere may be small.
+//! Manages the writable image layers of containers. They are stored in the work directory, because the runtime
+//! directory may be small.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -34,7 +34,7 @@ pub(crate) fn make_place(work_dir: &Path) -> Result<(), String> {
     // There may be setuid programs among the changes.
     fs::create_dir_all(&run)
         .and_then(|()| fs::set_permissions(&run, Permissions::from_mode(0o700)))
-        .map_err(|error| format!("cannot make {}: {error}", run.display()))
+        .map_err(|error| format!("cannot create {}: {error}", run.display()))
 }
 
 /// Removes them, also if it was an earlier agent with other isolators that gave the container an image.
@@ -68,7 +68,11 @@ impl Isolator for ImageChanges {
         let ids = all.filter_map(|entry| entry.file_name().into_string().ok());
         for container_id in ids.filter(|id| !known.contains(id)) {
             if let Err(error) = self.cleanup(&container_id) {
-                tracing::warn!(container_id, error = error_chain(&error), "cannot clean up");
+                tracing::warn!(
+                    container_id,
+                    error = error_chain(&error),
+                    "cannot remove writable image layer"
+                );
             }
         }
     }
@@ -82,12 +86,15 @@ impl Isolator for ImageChanges {
         let is_free = fs::read_dir(own.join(ROOT))
             .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut it| it.next().is_none());
         if !is_free {
-            let why = format!("{} is in the way, and no container's", own.join(ROOT).display());
+            let why = format!(
+                "{} already exists and does not belong to a container",
+                own.join(ROOT).display()
+            );
             return Err(IsolateError::Refused(why));
         }
         let marked = fs::create_dir_all(&own).and_then(|()| fs::write(own.join(MARK), ""));
         marked.map_err(|source| IsolateError::Io {
-            doing: format!("cannot make {}", own.display()),
+            doing: format!("cannot create {}", own.display()),
             source,
         })
     }

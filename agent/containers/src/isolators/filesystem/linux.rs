@@ -1,5 +1,5 @@
-//! Isolator `filesystem/linux`: mounts that only the container sees, and nothing of the agent's directories but
-//! what is the container's. `filesystem/posix`, without it, has links.
+//! Isolator `filesystem/linux`: gives each container a mount namespace and hides the agent's directories. Without it,
+//! volumes are symlinks.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -36,7 +36,6 @@ use crate::storage::confined_path::ConfinedPath;
 /// Where programs look for cgroups.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct LinuxFilesystem {
     hidden: Arc<HiddenDirectories>,
@@ -59,10 +58,10 @@ impl LinuxFilesystem {
             return Err("the kernel is older than Linux 5.12".to_owned());
         }
         let hidden = HiddenDirectories::new(hidden.clone()).map(Arc::new);
-        let hidden = hidden.map_err(|error| format!("cannot read what is mounted: {error}"))?;
+        let hidden = hidden.map_err(|error| format!("cannot read the mount table: {error}"))?;
         let layers = images::layers(&config.work_dir);
         image_root::prepare(&layers)
-            .map_err(|error| format!("cannot make {}: {error}", layers.display()))?;
+            .map_err(|error| format!("cannot create {}: {error}", layers.display()))?;
         let cgroups = config.isolation.cgroups_hierarchy.clone();
         let backend = config.images.backend();
         image_changes::make_place(&config.work_dir)?;
@@ -173,7 +172,7 @@ impl<'a> MountTarget<'a> {
             Some(file_system) => {
                 file_system.show_reached(self.from, directory, directory, is_read_only);
             }
-            None if is_read_only => return Err(self.refused("can only be read-only")),
+            None if is_read_only => return Err(self.refused("can be mounted read-only")),
             None => {}
         }
         self.make(spec.user.as_ref(), |above, name| match symlinkat(directory, above, name) {
@@ -224,7 +223,7 @@ impl<'a> MountTarget<'a> {
     ) -> Result<(&'s mut FileSystem, PathBuf), IsolateError> {
         let (is_root, user) = (spec.is_root(), spec.user.clone());
         let Some(file_system) = &mut spec.file_system else {
-            return Err(self.refused("can only be mounted"));
+            return Err(self.refused("can be mounted"));
         };
         let is_absolute = Path::new(self.inside).is_absolute();
         if is_absolute || file_system.is_image() {
@@ -241,7 +240,7 @@ impl<'a> MountTarget<'a> {
             };
             there.map_err(|_| {
                 IsolateError::Refused(format!(
-                    "the volume's path '{}' does not exist on this machine, whose file system the container has",
+                    "mount point '{}' does not exist on the host filesystem, which the container uses",
                     self.inside
                 ))
             })?
@@ -251,7 +250,7 @@ impl<'a> MountTarget<'a> {
             if file_system.is_image() { Path::new(SANDBOX).join(self.inside) } else { target }
         };
         if target.parent().is_none() {
-            return Err(IsolateError::Refused("no volume can be at '/'".to_owned()));
+            return Err(IsolateError::Refused("cannot mount a volume at '/'".to_owned()));
         }
         Ok((file_system, target))
     }
@@ -278,12 +277,12 @@ impl<'a> MountTarget<'a> {
     fn refused(&self, how: &str) -> IsolateError {
         let inside = self.inside;
         IsolateError::Refused(format!(
-            "the volume '{inside}' {how} by an agent with the isolator filesystem/linux"
+            "volume '{inside}' {how} only with the isolator filesystem/linux"
         ))
     }
 
     fn failed(&self, source: io::Error) -> IsolateError {
-        IsolateError::Io { doing: format!("cannot make the volume '{}'", self.inside), source }
+        IsolateError::Io { doing: format!("cannot create volume '{}'", self.inside), source }
     }
 }
 
@@ -304,7 +303,7 @@ pub(crate) fn place(sandbox: &Path, inside: &str) -> Result<PathBuf, IsolateErro
         && Path::new(inside).components().all(|part| matches!(part, Component::Normal(_)));
     if !is_inside {
         return Err(IsolateError::Refused(format!(
-            "the volume's path '{inside}' is not a path inside the sandbox"
+            "volume path '{inside}' is not inside the sandbox"
         )));
     }
     Ok(sandbox.join(inside))

@@ -1,5 +1,5 @@
-//! Isolator `filesystem/strict`: a container without an image writes to nothing of the machine but its volumes. Its `/tmp` and
-//! `/var/tmp` lie where others have what they change of their images: they count for its disk, and go with it.
+//! Isolator `filesystem/strict`: makes the host filesystem read-only for containers without an image. Their private
+//! `/tmp` and `/var/tmp` count towards their disk usage and are deleted with them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, Permissions};
@@ -17,7 +17,6 @@ use crate::isolators::Isolator;
 /// Where programs write without asking, and what a container's own are called among its changes.
 const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Strict {
     pub(crate) work_dir: PathBuf,
@@ -44,7 +43,7 @@ impl Isolator for Strict {
         let changes = changes(&self.work_dir, &container.id);
         let mut all = TEMPORARY.iter().filter(|_| spec.is_sealed());
         all.try_for_each(|(path, name)| {
-            let doing = format!("cannot make the container's {path}");
+            let doing = format!("cannot create the container's {path}");
             make(&changes.join(name)).map_err(|source| IsolateError::Io { doing, source })
         })
     }

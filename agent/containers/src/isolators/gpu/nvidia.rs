@@ -1,7 +1,6 @@
-//! Isolator `gpu/nvidia`: a container has the GPUs that it asked for to itself, and can use no others. Those that live in
-//! another one use what that one has.
+//! Isolator `gpu/nvidia`: assigns GPUs exclusively to top-level containers. Nested containers share their parent's.
 //!
-//! Whose they are is in `<work_dir>/gpus/<container>`, so that it survives the agent.
+//! Assignments are persisted in `<work_dir>/gpus/<container>`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -33,7 +32,6 @@ const DRIVER: &str = "/usr/local/nvidia";
 /// Names with which libraries of the driver begin.
 const LIBRARIES: [&str; 4] = ["libcuda.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so"];
 
-/// See the module.
 #[derive(Debug)]
 pub struct Gpus {
     cgroups: Arc<Cgroups>,
@@ -53,7 +51,7 @@ pub fn found(config: &Config) -> Result<Vec<PathBuf>, String> {
         let named: Vec<PathBuf> = numbers.iter().map(device).collect();
         let missing = named.iter().find(|path| !is_device(path));
         return missing.map_or(Ok(named.clone()), |path| {
-            Err(format!("--nvidia-gpu-devices names {}, which is no device", path.display()))
+            Err(format!("{} in --nvidia-gpu-devices is not a device", path.display()))
         });
     }
     let entries = fs::read_dir("/dev").into_iter().flatten().flatten();
@@ -107,7 +105,7 @@ impl Gpus {
         let free: Vec<PathBuf> = self.all.iter().filter(is_free).cloned().collect();
         let missing = wanted - own.len();
         if missing > free.len() {
-            let why = format!("{missing} more GPUs are wanted, and {} are free", free.len());
+            let why = format!("{missing} more GPUs are required, but {} are free", free.len());
             return Err(IsolateError::Refused(why));
         }
         own.extend(free.into_iter().take(missing));

@@ -1,5 +1,4 @@
-//! Isolator `linux/capabilities`: containers have the capabilities that they ask for, within what the operator
-//! allows.
+//! Isolator `linux/capabilities`: grants requested capabilities within the operator's bounding set.
 
 use agent_config::linux::LinuxFlags;
 use agent_model::launch::IsolateError;
@@ -41,7 +40,8 @@ impl LinuxCapabilities {
         }
         if bounding.is_none() {
             tracing::warn!(
-                "without --bounding-capabilities any task may have all that the agent has, such as to read every file"
+                "--bounding-capabilities is not set: any task may request all capabilities of the agent, \
+                 including access to every file"
             );
         }
         Ok(Self { effective, bounding, own: bits(&own) })
@@ -55,7 +55,7 @@ impl LinuxCapabilities {
         let asked = match (&linux.capability_info, &linux.effective_capabilities) {
             (Some(_), Some(_)) => {
                 return Err(
-                    "'capability_info' and 'effective_capabilities' are the same".to_owned()
+                    "set only one of 'capability_info' and 'effective_capabilities'".to_owned()
                 );
             }
             (old, new) => new.as_ref().or(old.as_ref()).map(read).transpose()?,
@@ -67,8 +67,8 @@ impl LinuxCapabilities {
         }
         let Some(bounding) = bounding.or(self.bounding).or(effective) else { return Ok(None) };
         let effective = effective.unwrap_or(if is_root { bounding & self.own } else { 0 });
-        check(effective, bounding, "more than is allowed")?;
-        check(effective, self.own, "more than the agent has itself")?;
+        check(effective, bounding, "outside the bounding set")?;
+        check(effective, self.own, "not held by the agent")?;
         // A program of root starts with all that is left to it, also if a client has it run in there later.
         let bounding = if is_root { effective } else { bounding & self.own };
         Ok(Some(Capabilities { effective, bounding }))
@@ -99,7 +99,7 @@ fn read(info: &CapabilityInfo) -> Result<u64, String> {
         let bit = number.checked_sub(FIRST).filter(|_| Named::try_from(*number).is_ok());
         match bit.and_then(|bit| u32::try_from(bit).ok()) {
             Some(bit) => Ok(bits | 1 << bit),
-            None => Err("a capability is none that this agent knows".to_owned()),
+            None => Err("unknown capability".to_owned()),
         }
     })
 }
@@ -159,9 +159,9 @@ mod tests {
         check((some, more), (None, more), false, Ok(Some((CHOWN, CHOWN | KILL))));
         check((None, None), (some, more), false, Ok(Some((CHOWN, CHOWN | KILL))));
         check((None, None), (None, more), false, Ok(Some((0, CHOWN | KILL))));
-        check((more, None), (some, some), false, Err("CAP_KILL are more than is allowed"));
+        check((more, None), (some, some), false, Err("CAP_KILL are outside the bounding set"));
         check((None, more), (None, some), false, Err("CAP_KILL are not allowed by this agent"));
-        let lacking = Err("CAP_SETUID are more than the agent has itself");
+        let lacking = Err("CAP_SETUID are not held by the agent");
         check((Some(1 << 7), None), (None, None), false, lacking);
     }
 

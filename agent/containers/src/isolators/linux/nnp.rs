@@ -1,5 +1,4 @@
-//! Isolator `linux/nnp`: no program gives a container more rights than it starts with, not even one of root's with
-//! the setuid bit.
+//! Isolator `linux/nnp`: sets `no_new_privs`, so that setuid programs cannot gain privileges.
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
@@ -7,7 +6,6 @@ use agent_shim::container::spec::Spec;
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct NoNewPrivileges;
 

@@ -1,9 +1,8 @@
-//! Isolator `namespaces/ipc`: queues, semaphores and shared memory that no other container reaches, with a
-//! `/dev/shm` of the container's own. The tasks of a default executor share theirs, and a guest those of its host, unless
-//! they ask for their own.
+//! Isolator `namespaces/ipc`: gives containers a private IPC namespace and `/dev/shm`. Nested containers share their
+//! parent's by default.
 //!
-//! What tasks share is in `<work_dir>/ipc/<executor's container>`, since the executor has no process that could hold it:
-//! `ns` stands for the namespace, and `shm` is the `/dev/shm`.
+//! A default executor has no process to hold these, so they are mounted as `ns` and `shm` in
+//! `<work_dir>/ipc/<container>`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,7 +27,6 @@ use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
 use crate::storage::confined_path::is_below;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct IpcNamespace {
     directory: PathBuf,
@@ -42,7 +40,7 @@ impl IpcNamespace {
     /// Errors say in words what is missing.
     pub(crate) fn new(flags: &LinuxFlags, work_dir: &Path) -> Result<Self, String> {
         if work_dir.starts_with(SHARED_MEMORY) {
-            return Err(format!("it would cover the work directory in {SHARED_MEMORY}"));
+            return Err(format!("a private {SHARED_MEMORY} would hide the work directory"));
         }
         namespaces::check("ipc")?;
         Ok(Self {
@@ -87,7 +85,7 @@ impl Isolator for IpcNamespace {
             let id = entry.file_name().to_string_lossy().into_owned();
             let is_known = known.iter().any(|known| container_id::belongs(known, &id));
             if !is_known && let Err(error) = remove(&entry.path()) {
-                tracing::warn!(container_id = id, %error, "cannot remove what tasks have shared");
+                tracing::warn!(container_id = id, %error, "cannot remove shared IPC namespace");
             }
         }
     }
@@ -115,7 +113,7 @@ impl Isolator for IpcNamespace {
             (Whose::Executor(id, linux), Some(file_system)) => {
                 let made = self.make(id, self.size_bytes(linux));
                 let place = made.map_err(|source| IsolateError::Io {
-                    doing: "cannot make what the tasks of an executor share".to_owned(),
+                    doing: "cannot create the executor's shared IPC namespace".to_owned(),
                     source,
                 })?;
                 file_system.show(&place.join("shm"), memory, false);
@@ -128,7 +126,7 @@ impl Isolator for IpcNamespace {
 
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
         remove(&self.directory.join(container_id)).map_err(|source| IsolateError::Io {
-            doing: "cannot remove what the tasks of an executor have shared".to_owned(),
+            doing: "cannot remove the executor's shared IPC namespace".to_owned(),
             source,
         })
     }
@@ -153,12 +151,12 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
     let linux = container.linux();
     let has_size = linux.is_some_and(|linux| linux.shm_size.is_some());
     if shares(linux) && has_size {
-        return Err("only a /dev/shm of the container's own can have a size");
+        return Err("'shm_size' requires a private /dev/shm");
     }
     let is_private = linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::Private);
     let mounts_there = mounts_in_memory(container);
     if shares(linux) && mounts_there {
-        return Err("only a /dev/shm of the container's own can have volumes in it");
+        return Err("volumes under /dev/shm require a private /dev/shm");
     }
     if is_private || has_size || mounts_there {
         return Ok(Whose::Own);

@@ -1,5 +1,4 @@
-//! Isolator `namespaces/pid`: a container sees no processes but its own, and all of them end with its
-//! first one, however they fork.
+//! Isolator `namespaces/pid`: gives each container a PID namespace.
 
 use agent_config::linux::LinuxFlags;
 use agent_model::launch::IsolateError;
@@ -34,12 +33,12 @@ impl Isolator for PidNamespace {
         let of_executor = container.parent.as_ref().map(|parent| shares(parent.info.as_ref()));
         if is_shared && of_executor == Some(false) {
             return Err(IsolateError::Refused(
-                "the executor has no processes to share its namespace with, unless it shares the machine's"
+                "a task can share the default executor's PID namespace only if the executor shares the host's"
                     .to_owned(),
             ));
         }
         if is_shared && container.host.is_none() && !self.may_share {
-            let why = "this agent does not share its process ids".to_owned();
+            let why = "this agent does not share its PID namespace".to_owned();
             return Err(IsolateError::Refused(why));
         }
         let host = container.host.as_ref().filter(|_| is_shared);

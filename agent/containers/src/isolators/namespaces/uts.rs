@@ -1,4 +1,4 @@
-//! Isolator: a container that asks for it, or whose default executor does, has another name for the machine.
+//! Isolator that sets the hostname requested by a container or its default executor.
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
@@ -9,7 +9,6 @@ use crate::isolators::Isolator;
 /// Longest name that the kernel takes.
 const LENGTH_LIMIT: usize = 64;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Hostname;
 
@@ -23,10 +22,11 @@ impl Isolator for Hostname {
             container.infos().find_map(|info| info.hostname.clone().filter(|it| !it.is_empty()));
         let Some(name) = name else { return Ok(()) };
         if !is_one(&name) {
-            return Err(IsolateError::Refused(format!("'{name}' is no host name")));
+            return Err(IsolateError::Refused(format!("invalid hostname '{name}'")));
         }
-        namespaces::check("uts")
-            .map_err(|why| IsolateError::Refused(format!("no host name of its own: {why}")))?;
+        namespaces::check("uts").map_err(|why| {
+            IsolateError::Refused(format!("cannot set the container's hostname: {why}"))
+        })?;
         spec.hostname = Some(name);
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Isolator: a container with a file system to itself finds its name in `/etc/hostname`, and an address for it in
-//! `/etc/hosts`. Many programs, Java's among them, look that up before all else.
+//! Isolator that writes `/etc/hostname` and `/etc/hosts` for containers with a mount namespace. Many programs,
+//! including the JVM, resolve their hostname at startup.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -15,7 +15,6 @@ use crate::isolators::Isolator;
 
 const HOSTS_BYTES_MAX: u64 = 8 << 20;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct EtcFiles {
     pub(crate) runtime_dir: PathBuf,
@@ -64,9 +63,12 @@ impl Isolator for EtcFiles {
             return Ok(());
         };
         let files = match &spec.hostname {
-            Some(name) => self.write(&container.id, name, spec).map_err(|source| {
-                IsolateError::Io { doing: "cannot write the container's name".to_owned(), source }
-            })?,
+            Some(name) => {
+                self.write(&container.id, name, spec).map_err(|source| IsolateError::Io {
+                    doing: "cannot write the container's /etc/hostname and /etc/hosts".to_owned(),
+                    source,
+                })?
+            }
             None => Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname"))),
         };
         let Some(file_system) = &mut spec.file_system else { return Ok(()) };

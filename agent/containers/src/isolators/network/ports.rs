@@ -1,5 +1,5 @@
-//! Isolator `network/ports`: a container that shares the machine's network listens on no ports but those that it asked
-//! for. It is looked at from time to time, and ended if that is wanted.
+//! Isolator `network/ports`: detects host-network containers that listen on unallocated ports, and optionally kills
+//! them.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
@@ -23,7 +23,6 @@ use crate::isolators::{Isolator, descriptors};
 /// How the kernel writes that a socket listens.
 const LISTENS: &str = "0A";
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Ports {
     runtime_dir: PathBuf,
@@ -123,8 +122,7 @@ impl Isolator for Ports {
 
 fn overstepped(ports: &BTreeSet<u16>) -> Limitation {
     let names: Vec<String> = ports.iter().map(ToString::to_string).collect();
-    let message =
-        format!("Container listens on ports that it did not ask for: {}", names.join(", "));
+    let message = format!("Container is listening on unallocated ports: {}", names.join(", "));
     let ranges = ports.iter().map(|port| (u64::from(*port), u64::from(*port))).collect();
     Limitation { resource: LimitedResource::Ports(ranges), message }
 }

@@ -1,4 +1,4 @@
-//! Isolator: POSIX resource limits of `ContainerInfo.rlimit_info`.
+//! Isolator `posix/rlimits`: applies `ContainerInfo.rlimit_info`.
 
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
@@ -49,9 +49,9 @@ fn check_priority(limit: &Limit) -> Result<(), IsolateError> {
     };
     match getrlimit(resource) {
         Ok((_, most)) if limit.hard <= most => Ok(()),
-        Ok((_, most)) => Err(IsolateError::Refused(format!(
-            "{name}: the most that others than root may have is {most}"
-        ))),
+        Ok((_, most)) => {
+            Err(IsolateError::Refused(format!("{name}: the maximum for non-root users is {most}")))
+        }
         Err(error) => {
             Err(IsolateError::Io { doing: format!("cannot read {name}"), source: error.into() })
         }
@@ -65,19 +65,19 @@ fn resolve(info: &v1::RLimitInfo) -> Result<Vec<Limit>, IsolateError> {
 /// Both values or neither: without them the resource is unlimited.
 fn resolve_one(limit: &RLimit) -> Result<Limit, IsolateError> {
     let resource = number(limit.r#type())
-        .ok_or_else(|| IsolateError::Refused("a resource limit has no known type".to_owned()))?;
+        .ok_or_else(|| IsolateError::Refused("unknown rlimit type".to_owned()))?;
     let name = limit.r#type().as_str_name();
     let (soft, hard) = match (limit.soft, limit.hard) {
         (Some(soft), Some(hard)) if soft <= hard => (soft, hard),
         (Some(_), Some(_)) => {
             return Err(IsolateError::Refused(format!(
-                "{name}: the soft limit is above the hard one"
+                "{name}: the soft limit exceeds the hard limit"
             )));
         }
         (None, None) => (libc::RLIM_INFINITY, libc::RLIM_INFINITY),
         _ => {
             return Err(IsolateError::Refused(format!(
-                "{name}: either both a soft and a hard limit or none"
+                "{name}: set both the soft and the hard limit, or neither"
             )));
         }
     };

@@ -1,4 +1,4 @@
-//! Isolator that limits nothing and measures: CPU time and memory, from `/proc`.
+//! Isolators `posix/cpu` and `posix/mem`: report CPU time and memory from `/proc` without limiting them.
 
 use agent_sys::process;
 use protocol::v1;

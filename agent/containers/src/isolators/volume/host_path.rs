@@ -1,5 +1,4 @@
-//! Isolator `volume/host_path`: files and directories of the machine appear in containers that have a file system
-//! of their own.
+//! Isolator `volume/host_path`: bind-mounts host files and directories into containers.
 
 use std::fs;
 use std::io;
@@ -23,7 +22,6 @@ use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct HostPaths;
 
@@ -67,29 +65,29 @@ fn show(
     path: &str,
     spec: &mut Spec,
 ) -> Result<(), IsolateError> {
-    let refuse = |why: &str| Err(IsolateError::Refused(format!("the host path '{path}' {why}")));
+    let refuse = |why: &str| Err(IsolateError::Refused(format!("host path '{path}' {why}")));
     if !Path::new(path).is_absolute() {
         return refuse("is not absolute");
     }
     // By way of what is closed to him its user could come to programs that make him root.
     let source = match as_user(spec.user.as_ref(), || fs::canonicalize(path)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return refuse("lies in a directory that is closed to its user");
+            return refuse("is in a directory that the container's user cannot access");
         }
         Err(_) => return refuse("does not exist"),
         Ok(source) => source,
     };
     if spec.file_system.as_ref().is_some_and(|file_system| file_system.hides(&source)) {
-        return refuse("belongs to the agent");
+        return refuse("is in a private directory of the agent");
     }
-    let failed = |source| IsolateError::Io { doing: format!("cannot look at '{path}'"), source };
+    let failed = |source| IsolateError::Io { doing: format!("cannot inspect '{path}'"), source };
     // By the machine's processes a container would find the files of others, and what they were told. Where all of them are
     // shown it finds its own.
     let mounts = mountinfo::all().map_err(failed)?;
     let found = if spec.has_own_pids { find(&mounts, &source, "proc") } else { Found::Nowhere };
     let sees_hosts = spec.ends_with.as_ref().is_some_and(|above| above.shares_pids);
     if found == Found::Among || found == Found::Inside && sees_hosts {
-        return refuse("shows the machine's processes, which the container does not see");
+        return refuse("would expose host processes to a container with a PID namespace");
     }
     let (sandbox, inside) = (&container.sandbox, &volume.container_path);
     let from = Some(Path::new("/"));
@@ -100,17 +98,19 @@ fn show(
         return place.mount(&source, spec);
     }
     if found == Found::Inside {
-        return refuse("cannot be BIDIRECTIONAL: the machine's processes are in it");
+        return refuse("cannot be BIDIRECTIONAL: it contains the host's /proc");
     }
     if find(&mounts, &source, "devpts") != Found::Nowhere {
-        return refuse("cannot be BIDIRECTIONAL: the machine's terminals are in it");
+        return refuse("cannot be BIDIRECTIONAL: it contains the host's terminals");
     }
     if let Some(other) = volume_in(container, spec.sandbox(), inside) {
-        return refuse(&format!("cannot be BIDIRECTIONAL: the volume '{other}' is to be in it"));
+        return refuse(&format!(
+            "cannot be BIDIRECTIONAL: volume '{other}' would be mounted inside it"
+        ));
     }
     // What covers that in the container would cover it on the machine.
     if spec.file_system.as_ref().is_some_and(|file_system| file_system.hides_in(&source)) {
-        return refuse("cannot be BIDIRECTIONAL: the agent's directories are in it");
+        return refuse("cannot be BIDIRECTIONAL: it contains the agent's directories");
     }
     match is_shared(&mounts, &source) {
         Ok(true) => place.share(&source, spec),
@@ -209,8 +209,8 @@ mod tests {
     #[test]
     fn what_is_the_agents_or_not_there_is_refused() {
         check("/etc", None);
-        check("/no/such", Some("the host path '/no/such' does not exist"));
-        check("/usr/lib", Some("the host path '/usr/lib' belongs to the agent"));
+        check("/no/such", Some("host path '/no/such' does not exist"));
+        check("/usr/lib", Some("host path '/usr/lib' is in a private directory of the agent"));
         check("relative", None);
     }
 
@@ -230,6 +230,6 @@ mod tests {
         let user = Some(Credentials { user: 65534, group: 65534, groups: Vec::new() });
         let mut spec = Spec { user, ..Spec::default() };
         let error = HostPaths.prepare(&container, &mut spec).expect_err("refused").to_string();
-        assert!(error.contains("closed to its user"), "{error}");
+        assert!(error.contains("user cannot access"), "{error}");
     }
 }

@@ -1,5 +1,4 @@
-//! Isolator `volume/image`: the files of an image appear somewhere in a container that has a file system of its own. What
-//! the container changes there goes with it.
+//! Isolator `volume/image`: mounts an image as a volume. Changes are deleted with the container.
 
 use std::path::PathBuf;
 
@@ -15,7 +14,6 @@ use crate::isolators::Isolator;
 use crate::isolators::filesystem::image_changes::changes;
 use crate::isolators::filesystem::linux::MountTarget;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct ImageVolumes {
     layers: PathBuf,

@@ -21,8 +21,7 @@ pub(crate) fn refuse_writes(
         let file = Path::new(uri.output_file());
         let mut above = file.strip_prefix(".").unwrap_or(file).ancestors().skip(1);
         if above.any(|above| above == Path::new(&volume.container_path)) {
-            let why =
-                format!("'{}' cannot be fetched into a volume that is read-only", file.display());
+            let why = format!("cannot fetch '{}' into a read-only volume", file.display());
             return Err(IsolateError::Refused(why));
         }
     }

@@ -1,5 +1,5 @@
-//! Isolator: volumes of type `SANDBOX_PATH`, which tasks of one executor share through its sandbox
-//! (PARENT), or which are directories of a sandbox under a second name (SELF).
+//! Isolator `volume/sandbox_path`: exposes a directory of the parent's sandbox (PARENT) or of the container's own
+//! (SELF).
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -65,7 +65,7 @@ impl SandboxPaths {
             (sandbox_path::Type::Self_, _) => (&*container.sandbox, &container.share.resources[..]),
             (sandbox_path::Type::Parent, Some(above)) => above,
             (sandbox_path::Type::Parent, None) => {
-                return Err(refuse(volume, "is of a parent that the container does not have"));
+                return Err(refuse(volume, "has type PARENT, but the container has no parent"));
             }
             (sandbox_path::Type::Unknown, _) => return Err(refuse(volume, "has no type")),
         };
@@ -84,7 +84,7 @@ impl SandboxPaths {
             && volume.mode() == Mode::Rw
         {
             // A task of root could put links where the agent has its own.
-            return Err(refuse(volume, "is its executor's whole sandbox, which can only be read"));
+            return Err(refuse(volume, "is the executor's whole sandbox and must be read-only"));
         }
         let own = || Source { root: sandbox.to_owned(), path: path.clone(), is_read_only: false };
         Ok(Some(self.in_volume(resources, &path).unwrap_or_else(own)))
@@ -135,10 +135,10 @@ impl Source {
         });
         made.map_err(|source| match source.kind() {
             io::ErrorKind::NotADirectory => {
-                refuse(volume, "has a file, a link or another volume in its path")
+                refuse(volume, "has a file, a symlink or another volume in its path")
             }
             _ => IsolateError::Io {
-                doing: format!("cannot make the volume '{}'", volume.container_path),
+                doing: format!("cannot create volume '{}'", volume.container_path),
                 source,
             },
         })
@@ -182,13 +182,13 @@ fn check_nothing_in(container: &Container, volume: &v1::Volume) -> Result<(), Is
     let own = Path::new(&volume.container_path);
     let is_in_it = |other: &v1::Volume| is_below(Path::new(&other.container_path), own);
     if own.is_relative() && container.volumes().any(is_in_it) {
-        return Err(refuse(volume, "is read-only, and another volume is to be in it"));
+        return Err(refuse(volume, "is read-only, but another volume would be mounted inside it"));
     }
     Ok(())
 }
 
 fn refuse(volume: &v1::Volume, why: &str) -> IsolateError {
-    IsolateError::Refused(format!("the volume '{}' {why}", volume.container_path))
+    IsolateError::Refused(format!("volume '{}' {why}", volume.container_path))
 }
 
 impl Isolator for SandboxPaths {

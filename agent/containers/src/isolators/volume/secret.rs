@@ -20,7 +20,6 @@ pub(crate) fn held_by(volume: &v1::Volume) -> Option<&v1::Secret> {
     volume.source.as_ref()?.secret.as_ref()
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct SecretVolumes {
     runtime_dir: PathBuf,

@@ -1,4 +1,4 @@
-//! One disk for volumes: the agent's own directory there, what it is told apart by, and what is to be deleted.
+//! One volume disk: the agent's directory on it, its identity and its trash.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
@@ -42,7 +42,7 @@ impl Disk {
         let volumes = open(&path).map_err(io::Error::other)?;
         let place = proc_fd_path(&volumes);
         if place.metadata()?.uid() != geteuid().as_raw() {
-            return Err(io::Error::other(format!("{} is not the agent's", path.display())));
+            return Err(io::Error::other(format!("{} is not owned by the agent", path.display())));
         }
         // Made while there is room. For other users volumes may have been open.
         let _ = DirBuilder::new().mode(0o700).create(place.join(TRASH));
@@ -99,7 +99,7 @@ impl Disk {
         let name = name.join(&volume.id);
         self.move_to(&directory, &name).inspect_err(|_| drop(fs::remove_dir(closed)))?;
         let kept = Path::new("volumes").join(name);
-        tracing::warn!(?volume, kept = %kept.display(), "a new volume begins empty: what was in its place is kept");
+        tracing::warn!(?volume, kept = %kept.display(), "directory of a new volume already exists; moved its contents aside");
         Ok(())
     }
 
@@ -174,7 +174,7 @@ fn clear_trash_of(work_dir: &Path, disk: &DiskSource) {
     match look() {
         Ok((volumes, names)) => delete(volumes, names),
         Err(error) => {
-            tracing::warn!(trash = %path.display(), %error, "cannot look for removed volumes");
+            tracing::warn!(trash = %path.display(), %error, "cannot list destroyed volumes");
         }
     }
 }
@@ -184,11 +184,11 @@ fn delete(volumes: OwnedFd, names: Vec<PathBuf>) {
     let work = move || {
         for name in names {
             if let Err(error) = remove(&proc_fd_path(&volumes).join(&name)) {
-                tracing::warn!(name = %name.display(), %error, "cannot delete a removed volume");
+                tracing::warn!(name = %name.display(), %error, "cannot delete destroyed volume");
             }
         }
     };
     if let Err(error) = std::thread::Builder::new().spawn(work) {
-        tracing::warn!(%error, "removed volumes are deleted when the agent starts again");
+        tracing::warn!(%error, "deletion of destroyed volumes is deferred until the agent restarts");
     }
 }

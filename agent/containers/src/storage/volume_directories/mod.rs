@@ -1,8 +1,8 @@
-//! The directories of persistent volumes: made, and taken away when a volume is destroyed, whatever dies meanwhile.
+//! Creates and deletes persistent volume directories, safely across crashes.
 //!
-//! A file beside the checkpoint says what is there, since which directive of the master, and on which disk. Whatever differs
-//! from what there is to be is brought about before any container gets a volume, and again by the next agent. It is never
-//! waited for by the agent itself: a disk may not answer.
+//! A file next to the checkpoint records each volume's generation and disk. The directories are reconciled with the
+//! desired state before a container gets a volume, and after a restart. The event loop never waits for this, because a
+//! disk may be unresponsive.
 
 mod disk;
 #[cfg(test)]
@@ -197,7 +197,7 @@ impl VolumeDirectories {
                 continue;
             }
             if let Err(error) = self.settle(volume, *since, &mut there) {
-                tracing::error!(?volume, %error, "nobody can have a volume");
+                tracing::error!(?volume, %error, "cannot prepare persistent volume");
                 is_done = false;
             }
         }
@@ -261,12 +261,12 @@ impl VolumeDirectories {
         let known = there.get(volume).filter(|known| [0, known.since].contains(&since));
         match known.map(|known| &known.disk) {
             Some(Some(id)) if *id != disk.id => {
-                let why = "its disk is not mounted, or another one in its place";
+                let why = "the volume's disk is not mounted, or a different disk is mounted there";
                 return Err(io::Error::other(why));
             }
             Some(None) if !volume.disk.is_work_dirs() && !directory.exists() => {
                 let directory = volume.directory(&self.work_dir);
-                let why = "is not there: its disk is not mounted, or an older agent had it in the disk's root";
+                let why = "is missing: its disk is not mounted, or an older agent stored the volume in the disk's root";
                 return Err(io::Error::other(format!("{} {why}", directory.display())));
             }
             // The file that knew better was lost to a full disk.
@@ -292,13 +292,13 @@ impl VolumeDirectories {
         let discard = || {
             let disk = self.open(&volume.disk)?;
             if known.disk.as_ref().is_some_and(|id| *id != disk.id) {
-                return Err(io::Error::other("its disk is not mounted"));
+                return Err(io::Error::other("the volume's disk is not mounted"));
             }
             disk.take_away(&disk.place(volume))
         };
         let discarded = discard();
         if let Err(error) = &discarded {
-            tracing::warn!(?volume, %error, "a destroyed volume cannot be deleted yet");
+            tracing::warn!(?volume, %error, "cannot delete destroyed volume yet");
         }
         discarded.is_ok()
     }
@@ -309,10 +309,10 @@ impl VolumeDirectories {
         let text = text.map_err(io::Error::other);
         let written = text.and_then(|text| write_durably(&self.work_dir.join(FILE), &text));
         if let Err(error) = &written {
-            tracing::error!(%error, "cannot write down which volumes there are");
+            tracing::error!(%error, "cannot persist the volume list");
             // The next agent would take those for new that the older file does not know, and empty them.
             if let Err(error) = forget(&self.work_dir) {
-                tracing::error!(%error, "cannot remove what was written down about volumes before");
+                tracing::error!(%error, "cannot remove the previous volume list");
             }
         }
         written.is_ok()
@@ -341,7 +341,7 @@ fn read(work_dir: &Path) -> Option<There> {
         Ok(known) => Some(known.into_iter().collect()),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => {
-            tracing::warn!(%error, "which volumes there are cannot be read: they stay as they are");
+            tracing::warn!(%error, "cannot read the volume list; leaving volumes unchanged");
             None
         }
     }

@@ -1,3 +1,5 @@
+//! Tests of the creation and deletion of volume directories.
+
 use std::os::unix::fs::MetadataExt;
 
 use agent_sys::remove::remove;
@@ -80,7 +82,7 @@ fn a_volume_that_was_made_anew_is_empty_though_the_file_is_lost() {
     if fsetxattr(File::open(&fixture.0).expect("opened"), BEGAN, b"x", XattrFlags::empty()).is_err()
     {
         return agent_sys::testing::skip(
-            "it needs root, and a file system with extended attributes",
+            "requires root, and a file system with extended attributes",
         );
     }
     fixture.check(&[("a", 1), ("b", 2)], &[]);
@@ -115,7 +117,7 @@ fn volumes_are_deleted_on_a_disk_that_is_mounted_among_them() {
     fs::create_dir_all(&roles).expect("made");
     let (kind, flags) = (Some("tmpfs"), nix::mount::MsFlags::empty());
     if nix::mount::mount(kind, &roles, kind, flags, None::<&str>).is_err() {
-        return agent_sys::testing::skip("it needs the right to mount");
+        return agent_sys::testing::skip("requires permission to mount");
     }
     fixture.check(&[("a", 1), ("b", 2)], &[]);
     fixture.check(&[("a", 3)], &[]);

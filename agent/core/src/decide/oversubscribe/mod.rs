@@ -1,4 +1,4 @@
-//! What the agent would lend out changes, or containers have to go for what was lent out.
+//! Handles oversubscription estimates and the preemption of revocable containers.
 
 #[cfg(test)]
 mod tests;
@@ -53,7 +53,7 @@ impl Transition<'_> {
         tracing::warn!(
             executor_id = key.executor_id,
             container_id,
-            "a container with revocable resources has to go"
+            "preempting container with revocable resources"
         );
         let (executor, container_id) = (key.clone(), container_id.to_owned());
         self.record(Event::ContainerPreempted { executor, container_id: container_id.clone() });
@@ -81,8 +81,9 @@ impl Transition<'_> {
         (is_ours && executor.preempted.contains(container_id)).then(|| Termination {
             state: self.gone_state(&key.framework_id),
             reason: Reason::ContainerPreempted,
-            message: "Its revocable resources were taken back: the agent has too much to do"
-                .to_owned(),
+            message:
+                "Container preempted: the agent is overloaded and reclaimed its revocable resources"
+                    .to_owned(),
             limitation: None,
         })
     }

@@ -1,4 +1,4 @@
-//! Tests of what is lent out and taken back.
+//! Tests of oversubscription and preemption.
 
 use std::time::Instant;
 

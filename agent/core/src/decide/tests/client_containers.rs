@@ -1,4 +1,4 @@
-//! Clients who launch containers of their own, in others and beside them.
+//! Simulated clients that launch nested and standalone containers.
 
 use std::collections::BTreeSet;
 

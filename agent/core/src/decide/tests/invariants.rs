@@ -1,4 +1,4 @@
-//! What holds after each step.
+//! Invariants that are checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What the master says to the agent.
+//! Simulated messages from the master.
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use protocol::agents::{self, to_agent};

@@ -1,5 +1,4 @@
-//! Random histories: whatever comes in which order, and whenever the agent dies, the same things
-//! hold.
+//! Property tests: the invariants hold for random input sequences with agent crashes.
 
 mod client_containers;
 mod invariants;

@@ -1,4 +1,4 @@
-//! Tests of how long an update waits for its acknowledgement, and the next one for it.
+//! Tests of status update retries and ordering.
 
 use std::time::{Duration, Instant};
 

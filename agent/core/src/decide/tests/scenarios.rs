@@ -1,4 +1,4 @@
-//! Single histories: what is told of tasks and executors in cases that clients know.
+//! Fixed scenarios for task and executor behaviour that clients rely on.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! An agent without a disk, what runs on its machine, and what was heard of it.
+//! The simulated world: an in-memory agent, its containers and the messages it sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;

@@ -1,5 +1,4 @@
-//! The file system that a container has to itself: the machine's, with mounts that nobody else sees, and
-//! without what belongs to the agent.
+//! Sets up a container's mount namespace: adds its mounts and hides the agent's directories.
 
 mod mount;
 
@@ -28,7 +27,6 @@ use super::streams::ChildStreams;
 /// Where containers find their shared memory.
 pub const SHARED_MEMORY: &str = "/dev/shm";
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FileSystem {
     /// Directories in which the container finds nothing but what is mounted there.
@@ -268,7 +266,9 @@ impl FileSystem {
                 }
                 Ok::<_, io::Error>(taken)
             };
-            take().map(Some).map_err(say(&format!("cannot share {}", path.display())))
+            take()
+                .map(Some)
+                .map_err(say(&format!("cannot enable mount propagation for {}", path.display())))
         };
         self.mounts.iter().filter_map(|mount| take(mount).transpose()).collect()
     }
@@ -288,7 +288,7 @@ impl FileSystem {
         {
             // By a volume it could read what others of its user type.
             let none = make_terminals().and_then(|none| attach(&none, &place));
-            none.map_err(say("cannot hide the machine's terminals"))?;
+            none.map_err(say("cannot hide the host's terminals"))?;
         }
         // Opened before anything is hidden.
         let sources = own.iter().map(|mount| mount.open(spec.user.as_ref(), &mut memory));
@@ -301,19 +301,20 @@ impl FileSystem {
                     close(&hide(directory, &spec.directory)?)?;
                 }
                 let root = root.with_guest(spec.user.as_ref(), &["/dev"]);
-                let root = &root.map_err(say("cannot look at the image's mounts"))?;
+                let root = &root.map_err(say("cannot inspect the image's mounts"))?;
                 let mut own = own.iter().zip(sources);
                 own.try_for_each(|(mount, source)| mount.make_in(root, source))?;
                 if let Some(directory) = &spec.working_directory {
                     // Images name some that they lack.
                     let made = root.make_directory(directory);
-                    made.map_err(say(&format!("cannot make {}", directory.display())))?;
+                    made.map_err(say(&format!("cannot create {}", directory.display())))?;
                 }
                 let to_share = to_share.iter().zip(shared);
                 let found = to_share.map(|(mount, source)| mount.find_in(root, Some(source)));
                 places = found.collect::<Result<_, _>>()?;
                 if self.has_read_only_image {
-                    make_mount_read_only(root, false).map_err(say("cannot close the image"))?;
+                    make_mount_read_only(root, false)
+                        .map_err(say("cannot make the image read-only"))?;
                 }
                 Ok(())
             })?;
@@ -334,7 +335,7 @@ impl FileSystem {
             let is_there = earlier.any(|earlier| mount.target.starts_with(&earlier.target));
             if self.hides(&mount.target) && !is_there {
                 make(&mount.target, source.as_ref())
-                    .map_err(say(&format!("cannot make {}", mount.target.display())))?;
+                    .map_err(say(&format!("cannot create {}", mount.target.display())))?;
             }
             mount.make(source)?;
         }
@@ -352,11 +353,11 @@ impl FileSystem {
 pub(crate) fn share(shared: &[OwnedFd], places: &[OwnedFd]) -> Result<(), String> {
     let mut taken = BTreeSet::new();
     for (source, place) in shared.iter().zip(places) {
-        let found = fstat(place).map_err(say("cannot look at a volume's place"))?;
+        let found = fstat(place).map_err(say("cannot inspect a volume's mount point"))?;
         if !taken.insert((found.st_dev, found.st_ino)) {
-            return Err("two volumes that are BIDIRECTIONAL have the same place".to_owned());
+            return Err("two BIDIRECTIONAL volumes have the same mount point".to_owned());
         }
-        attach(source, place).map_err(say("cannot share a volume with the machine"))?;
+        attach(source, place).map_err(say("cannot propagate a volume's mounts to the host"))?;
     }
     Ok(())
 }
@@ -399,7 +400,7 @@ fn cover(directory: &Path, memory: &OwnedFd, sandbox: &Path) -> io::Result<()> {
 }
 
 fn close(hidden: &OwnedFd) -> Result<(), String> {
-    make_mount_read_only(hidden, false).map_err(say("cannot close what hides a directory"))
+    make_mount_read_only(hidden, false).map_err(say("cannot make a masking mount read-only"))
 }
 
 #[cfg(test)]
@@ -426,6 +427,6 @@ mod tests {
         std::os::unix::fs::symlink("a", root.join("link")).expect("a link");
         open(&root.join("a")).expect("a directory");
         let error = open(&root.join("link")).expect_err("a link");
-        assert!(error.contains("there is a link in it"), "{error}");
+        assert!(error.contains("contains a symlink"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! One mount of a container: its source is opened, its place found, and the one put at the other.
+//! Performs one mount: opens the source, resolves the target and attaches it.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
@@ -40,7 +40,9 @@ impl Mount {
         match &self.source {
             Source::Path(path) if self.is_taken_early() => {
                 let taken = mounts::again(self.reach(path, user)?, true);
-                taken.map(Some).map_err(say(&format!("cannot take {}", path.display())))
+                taken
+                    .map(Some)
+                    .map_err(say(&format!("cannot clone the mount at {}", path.display())))
             }
             Source::Path(path) | Source::Alone(path) | Source::Covered(path) => {
                 self.reach(path, user).map(Some)
@@ -58,12 +60,12 @@ impl Mount {
             Some(Err(error)) => Err(error),
             _ => root.make_directory(&self.target),
         };
-        let place = place.map_err(say(&format!("cannot make {}", self.target.display())))?;
+        let place = place.map_err(say(&format!("cannot create {}", self.target.display())))?;
         let identity =
             |file: BorrowedFd<'_>| Some((mount_of(file).ok()?, fstat(file).ok()?.st_ino));
         if identity(place.as_fd()) == identity(root.as_fd()) {
             return Err(format!(
-                "nothing can be mounted at {}, which leads to '/'",
+                "cannot mount at {}: the path resolves to '/'",
                 self.target.display()
             ));
         }
@@ -95,7 +97,7 @@ impl Mount {
             }
             (Source::Memory(memory), _) => ("memory".to_owned(), mounts::memory("1777", *memory)),
             (Source::HostMemory, Some(source)) => ("shared memory".to_owned(), Ok(source)),
-            (Source::Image(_), Some(source)) => ("an image's files".to_owned(), Ok(source)),
+            (Source::Image(_), Some(source)) => ("an image".to_owned(), Ok(source)),
             (Source::Shared(_), _) | (_, None) => return Ok(()),
         };
         let mount = || {

@@ -1,5 +1,5 @@
-//! Isolator `disk/du`: how much of the disk a container's sandbox and persistent volumes take, looked at
-//! from time to time, and its end when it is more than it asked for, if that is wanted.
+//! Isolator `disk/du`: periodically measures sandboxes and persistent volumes, and optionally kills containers that
+//! exceed their quota.
 
 mod scan;
 #[cfg(test)]
@@ -35,7 +35,6 @@ const EXECUTOR: &str = "../..";
 /// Pause between two looks at a sandbox into which files are being fetched.
 const FETCHING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Disk {
     runtime_dir: PathBuf,
@@ -253,7 +252,7 @@ impl Disk {
         let all: Vec<_> = places.iter().map(|(place, _)| look.at(place)).collect();
         places.into_iter().zip(all).find_map(|((place, quota), counted)| {
             // A volume may not be there yet, and a sandbox not any more.
-            let tell = |error: &_| tracing::debug!(container_id, ?place, %error, "not measured");
+            let tell = |error: &_| tracing::debug!(container_id, ?place, %error, "cannot measure disk usage");
             let measured = look.measure(counted).inspect_err(tell).ok()?;
             if let Some(known) = self.containers().get_mut(container_id) {
                 known.used.insert(place.clone(), measured.bytes);
@@ -354,7 +353,9 @@ pub(crate) fn quotas(resources: &[v1::Resource], work_dir: &Path) -> BTreeMap<Pa
 pub(crate) fn exceeded(quota: u64, measured: &DiskUsage) -> Option<Limitation> {
     let limit_mb = quota / MEBIBYTE;
     let message = if !measured.is_whole {
-        format!("Disk usage cannot be measured against the quota ({limit_mb}MB): too deep")
+        format!(
+            "Disk usage cannot be measured against the quota ({limit_mb}MB): the directory tree is too deep"
+        )
     } else if measured.bytes > quota {
         let used_mb = measured.bytes.div_ceil(MEBIBYTE);
         match limit_mb {

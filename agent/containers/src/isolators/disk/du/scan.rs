@@ -1,4 +1,4 @@
-//! One look at the places of a container: all that counts for each of them.
+//! One disk usage scan of a container's directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,7 +17,6 @@ use crate::isolators::descriptors;
 use crate::isolators::filesystem::image_changes;
 use crate::storage::sandbox;
 
-/// See the module.
 pub(super) struct Scan<'a> {
     disk: &'a Disk,
     container_id: &'a str,

@@ -1,4 +1,4 @@
-//! Looks at real directories, with nothing that runs in them.
+//! Tests of disk usage scans on real directories.
 
 use agent_model::launch::Process;
 use agent_sys::process::ProcessExt;
@@ -177,7 +177,8 @@ fn too_much_is_told_in_numbers() {
     };
     check(10 * MEBIBYTE, true, None);
     check(10 * MEBIBYTE + 1, true, Some("Disk usage (11MB) exceeds quota (10MB)"));
-    let text = "Disk usage cannot be measured against the quota (10MB): too deep";
+    let text =
+        "Disk usage cannot be measured against the quota (10MB): the directory tree is too deep";
     check(0, false, Some(text));
     let tiny = exceeded(1000, &DiskUsage { bytes: 4096, is_whole: true }).expect("too much");
     assert_eq!(tiny.message, "Disk usage (4096B) exceeds quota (1000B)");

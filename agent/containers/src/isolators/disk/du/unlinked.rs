@@ -1,4 +1,4 @@
-//! Files that were deleted and are still open. They take their room, and are in no directory.
+//! Finds deleted files that are still open and therefore still use disk space.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,7 +1,6 @@
-//! Isolator `disk/xfs`: the kernel counts what a container's sandbox and persistent volumes take, and refuses it more than it
-//! asked for, if that is wanted.
+//! Isolator `disk/xfs`: accounts for and optionally limits sandboxes and persistent volumes with XFS project quotas.
 //!
-//! All that live in one container count together, and have what it has: their files are in its sandbox, or beside it.
+//! Nested containers share the quota of their top-level container.
 
 mod projects;
 
@@ -33,7 +32,6 @@ use crate::container::{Container, RunningParent};
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::image_changes;
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Xfs {
     runtime_dir: PathBuf,
@@ -211,8 +209,8 @@ impl Isolator for Xfs {
     fn recover(&self, _known: &BTreeSet<String>) {
         match self.projects.clear(&self.work_dir) {
             Ok(0) => {}
-            Ok(count) => tracing::info!(count, "took away limits of projects that are gone"),
-            Err(error) => tracing::warn!(%error, "cannot take away limits of projects"),
+            Ok(count) => tracing::info!(count, "cleared quotas of unused XFS projects"),
+            Err(error) => tracing::warn!(%error, "cannot clear XFS project quotas"),
         }
     }
 
@@ -269,7 +267,7 @@ impl Isolator for Xfs {
     }
 
     fn update(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
-        let doing = "cannot change the limit of its disk".to_owned();
+        let doing = "cannot update the disk quota".to_owned();
         self.set_share(container_id, share).map_err(|source| IsolateError::Io { doing, source })
     }
 
@@ -302,7 +300,7 @@ impl Isolator for Xfs {
 }
 
 fn failed(what: &Path) -> impl FnOnce(io::Error) -> IsolateError {
-    let doing = format!("cannot have the kernel count what is in {}", what.display());
+    let doing = format!("cannot assign an XFS project to {}", what.display());
     move |source| IsolateError::Io { doing, source }
 }
 

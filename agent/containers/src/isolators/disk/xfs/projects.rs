@@ -1,7 +1,7 @@
-//! Projects of a file system: directories for which the kernel counts all that is in them, and holds it to a limit.
+//! Allocates XFS project ids and sets their quotas.
 //!
-//! Only the kernel keeps which ids are in use: those that files have. So an agent that starts has nothing to find again, and
-//! an id is free once the last of its files is gone, whoever removed it.
+//! The kernel is the only record of which ids are in use, so there is nothing to recover after a restart. An id is free
+//! once its last file is deleted.
 
 use std::fs::File;
 use std::io;
@@ -15,7 +15,6 @@ use agent_sys::{kernel, walk};
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::{Mode, SFlag};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Projects {
     ids: ProjectIds,
@@ -70,7 +69,7 @@ impl Projects {
         };
         let later = last.checked_add(1).map_or(Ok(None), from)?;
         let free = later.map_or_else(|| from(0), |id| Ok(Some(id)))?;
-        let text = || format!("all projects of --xfs-project-range={} are in use", self.ids);
+        let text = || format!("all project ids in --xfs-project-range={} are in use", self.ids);
         free.ok_or_else(|| io::Error::other(text()))
     }
 
@@ -103,7 +102,7 @@ pub(super) fn join(directory: &Path, project: u32) -> io::Result<()> {
         let opened = openat(above, name, flags, Mode::empty()).map_err(io::Error::from);
         let joined = opened.and_then(|file| kernel::set_project(&file, project, is_directory));
         if let Err(error) = joined {
-            tracing::debug!(directory = %directory.display(), ?name, %error, "not counted");
+            tracing::debug!(directory = %directory.display(), ?name, %error, "cannot add file to XFS project");
         }
     })?;
     Ok(())
@@ -127,10 +126,10 @@ pub(super) fn check(directory: &Path, is_enforced: bool) -> Result<(), String> {
     match quotas {
         Ok((true, holds)) if holds || !is_enforced => Ok(()),
         Ok((true, _)) => Err(format!("{place} is mounted with pqnoenforce, not prjquota")),
-        Ok(_) => Err(format!("{place} is not on an XFS that is mounted with prjquota")),
+        Ok(_) => Err(format!("{place} is not on an XFS filesystem mounted with prjquota")),
         Err(error) => Err(format!(
-            "{place} is not on an XFS that is mounted with prjquota, or the kernel has no quotas of XFS, or is older than \
-             Linux 5.14: {error}"
+            "{place} is not on an XFS filesystem mounted with prjquota, or the kernel lacks XFS \
+             quotas or is older than Linux 5.14: {error}"
         )),
     }
 }

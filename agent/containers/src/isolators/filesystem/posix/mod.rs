@@ -1,4 +1,4 @@
-//! Isolator: persistent volumes appear in the sandbox: directories that outlive the task.
+//! Isolator `filesystem/posix`: exposes persistent volumes in the sandbox.
 
 mod remount;
 mod running;
@@ -29,7 +29,6 @@ use crate::storage::sandbox;
 use crate::storage::volume_directories::VolumeDirectories;
 use crate::storage::volume_paths::VolumePath;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct PersistentVolumes {
     work_dir: PathBuf,
@@ -146,7 +145,7 @@ impl Isolator for PersistentVolumes {
     }
 
     fn take_volumes(&self, container_id: &str, host: &RunningParent) -> Result<(), IsolateError> {
-        let doing = "cannot take volumes from an executor".to_owned();
+        let doing = "cannot detach volumes from the executor".to_owned();
         self.take_others(container_id, host).map_err(|source| IsolateError::Io { doing, source })
     }
 

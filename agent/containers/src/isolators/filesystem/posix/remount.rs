@@ -1,4 +1,4 @@
-//! Mounts that come and go in a container that runs. It may have done to its files whatever its user can.
+//! Mounts and unmounts volumes in a running container, whose filesystem contents are untrusted.
 
 use std::fs::File;
 use std::io;
@@ -79,7 +79,10 @@ fn make_place(
         file_system.is_blank(path) && is_own_memory(&opened, machine)?
     };
     if !is_own {
-        return Err(io::Error::other(format!("nothing can be made in {}", above.display())));
+        return Err(io::Error::other(format!(
+            "cannot create a mount point in {}",
+            above.display()
+        )));
     }
     let rest = path.strip_prefix(above).unwrap_or(path);
     let writable = mounts::again(&opened, false)?;
@@ -87,7 +90,7 @@ fn make_place(
     open_below(writable, rest, None, false)?;
     let place = Root::from(opened.try_clone()?).find(&Path::new(".").join(rest), DIRECTORY)?;
     if mount_of(&place)? != mount_of(&opened)? {
-        return Err(io::Error::other("something else was put in its place"));
+        return Err(io::Error::other("the mount point was replaced"));
     }
     Ok(place)
 }
@@ -110,6 +113,6 @@ fn in_mounts(first: Process, work: impl FnOnce(&Root) -> io::Result<()> + Send) 
     };
     std::thread::scope(|scope| {
         let done = std::thread::Builder::new().spawn_scoped(scope, go)?.join();
-        done.map_err(|_| io::Error::other("the thread that goes into a container broke"))?
+        done.map_err(|_| io::Error::other("the thread entering the container panicked"))?
     })
 }

@@ -1,6 +1,5 @@
-//! Volumes that come and go with the tasks of a custom executor, while its container runs.
-//!
-//! Those that it has are in its runtime directory, where each is written down before it appears.
+//! Attaches and detaches volumes of a running custom executor. Each volume is recorded in the runtime directory before
+//! it is attached.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -83,7 +82,7 @@ impl PersistentVolumes {
         let _ = unlinkat(&above, name(&new), UnlinkatFlags::RemoveDir);
         match symlinkat(&new.directory, above, name(&new)) {
             Err(_) if linked(host, &new).is_some() => Ok(()),
-            Err(nix::Error::EEXIST) => Err(refused(&new, "has something else in its place")),
+            Err(nix::Error::EEXIST) => Err(refused(&new, "has a path that is already in use")),
             linked => linked.map_err(|error| failed(error.into())),
         }
     }
@@ -113,18 +112,18 @@ fn refuse(host: &RunningParent, new: &MountedVolume, shown: &Shown) -> Result<()
         other.directory == new.directory && other.is_read_only != new.is_read_only
     };
     if Path::new(&new.inside).is_absolute() {
-        Err(refused(new, "cannot come to an executor that runs: only relative paths can"))
+        Err(refused(new, "cannot be added to a running executor: the path must be relative"))
     } else if new.is_read_only && host.spec.file_system.is_none() {
-        Err(refused(new, "can only be read-only by an agent with the isolator filesystem/linux"))
+        Err(refused(new, "can be mounted read-only only with the isolator filesystem/linux"))
     } else if shown.iter().any(differs) {
-        Err(refused(new, "is the executor's already, with another mode"))
+        Err(refused(new, "is already attached to the executor with a different mode"))
     } else {
         place(&host.spec.directory, &new.inside).map(drop)
     }
 }
 
 fn refused(volume: &MountedVolume, why: &str) -> IsolateError {
-    IsolateError::Refused(format!("the volume '{}' {why}", volume.inside))
+    IsolateError::Refused(format!("volume '{}' {why}", volume.inside))
 }
 
 /// Where it is mounted, in a container that has mounts of its own.

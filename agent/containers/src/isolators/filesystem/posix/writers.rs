@@ -1,4 +1,4 @@
-//! Who writes to which persistent volume. One is given to the user of a container only if nobody else does.
+//! Tracks the writers of each persistent volume. A volume changes owner only if no other container writes to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Isolator `linux/seccomp`: containers can make the system calls that a profile lets them make.
+//! Isolator `linux/seccomp`: filters system calls according to a profile.
 
 mod profile;
 
@@ -17,7 +17,6 @@ use crate::isolators::Isolator;
 /// For containers that name no profile, if the operator names none either.
 const DEFAULT: &[u8] = include_bytes!("default.json");
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Seccomp {
     /// Where the profiles are that containers and operators name.
@@ -29,7 +28,7 @@ impl Seccomp {
     /// Errors say in words what is missing or wrong.
     pub(crate) fn new(flags: &LinuxFlags) -> Result<Self, String> {
         if !fs::exists("/proc/sys/kernel/seccomp").unwrap_or(false) {
-            return Err("the kernel filters no system calls".to_owned());
+            return Err("the kernel does not support seccomp filters".to_owned());
         }
         let directory = flags.seccomp_config_dir.clone();
         let default = match &flags.seccomp_profile_name {
@@ -55,7 +54,7 @@ impl Isolator for Seccomp {
                 Some(name.clone())
             }
             Some(_) => {
-                let why = "either the name of a seccomp profile or 'unconfined'".to_owned();
+                let why = "set either a seccomp profile name or 'unconfined', not both".to_owned();
                 return Err(IsolateError::Refused(why));
             }
         };
@@ -88,11 +87,11 @@ impl Seccomp {
 
 fn read(directory: Option<&Path>, name: &str) -> Result<Profile, String> {
     let Some(directory) = directory else {
-        return Err(format!("no --seccomp-config-dir holds the seccomp profile '{name}'"));
+        return Err(format!("seccomp profile '{name}' requires --seccomp-config-dir"));
     };
     let is_inside = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
     if !is_inside {
-        return Err(format!("the name '{name}' leads out of --seccomp-config-dir"));
+        return Err(format!("profile name '{name}' escapes --seccomp-config-dir"));
     }
     fs::read(directory.join(name))
         .map_err(|error| error.to_string())
@@ -118,7 +117,7 @@ mod tests {
         check("open", None);
         check("broken", Some("cannot use the seccomp profile 'broken'"));
         check("missing", Some("No such file"));
-        check("../open", Some("leads out of"));
+        check("../open", Some("escapes"));
         assert!(read(None, "open").is_err());
     }
 }

@@ -1,7 +1,7 @@
-//! Seccomp profiles in the format that Docker made common, compiled for the kernel.
+//! Compiles Docker-format seccomp profiles to BPF.
 //!
-//! A kernel's filter does one thing with the calls that it names and another with all others. A profile may want more
-//! things done, and becomes several filters, of which the strictest has its way.
+//! A filter has one match action and one default action. A profile with more actions becomes several filters, and the
+//! kernel applies the strictest result.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

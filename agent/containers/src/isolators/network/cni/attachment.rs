@@ -1,5 +1,4 @@
-//! One network interface of a container: made and taken away by plugins, programs of others that are told what to do
-//! by their environment and standard input.
+//! Adds and deletes one network interface of a container by invoking CNI plugins.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -101,7 +100,7 @@ impl Attachment {
         self.mappers().remove(site)?;
         if let Err(error) = conntrack::forget(going, &self.addresses()) {
             let container_id = site.container_id;
-            tracing::warn!(container_id, %error, "datagrams may go on to where they went before");
+            tracing::warn!(container_id, %error, "cannot flush conntrack entries; UDP traffic may still go to the previous container");
         }
         Ok(())
     }
@@ -117,8 +116,9 @@ impl Attachment {
     pub(super) fn add(&mut self, site: Site<'_>) -> Result<(), String> {
         for plugin in self.network.plugins.clone() {
             let said = self.call("ADD", &plugin, site)?;
-            self.result = serde_json::from_slice(&said)
-                .map_err(|error| format!("the plugin {} says no JSON: {error}", plugin["type"]))?;
+            self.result = serde_json::from_slice(&said).map_err(|error| {
+                format!("CNI plugin {} returned invalid JSON: {error}", plugin["type"])
+            })?;
         }
         Ok(())
     }
@@ -141,7 +141,7 @@ impl Attachment {
         let name = plugin["type"].as_str().unwrap_or_default();
         let known = site.plugins.iter().map(|directory| directory.join(name));
         let Some(program) = known.into_iter().find(|program| program.exists()) else {
-            return Err(format!("no --network-cni-plugins-dir holds the plugin '{name}'"));
+            return Err(format!("cannot find CNI plugin '{name}' in --network-cni-plugins-dir"));
         };
         let path = std::env::join_paths(site.plugins).map_err(|error| error.to_string())?;
         let mut command_line = Command::new(program);
@@ -157,9 +157,8 @@ impl Attachment {
         // One that outlives its agent still has this open, and so keeps the next agent from disturbing it.
         let lock = site.lock.try_clone().map_err(|error| error.to_string())?;
         command_line.stderr(lock);
-        run(command_line, self.told(plugin).to_string().as_bytes()).map_err(|why| {
-            format!("the plugin '{name}' of the network '{}' {why}", self.network.name)
-        })
+        run(command_line, self.told(plugin).to_string().as_bytes())
+            .map_err(|why| format!("CNI plugin '{name}' of network '{}' {why}", self.network.name))
     }
 
     /// What one plugin gets to read.
@@ -186,7 +185,7 @@ impl Attachment {
 
 /// Runs a plugin to its end. It reads and writes files: at a pipe it, or what it leaves running, could keep us waiting.
 fn run(mut command: Command, told: &[u8]) -> Result<Vec<u8>, String> {
-    let in_words = |error: io::Error| format!("cannot be run: {error}");
+    let in_words = |error: io::Error| format!("cannot be started: {error}");
     let mut start = || {
         let file = || memfd_create("plugin", MemfdFlags::CLOEXEC).map(File::from);
         let (stdin, stdout) = (file()?, file()?);
@@ -202,7 +201,7 @@ fn run(mut command: Command, told: &[u8]) -> Result<Vec<u8>, String> {
         if started.elapsed() > PLUGIN_LIMIT {
             let _ = child.kill();
             let _ = child.wait();
-            return Err(format!("took more than {} s", PLUGIN_LIMIT.as_secs()));
+            return Err(format!("timed out after {} s", PLUGIN_LIMIT.as_secs()));
         }
         std::thread::sleep(PAUSE);
     };
@@ -212,7 +211,7 @@ fn run(mut command: Command, told: &[u8]) -> Result<Vec<u8>, String> {
         return Ok(said);
     }
     let why: Value = serde_json::from_slice(&said).unwrap_or_default();
-    Err(format!("failed: {}", why["msg"].as_str().unwrap_or("it does not say why")))
+    Err(format!("failed: {}", why["msg"].as_str().unwrap_or("no error message")))
 }
 
 #[cfg(test)]
@@ -264,8 +263,8 @@ mod tests {
     #[test]
     fn why_a_plugin_fails_is_told() {
         let error = add(r#"echo '{"msg":"no more addresses"}'; exit 1"#).expect_err("failed");
-        assert_eq!(error, "the plugin 'test' of the network 'n' failed: no more addresses");
-        assert!(add("exit 1").expect_err("failed").contains("does not say why"));
-        assert!(add("echo x").expect_err("no JSON").contains("says no JSON"));
+        assert_eq!(error, "CNI plugin 'test' of network 'n' failed: no more addresses");
+        assert!(add("exit 1").expect_err("failed").contains("no error message"));
+        assert!(add("echo x").expect_err("no JSON").contains("invalid JSON"));
     }
 }

@@ -1,4 +1,4 @@
-//! Networks as operators describe them: files of the Container Network Interface, one for each network.
+//! Loads CNI network configuration files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ impl Network {
                 Err(error) => broken = format!(" ({}: {error})", path.display()),
             }
         }
-        Err(format!("there is no network '{name}' in {}{broken}", directory.display()))
+        Err(format!("cannot find network '{name}' in {}{broken}", directory.display()))
     }
 
     /// What the files of a directory describe, in the order of their names.
@@ -69,9 +69,9 @@ impl Network {
                 .all(|it| it.is_null() || it.is_object())
         };
         if !network.plugins.iter().all(has_type) {
-            Err("a plugin has no type".to_owned())
+            Err("a plugin has no 'type'".to_owned())
         } else if !network.plugins.iter().all(has_room) {
-            Err("the args of a plugin are no object".to_owned())
+            Err("a plugin's 'args' must be an object".to_owned())
         } else {
             Ok(network)
         }
@@ -104,11 +104,11 @@ mod tests {
     fn networks_are_made_by_one_plugin_or_several() {
         check(r#"{"name":"a","type":"bridge"}"#, Ok(1));
         check(r#"{"name":"a","plugins":[{"type":"bridge"},{"type":"portmap"}]}"#, Ok(2));
-        check(r#"{"name":"a"}"#, Err("no type"));
-        check(r#"{"name":"a","type":"../sh"}"#, Err("no type"));
+        check(r#"{"name":"a"}"#, Err("no 'type'"));
+        check(r#"{"name":"a","type":"../sh"}"#, Err("no 'type'"));
         check(r#"{"type":"bridge"}"#, Err("name"));
-        check(r#"{"name":"a","type":"bridge","args":[]}"#, Err("no object"));
-        check(r#"{"name":"a","type":"bridge","args":{"cni":1}}"#, Err("no object"));
+        check(r#"{"name":"a","type":"bridge","args":[]}"#, Err("must be an object"));
+        check(r#"{"name":"a","type":"bridge","args":{"cni":1}}"#, Err("must be an object"));
         check("7", Err("invalid type"));
     }
 

@@ -1,5 +1,5 @@
-//! The kernel remembers where it has sent the first datagram between two ports, and sends all later ones there, whatever has
-//! become of the rule (conntrack). A client that keeps its socket would never reach the next task that has a port.
+//! Flushes UDP conntrack entries when a port mapping changes. Otherwise a client that reuses its socket would never
+//! reach the port's next task.
 
 use std::io;
 use std::net::IpAddr;

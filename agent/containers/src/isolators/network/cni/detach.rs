@@ -1,4 +1,4 @@
-//! A container leaves its networks, also those that it has only begun to join.
+//! Detaches a container from its networks, including partially joined ones.
 
 use std::fs;
 use std::sync::PoisonError;
@@ -32,7 +32,7 @@ impl Networks {
 
     pub(super) fn undo_or_warn(&self, id: &str) {
         if let Err(error) = self.undo(id) {
-            tracing::warn!(container_id = id, error, "cannot leave networks");
+            tracing::warn!(container_id = id, error, "cannot detach container from its networks");
         }
     }
 
@@ -75,7 +75,7 @@ impl Networks {
         let left: Vec<_> = joined.iter().map(|attachment| attachment.remove(site)).collect();
         if is_kept {
             umount2(&namespace, MntFlags::MNT_DETACH)
-                .map_err(|error| format!("cannot let the network namespace go: {error}"))?;
+                .map_err(|error| format!("cannot release the network namespace: {error}"))?;
         }
         // An address that its plugin does not take back now it will not take back later.
         fs::remove_dir_all(&place).map_err(|error| error.to_string())?;

@@ -1,7 +1,7 @@
-//! Ports of the machine that lead into containers: who may map which, and who has.
+//! Validates host port mappings and tracks their owners.
 //!
-//! A port is the resource of an outermost container with all that live in it. That of an executor goes with its task, and may
-//! come back with another one; its mapping has to follow. Of two mappings of a port the older one would get all that comes.
+//! Ports belong to a top-level container. An executor gains and loses ports with its tasks, and its mappings must
+//! follow, because the older of two mappings would receive all traffic.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -27,7 +27,6 @@ fn is_among(ranges: &Ranges, (number, _): &Port) -> bool {
     ranges.iter().any(|(begin, end)| (*begin..=*end).contains(&u64::from(*number)))
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct HostPorts(watch::Sender<Books>);
 
@@ -72,16 +71,14 @@ impl Books {
     fn take(&mut self, id: &str, port: Port) -> Result<(), String> {
         let (number, protocol) = &port;
         if !self.allowed.get(outermost(id)).is_some_and(|allowed| is_among(allowed, &port)) {
-            return Err(format!("the port {number} is not among the container's resources"));
+            return Err(format!("port {number} is not among the container's resources"));
         }
         if !["tcp", "udp", "sctp"].contains(&protocol.as_str()) {
-            return Err(format!(
-                "the port {number} cannot be mapped for the protocol '{protocol}'"
-            ));
+            return Err(format!("cannot map port {number}: unsupported protocol '{protocol}'"));
         }
         match self.mapped.get(&port) {
-            Some(holder) if holder == id => Err(format!("the port {number} is mapped twice")),
-            Some(other) => Err(format!("the port {number} still leads to the container {other}")),
+            Some(holder) if holder == id => Err(format!("port {number} is mapped twice")),
+            Some(other) => Err(format!("port {number} is still mapped to container {other}")),
             None => {
                 self.note(id, [port]);
                 Ok(())
@@ -245,7 +242,7 @@ mod tests {
         let take = || ports.take("b.c", (number, protocol.to_owned()));
         assert_eq!(take(), expected.map_err(str::to_owned));
         if expected.is_ok() {
-            assert_eq!(take(), Err(format!("the port {number} is mapped twice")));
+            assert_eq!(take(), Err(format!("port {number} is mapped twice")));
         }
     }
 
@@ -253,9 +250,9 @@ mod tests {
     fn a_port_leads_to_one_container_that_has_it() {
         check(2, "tcp", Ok(()));
         check(1, "udp", Ok(()));
-        check(1, "tcp", Err("the port 1 still leads to the container a"));
-        check(3, "tcp", Err("the port 3 is not among the container's resources"));
-        check(2, "ip", Err("the port 2 cannot be mapped for the protocol 'ip'"));
+        check(1, "tcp", Err("port 1 is still mapped to container a"));
+        check(3, "tcp", Err("port 3 is not among the container's resources"));
+        check(2, "ip", Err("cannot map port 2: unsupported protocol 'ip'"));
     }
 
     /// The ports 1 and 2 lead to `a`, as an agent finds that has just started.

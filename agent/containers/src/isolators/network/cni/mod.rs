@@ -1,8 +1,8 @@
-//! Isolator `network/cni`: containers join the networks that they name, with addresses of their own.
+//! Isolator `network/cni`: attaches containers to named CNI networks.
 //!
-//! What is needed to leave them again is in `<work_dir>/networks/<container>`, so that it survives the agent and the
-//! machine: `ns` stands for the network namespace, `<interface>.json` is an [`Attachment`], and `hosts` and
-//! `resolv.conf` are the container's. `lock` is held while plugins run.
+//! The state needed to detach them survives reboots in `<work_dir>/networks/<container>`: `ns` is the network
+//! namespace, `<interface>.json` an attachment, and `hosts` and `resolv.conf` are the container's. `lock` is held while
+//! plugins run.
 
 mod attachment;
 mod config;
@@ -48,7 +48,6 @@ const NONE: &str = "none";
 /// The interface that every namespace has.
 const LOOPBACK: &str = "lo";
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Networks {
     directory: PathBuf,
@@ -68,7 +67,7 @@ impl Networks {
     pub(crate) fn new(flags: &NetworkFlags, work_dir: &Path) -> Result<Self, String> {
         namespaces::check("net")?;
         let Some(config_dir) = flags.network_cni_config_dir.clone() else {
-            return Err("it needs --network-cni-config-dir".to_owned());
+            return Err("requires --network-cni-config-dir".to_owned());
         };
         let plugins = std::env::split_paths(&flags.network_cni_plugins_dir).collect();
         Ok(Self {
@@ -121,7 +120,7 @@ impl Networks {
         // An agent that was killed has begun it. What it has done cannot be done again.
         self.undo_or_warn(id);
         if self.place(id).exists() {
-            return Err("plugins have yet to undo what they did before".to_owned());
+            return Err("CNI cleanup of a previous attachment is still pending".to_owned());
         }
         let joined = self.attach_all(id, wanted, name);
         // An executor may live on, with tasks that have networks of their own.
@@ -138,7 +137,7 @@ impl Networks {
         let namespace = place.join("ns");
         fs::create_dir_all(&place)
             .and_then(|()| namespaces::keep(&namespace, "net", CloneFlags::CLONE_NEWNET))
-            .map_err(|error| format!("cannot make a network namespace: {error}"))?;
+            .map_err(|error| format!("cannot create a network namespace: {error}"))?;
         let lock = lock(&place)?;
         let site = self.site(id, &namespace, &lock);
         let loopback = json!({ "type": "loopback" });
@@ -153,10 +152,10 @@ impl Networks {
                 found => found?,
             };
             if !named.insert(info.name()) {
-                return Err(format!("the network '{}' is named twice", info.name()));
+                return Err(format!("network '{}' is listed twice", info.name()));
             }
             if !info.port_mappings.is_empty() && !network.maps_ports() {
-                return Err(format!("the network '{}' passes no ports on", info.name()));
+                return Err(format!("network '{}' does not support port mappings", info.name()));
             }
             info.port_mappings.iter().try_for_each(|it| self.ports.take(id, port_of(it)))?;
             let joined = attach(site, &place, &format!("eth{number}"), network, info)?;
@@ -198,7 +197,11 @@ impl Isolator for Networks {
         tokio::task::spawn_blocking(move || {
             for id in unknown {
                 if let Err(error) = this.leave(&id) {
-                    tracing::warn!(container_id = id, error, "cannot leave the networks of nobody");
+                    tracing::warn!(
+                        container_id = id,
+                        error,
+                        "cannot detach orphaned container from its networks"
+                    );
                 }
             }
             for id in half {
@@ -287,7 +290,7 @@ impl Isolator for Networks {
         let joined = attachments(&place).into_iter().map(|attachment| attachment.interface);
         let joined: Vec<_> = joined.filter(|interface| interface != LOOPBACK).collect();
         if let Err(error) = traffic::measure(&place.join("ns"), &joined, statistics) {
-            tracing::debug!(container_id, %error, "cannot count what a container receives and sends");
+            tracing::debug!(container_id, %error, "cannot read container network statistics");
         }
     }
 
@@ -358,7 +361,7 @@ fn lock(place: &Path) -> Result<File, String> {
             return Err(cannot(error.into()));
         }
         if started.elapsed() > PLUGIN_LIMIT {
-            tracing::warn!(place = %place.display(), "a plugin of an agent before still runs");
+            tracing::warn!(place = %place.display(), "a CNI plugin started by a previous agent process is still running");
             break;
         }
         std::thread::sleep(PAUSE);

@@ -1,4 +1,4 @@
-//! Has the mappings of a container follow its ports, as these leave an executor with its tasks and come back.
+//! Updates a container's port mappings when its port resources change.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -26,7 +26,11 @@ impl Networks {
                 let (this, container_id) = (this.clone(), id.clone());
                 let remapped = tokio::task::spawn_blocking(move || this.remap(&container_id));
                 if let Err(error) = remapped.await.unwrap_or_else(|error| Err(error.to_string())) {
-                    tracing::warn!(container_id = id, error, "cannot change a container's ports");
+                    tracing::warn!(
+                        container_id = id,
+                        error,
+                        "cannot update container port mappings"
+                    );
                     tokio::time::sleep(PAUSE).await;
                 }
             }

@@ -1,4 +1,4 @@
-//! What the interfaces of a container have received and sent, as the kernel counts it in the container's network.
+//! Reads the traffic counters of a container's network interfaces.
 
 use std::fs;
 use std::io;
