@@ -168,7 +168,7 @@ const ABSENT: [(&str, &str); 7] = [
 
 impl IsolatorKind {
     const CGROUPS: [Self; 3] = [Self::Cpu, Self::Memory, Self::Pids];
-    const ALL: [Self; 20] = [
+    pub const ALL: [Self; 20] = [
         Self::Cpu,
         Self::Memory,
         Self::Pids,
@@ -186,7 +186,6 @@ impl IsolatorKind {
         Self::OwnPids,
         Self::Devices,
         Self::Gpus,
-        // what they may do decides which calls are refused them
         Self::Capabilities,
         Self::Seccomp,
         Self::NoNewPrivileges,
@@ -225,7 +224,7 @@ impl fmt::Display for IsolatorKind {
 }
 
 impl IsolationFlags {
-    /// The isolators that are to be tried, in the order in which they act.
+    /// Returns the optional isolators to enable.
     pub fn wanted(&self) -> Vec<IsolatorKind> {
         let named = IsolatorKind::ALL.into_iter().filter(|kind| self.is_named(*kind));
         // Looking at disks takes time, and who has other process ids than the machine's is confused: either is done for

@@ -102,7 +102,7 @@ impl Files {
             match self.begin_anew(events) {
                 Ok(()) => return Ok(()),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot compact the checkpoint; continuing with the current file")
+                    tracing::warn!(%error, "cannot compact the checkpoint; continuing with the current file");
                 }
             }
         }

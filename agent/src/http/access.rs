@@ -22,7 +22,8 @@ use super::Api;
 use super::reply::{self, Reply};
 use crate::runtime::event_loop::AgentData;
 
-const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, and launching them as the executor's user";
+const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, \
+                              and launching them as the executor's user";
 
 /// What an agent knows of who somebody is and what he may do.
 #[derive(Debug, Default)]

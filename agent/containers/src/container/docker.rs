@@ -59,7 +59,7 @@ fn memory(text: &str) -> Result<(PathBuf, Tmpfs), &'static str> {
     for option in options.split(',') {
         match option.strip_prefix("size=") {
             Some(size) => {
-                memory.size_bytes = Some(bytes(size).ok_or("requires a size such as 64m")?)
+                memory.size_bytes = Some(bytes(size).ok_or("requires a size such as 64m")?);
             }
             None if ["exec", "noexec"].contains(&option) => {
                 memory.has_no_programs = option != "exec";

@@ -44,7 +44,75 @@ use super::volume::secret::SecretVolumes;
 use crate::storage::agent_directories::AgentDirectories;
 use crate::storage::volume_directories::VolumeDirectories;
 
-/// Something that was asked for cannot be had here.
+/// Every isolator, in the order in which its hooks run. External isolators follow these.
+const ISOLATORS: &[Entry] = &[
+    Entry::Always(|it| Box::new(ResourceLimits::new(it.limit))),
+    Entry::Always(|_| Box::new(Hostname)),
+    Entry::Always(|_| Box::new(ProcessUsage::new())),
+    Entry::IfNeeded(|it| {
+        let rotations = it.config.logs.rotations();
+        rotations.are_any().then(|| Box::new(LogRotation(rotations)) as _)
+    }),
+    // First of the cgroup isolators, so that the container's cgroup exists even if a later one fails.
+    Entry::IfNeeded(|it| {
+        Some(Box::new(Trees::new(Arc::clone(it.cgroups?), it.uses_linux_launcher)))
+    }),
+    Entry::Optional { kind: IsolatorKind::Cpu, requires: None },
+    Entry::Optional { kind: IsolatorKind::Memory, requires: None },
+    Entry::Optional { kind: IsolatorKind::Pids, requires: None },
+    Entry::Optional { kind: IsolatorKind::Cpuset, requires: None },
+    Entry::Optional { kind: IsolatorKind::Blkio, requires: None },
+    Entry::Optional { kind: IsolatorKind::Hugetlb, requires: None },
+    Entry::Optional { kind: IsolatorKind::PerfEvent, requires: None },
+    Entry::Optional { kind: IsolatorKind::Disk, requires: None },
+    Entry::Optional { kind: IsolatorKind::Xfs, requires: None },
+    Entry::Optional { kind: IsolatorKind::FileSystem, requires: None },
+    Entry::Optional { kind: IsolatorKind::Strict, requires: Some(IsolatorKind::FileSystem) },
+    Entry::Optional { kind: IsolatorKind::OwnIpc, requires: Some(IsolatorKind::FileSystem) },
+    Entry::Optional { kind: IsolatorKind::Network, requires: Some(IsolatorKind::FileSystem) },
+    Entry::Optional { kind: IsolatorKind::Ports, requires: None },
+    Entry::Optional { kind: IsolatorKind::OwnPids, requires: None },
+    Entry::Optional { kind: IsolatorKind::Devices, requires: None },
+    Entry::Optional { kind: IsolatorKind::Gpus, requires: Some(IsolatorKind::Devices) },
+    Entry::Optional { kind: IsolatorKind::Capabilities, requires: None },
+    // A container's capabilities determine which system calls its profile allows.
+    Entry::Optional { kind: IsolatorKind::Seccomp, requires: None },
+    Entry::Optional { kind: IsolatorKind::NoNewPrivileges, requires: None },
+    Entry::IfNeeded(|it| inherited_limits(it.config, it.cgroups?, &it.enabled)),
+    // The rest depend on whether `filesystem/linux` gave the container a mount namespace.
+    Entry::Always(|it| Box::new(EtcFiles { runtime_dir: it.config.runtime_dir() })),
+    Entry::Always(|it| Box::new(PersistentVolumes::new(it.config, Arc::clone(&it.volumes)))),
+    Entry::Always(|it| Box::new(SandboxPaths::new(&it.config.work_dir))),
+    Entry::Always(|_| Box::new(HostPaths)),
+    Entry::Always(|it| Box::new(SecretVolumes::new(it.config.runtime_dir()))),
+    Entry::Always(|it| Box::new(ImageVolumes::new(it.config))),
+    Entry::IfNeeded(|it| Some(Box::new(ImageChanges::new(it.config)?))),
+];
+
+/// One row of [`ISOLATORS`].
+enum Entry {
+    Always(fn(&BuildContext<'_>) -> Box<dyn Isolator>),
+    /// Enabled by other flags or by the state of the host.
+    IfNeeded(fn(&BuildContext<'_>) -> Option<Box<dyn Isolator>>),
+    /// Selected by `--isolation`. The isolator that it requires is in an earlier row.
+    Optional {
+        kind: IsolatorKind,
+        requires: Option<IsolatorKind>,
+    },
+}
+
+/// The inputs of the isolators' constructors.
+struct BuildContext<'a> {
+    config: &'a Config,
+    cgroups: Option<&'a Arc<Cgroups>>,
+    uses_linux_launcher: bool,
+    limit: Option<Limit>,
+    volumes: Arc<VolumeDirectories>,
+    /// The optional isolators of earlier rows that are enabled.
+    enabled: Vec<IsolatorKind>,
+}
+
+/// An isolation feature that the flags request is unavailable on this host.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {what} on this host: {why}")]
 pub struct IsolationError {
@@ -66,56 +134,55 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// Makes what the flags ask for. What is missing is an error if it was named, and a warning if it
-    /// was not. Containers get `limit` unless they ask for another.
+    /// Builds the isolators that the flags select. An unavailable isolator is an error if `--isolation` names it, and a
+    /// warning otherwise. `limit` is the default open file limit of containers.
     pub fn choose(
         config: &Config,
         cgroups: &Result<Arc<Cgroups>, String>,
         limit: Option<Limit>,
         volumes: Arc<VolumeDirectories>,
     ) -> Result<Self, IsolationError> {
-        let mut isolators: Vec<Box<dyn Isolator>> = vec![
-            Box::new(ResourceLimits::new(limit)),
-            Box::new(Hostname),
-            Box::new(ProcessUsage::new()),
-        ];
-        let rotations = config.logs.rotations();
-        if rotations.are_any() {
-            isolators.push(Box::new(LogRotation(rotations)));
-        }
-        let keeps_together = keeps_together(config, cgroups)?;
-        // First of those with cgroups: its own outlives the others' mistakes.
-        if let Ok(cgroups) = cgroups {
-            isolators.push(Box::new(Trees::new(Arc::clone(cgroups), keeps_together)));
-        }
+        let uses_linux_launcher = uses_linux_launcher(config, cgroups)?;
         let hidden = AgentDirectories::of(config)
             .map_err(|why| IsolationError { what: "--resources".to_owned(), why })?;
-        let mut optional = Vec::new();
-        for kind in config.isolation.wanted() {
-            match make(kind, config, cgroups, &optional, &hidden) {
-                Ok(isolator) => {
-                    isolators.push(isolator);
-                    optional.push(kind);
+        let mut context = BuildContext {
+            config,
+            cgroups: cgroups.as_ref().ok(),
+            uses_linux_launcher,
+            limit,
+            volumes,
+            enabled: Vec::new(),
+        };
+        let wanted = config.isolation.wanted();
+        let mut isolators = Vec::new();
+        for entry in ISOLATORS {
+            match *entry {
+                Entry::Always(build) => isolators.push(build(&context)),
+                Entry::IfNeeded(build) => isolators.extend(build(&context)),
+                Entry::Optional { kind, .. } if !wanted.contains(&kind) => {}
+                Entry::Optional { kind, requires } => {
+                    let built = match requires.filter(|it| !context.enabled.contains(it)) {
+                        Some(missing) => Err(format!("requires the isolator {missing}")),
+                        None => build_optional(kind, config, cgroups, &hidden),
+                    };
+                    match built {
+                        Ok(isolator) => {
+                            isolators.push(isolator);
+                            context.enabled.push(kind);
+                        }
+                        Err(why) if config.isolation.is_named(kind) => {
+                            return Err(IsolationError {
+                                what: format!("--isolation={kind}"),
+                                why,
+                            });
+                        }
+                        Err(why) => warn(&kind, &why),
+                    }
                 }
-                Err(why) if config.isolation.is_named(kind) => {
-                    return Err(IsolationError { what: format!("--isolation={kind}"), why });
-                }
-                Err(why) => warn(&kind, &why),
             }
         }
-        isolators.extend(cgroups.as_ref().ok().and_then(|it| former(config, it, &optional)));
-        if optional.contains(&IsolatorKind::FileSystem) {
-            volumes.close();
-        }
-        // They need to know whether containers have file systems of their own.
-        isolators.push(Box::new(EtcFiles { runtime_dir: config.runtime_dir() }));
-        isolators.push(Box::new(PersistentVolumes::new(config, volumes)));
-        isolators.push(Box::new(SandboxPaths::new(&config.work_dir)));
-        isolators.push(Box::new(HostPaths));
-        isolators.push(Box::new(SecretVolumes::new(config.runtime_dir())));
-        isolators.push(Box::new(ImageVolumes::new(config)));
-        if let Some(changes) = ImageChanges::new(config) {
-            isolators.push(Box::new(changes));
+        if context.enabled.contains(&IsolatorKind::FileSystem) {
+            context.volumes.close();
         }
         for path in config.isolation.programs() {
             let what = || format!("--isolation={}", path.display());
@@ -125,7 +192,7 @@ impl Isolation {
         }
         let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
         tracing::info!(isolators = names.join(","), "isolators enabled");
-        Ok(Self { isolators, optional, hidden })
+        Ok(Self { isolators, optional: context.enabled, hidden })
     }
 
     pub(crate) fn has(&self, kind: IsolatorKind) -> bool {
@@ -148,8 +215,8 @@ fn warn(what: &dyn Display, why: &str) {
     tracing::warn!("{what} is disabled: {why}");
 }
 
-/// Whether the kernel is to keep a container's processes together.
-fn keeps_together(
+/// Returns whether a cgroup tracks each container's processes.
+fn uses_linux_launcher(
     config: &Config,
     cgroups: &Result<Arc<Cgroups>, String>,
 ) -> Result<bool, IsolationError> {
@@ -169,8 +236,8 @@ fn keeps_together(
     }
 }
 
-/// What sees to the limits of isolators that are not among these, if an earlier agent may have left any.
-fn former(
+/// Returns the isolator for limits that a previous agent run set with isolators that are now disabled.
+fn inherited_limits(
     config: &Config,
     cgroups: &Arc<Cgroups>,
     chosen: &[IsolatorKind],
@@ -187,28 +254,12 @@ fn former(
     (cpu.is_some() || memory.is_some()).then(|| Box::new(InheritedLimits { cpu, memory }) as _)
 }
 
-/// The isolator that one builds on.
-fn needs(kind: IsolatorKind) -> Option<IsolatorKind> {
-    match kind {
-        IsolatorKind::Strict | IsolatorKind::OwnIpc | IsolatorKind::Network => {
-            Some(IsolatorKind::FileSystem)
-        }
-        IsolatorKind::Gpus => Some(IsolatorKind::Devices),
-        _ => None,
-    }
-}
-
-/// Makes one isolator beside those that there are already.
-fn make(
+fn build_optional(
     kind: IsolatorKind,
     config: &Config,
     cgroups: &Result<Arc<Cgroups>, String>,
-    others: &[IsolatorKind],
     hidden: &AgentDirectories,
 ) -> Result<Box<dyn Isolator>, String> {
-    if let Some(needed) = needs(kind).filter(|needed| !others.contains(needed)) {
-        return Err(format!("requires the isolator {needed}"));
-    }
     let flags = &config.isolation;
     let cgroups = cgroups.clone();
     Ok(match kind {
@@ -259,4 +310,22 @@ fn make(
         }
         IsolatorKind::Blkio => Box::new(Blkio::new(cgroups?)?),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_optional_isolator_is_listed_once_and_after_its_dependency() {
+        let mut seen = Vec::new();
+        for entry in ISOLATORS {
+            if let Entry::Optional { kind, requires } = *entry {
+                assert!(!seen.contains(&kind), "{kind} is listed twice");
+                assert!(requires.is_none_or(|it| seen.contains(&it)), "{kind} is too early");
+                seen.push(kind);
+            }
+        }
+        assert_eq!(seen.len(), IsolatorKind::ALL.len());
+    }
 }
