@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use journal::{Config, Journal, Machine, OpenError};
-use protocol::rpc::Way;
+use protocol::rpc::ConnectOptions;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -25,10 +25,12 @@ pub async fn open_journal(
     let threads =
         Threads::start().map_err(|source| OpenError::Io { path: config.dir.clone(), source })?;
     let dir = config.dir.clone();
-    let journal =
-        threads.host(Journal::open(config, machine, Arc::new(Grpc(Way::default())))).await?;
+    let journal = threads
+        .host(Journal::open(config, machine, Arc::new(Grpc(ConnectOptions::default()))))
+        .await?;
     let (place, _) = watch::channel(Place::Open(Box::new(journal.clone())));
-    let service = QuorumService { address, dir, place, way: Way::default(), may_join: false };
+    let service =
+        QuorumService { address, dir, place, way: ConnectOptions::default(), may_join: false };
     tokio::spawn(async move {
         serve(listener, None, Services::new(service)).await;
         drop(threads);

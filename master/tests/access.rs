@@ -163,7 +163,7 @@ async fn agents_prove_who_they_are() {
         let (address, hello) = (address.clone(), hello(has));
         let credential = who.map(|who| credential(who).1);
         async move {
-            let way = rpc::Way { credential, tls: None };
+            let way = rpc::ConnectOptions { credential, tls: None };
             Agent::try_connect_by(&way, &address, hello).await.2
         }
     };
@@ -190,14 +190,14 @@ async fn only_masters_take_part_in_a_quorum() {
     let flag = format!("--credential={}", file.path().display());
     let cluster = Cluster::start_with(3, &[&flag]).await;
     let address = cluster.leader().await;
-    let identify = |way: rpc::Way| {
+    let identify = |way: rpc::ConnectOptions| {
         let address = address.clone();
         async move {
             let channel = rpc::channel(&address, &way).expect("an address");
             rpc::quorum_client(channel).identify(IdentifyRequest {}).await.map_err(|it| it.code())
         }
     };
-    let stranger = identify(rpc::Way::default()).await;
+    let stranger = identify(rpc::ConnectOptions::default()).await;
     assert_eq!(stranger.expect_err("refused"), tonic::Code::Unauthenticated);
-    identify(rpc::Way { credential: Some(own), tls: None }).await.expect("known");
+    identify(rpc::ConnectOptions { credential: Some(own), tls: None }).await.expect("known");
 }

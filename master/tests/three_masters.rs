@@ -200,7 +200,9 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
     let lost = cluster.masters.iter().map(|it| it.address.clone()).find(|it| *it != leader);
     let lost = lost.expect("a follower");
     let quorum = |leader: &str| {
-        rpc::quorum_client(rpc::channel(leader, &rpc::Way::default()).expect("an address"))
+        rpc::quorum_client(
+            rpc::channel(leader, &rpc::ConnectOptions::default()).expect("an address"),
+        )
     };
     let status = quorum(&leader).show(ShowRequest {}).await.expect("an answer").into_inner();
     let node_id = status.members.iter().find(|it| it.address == lost).expect("a member").node_id;

@@ -1,4 +1,4 @@
-//! Writes the JSON form of every message: `JsonMessage`, and the serde traits on top of it.
+//! Generates the `JsonMessage` and serde implementations of every message.
 
 use crate::schema::{Field, Kind, Message, Schema, Shape};
 use std::fmt::Write;

@@ -1,15 +1,14 @@
-//! Compiles our .proto files with protox, so that no protoc needs to be installed, and writes
-//! beside prost's types what prost has no answer for: the v1 JSON, and tables of what protobuf
-//! input must hold.
+//! Compiles the .proto files with protox (no protoc needed), and generates the v1 JSON mapping,
+//! protobuf validation tables and message visitors.
 
 #![expect(clippy::print_stdout, reason = "cargo reads what a build script prints")]
 
 mod json;
 mod names;
-mod resources;
 mod schema;
 mod subjects;
 mod tables;
+mod visitors;
 
 use std::path::PathBuf;
 
@@ -35,7 +34,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let schema = schema::read(&descriptors);
     std::fs::write(out.join("json.rs"), json::generate(&schema))?;
-    std::fs::write(out.join("resources.rs"), resources::generate(&schema))?;
+    std::fs::write(out.join("resources.rs"), visitors::resources(&schema))?;
+    std::fs::write(out.join("redact.rs"), visitors::redaction(&schema))?;
     std::fs::write(out.join("subjects.rs"), subjects::generate(&schema))?;
     std::fs::write(out.join("tables.rs"), tables::generate(&schema))?;
 
@@ -51,7 +51,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".mesolith.agents.ToAgent.message.framework_info_changed")
         .include_file("mod.rs");
     tonic_prost_build::configure()
-        .codec_path("crate::codec::Lean")
+        .codec_path("crate::codec::SmallBufferCodec")
         .compile_fds_with_config(descriptors, config)?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The Rust names that prost-build gives to what a .proto file declares.
+//! Maps .proto names to the Rust names that prost-build generates.
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 

@@ -1,4 +1,4 @@
-//! The v1 messages, reduced to what the generators need to know of them.
+//! The simplified v1 schema that the code generators read.
 
 use crate::names;
 use prost_types::field_descriptor_proto::{Label, Type};

@@ -1,4 +1,4 @@
-//! Lists all v1 messages for the property tests, which try each of them.
+//! Generates the list of all v1 messages for the property tests.
 
 use crate::schema::Schema;
 

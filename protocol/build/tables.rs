@@ -1,5 +1,4 @@
-//! Writes, for every message, a table of what to check in its protobuf form: which fields are
-//! required, and which hold enums or further messages.
+//! Generates protobuf validation tables: required fields, enums and nested messages.
 
 use crate::schema::{Kind, Message, Schema, Shape};
 use std::fmt::Write;

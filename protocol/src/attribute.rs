@@ -1,4 +1,4 @@
-//! Attributes of an agent as its flag writes them: `rack:abc;level:10;keys:[1000-1500]`.
+//! Parses `--attributes`, such as `rack:abc;level:10;keys:[1000-1500]`.
 
 use crate::v1::Attribute;
 use crate::v1::value::Type;
@@ -11,7 +11,7 @@ pub enum AttributeError {
     #[error("attribute '{0}' is not of the form name:value")]
     Form(String),
     /// A value cannot be read.
-    #[error("attribute '{name}' has no value that can be read")]
+    #[error("attribute '{name}' has an invalid value")]
     Value {
         /// Name of the attribute.
         name: String,
@@ -19,7 +19,7 @@ pub enum AttributeError {
         source: ValueError,
     },
     /// An attribute is a number, ranges or text.
-    #[error("attribute '{0}' is a set, which attributes cannot be")]
+    #[error("attribute '{0}' must not be a set")]
     Set(String),
 }
 
@@ -74,8 +74,8 @@ mod tests {
         for (text, expected) in [
             ("rack", "attribute 'rack' is not of the form name:value"),
             (":abc", "attribute ':abc' is not of the form name:value"),
-            ("a:1;rack:", "attribute 'rack' has no value that can be read"),
-            ("s:{a,b}", "attribute 's' is a set, which attributes cannot be"),
+            ("a:1;rack:", "attribute 'rack' has an invalid value"),
+            ("s:{a,b}", "attribute 's' must not be a set"),
         ] {
             assert_eq!(parse(text).unwrap_err().to_string(), expected);
         }

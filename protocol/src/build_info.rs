@@ -1,6 +1,5 @@
-//! What this build says of itself: whoever builds a release may say more, in the environment of the
-//! compiler; else the binary says which commit it is of. Nothing else is asked of the machine, so that
-//! the same source and environment make the same program.
+//! Build metadata for `/version`. It comes only from the compiler's environment and the commit, so
+//! builds are reproducible.
 
 use std::sync::OnceLock;
 

@@ -1,4 +1,4 @@
-//! How messages of our own RPC are put on the wire: as tonic does it, with less room kept for each connection.
+//! A gRPC protobuf codec with small per-connection buffers.
 
 use std::marker::PhantomData;
 
@@ -6,7 +6,10 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// What a connection keeps for messages each way. Larger ones get more; most agents say little, and there are many.
+#[expect(deprecated, reason = "keeps the released path")]
+pub use crate::compat::Lean;
+
+/// Initial buffer size per direction. Most agent messages are small, and connections are many.
 const BUFFER_BYTES: usize = 512;
 
 /// Up to so many bytes of messages go out together, which is tonic's own default.
@@ -14,15 +17,15 @@ const TOGETHER_BYTES: usize = 32 << 10;
 
 /// Protobuf, as the generated clients and servers ask for it.
 #[derive(Debug)]
-pub struct Lean<T, U>(PhantomData<(T, U)>);
+pub struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
 
-impl<T, U> Default for Lean<T, U> {
+impl<T, U> Default for SmallBufferCodec<T, U> {
     fn default() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<T, U> Codec for Lean<T, U>
+impl<T, U> Codec for SmallBufferCodec<T, U>
 where
     T: Message + Send + 'static,
     U: Message + Default + Send + 'static,

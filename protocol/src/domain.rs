@@ -1,4 +1,4 @@
-//! Where a master or agent is, as `--domain` says it: a v1 `DomainInfo` in JSON.
+//! Parses `--domain`: a fault domain as a v1 `DomainInfo` in JSON.
 
 use crate::json;
 use crate::v1::DomainInfo;
@@ -7,10 +7,10 @@ use crate::v1::DomainInfo;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DomainError {
     /// It is no `DomainInfo`.
-    #[error("the domain is not readable: {0}")]
+    #[error("cannot parse the domain: {0}")]
     Json(String),
     /// Region or zone are missing.
-    #[error("the domain has to name a region and a zone")]
+    #[error("the domain requires a region and a zone")]
     Incomplete,
 }
 
@@ -42,8 +42,8 @@ mod tests {
     fn a_domain_has_a_region_and_a_zone() {
         check(r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}"#, "");
         check(r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":""}}}"#, "a zone");
-        check(r#"{"fault_domain":{"region":{"name":"eu"}}}"#, "not readable");
+        check(r#"{"fault_domain":{"region":{"name":"eu"}}}"#, "cannot parse");
         check("{}", "a region and a zone");
-        check("eu", "not readable");
+        check("eu", "cannot parse");
     }
 }

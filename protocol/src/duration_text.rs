@@ -1,4 +1,4 @@
-//! Durations as Mesos writes them: a number and a unit, such as `5secs`, `1.5mins` or `1weeks`.
+//! Parses and formats Mesos durations, such as `5secs`, `1.5mins` or `1weeks`.
 
 use std::time::Duration;
 
@@ -33,8 +33,9 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         .ok_or_else(|| refuse("has no unit (ns, us, ms, secs, mins, hrs, days, weeks)"))?;
     let (number, unit) = text.split_at(split);
     let length = UNITS.iter().find(|(name, _)| *name == unit);
-    let (_, length_ns) = length
-        .ok_or_else(|| refuse("has none of the units ns, us, ms, secs, mins, hrs, days, weeks"))?;
+    let (_, length_ns) = length.ok_or_else(|| {
+        refuse("has an unknown unit (expected ns, us, ms, secs, mins, hrs, days or weeks)")
+    })?;
     let number: f64 = number.trim().parse().map_err(|_| refuse("does not begin with a number"))?;
     let nanoseconds = number * *length_ns as f64;
     if !(0.0..9.2e18).contains(&nanoseconds) {

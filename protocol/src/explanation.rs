@@ -1,5 +1,4 @@
-//! What a master answers to the question why a framework is offered what it is: ours, as Mesos has
-//! nothing like it (gaps 31).
+//! Response types of `/explain`, which reports why a framework does or does not receive offers.
 
 use serde::{Deserialize, Serialize};
 

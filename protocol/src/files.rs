@@ -1,5 +1,5 @@
-//! What both daemons' `/files` and `LIST_FILES` and `READ_FILE` show of a file: itself, the parts that are asked for, and
-//! the directory that it is in (semantics 268, 285). Which files these are is up to the daemon.
+//! File listing and reading for `/files`, `LIST_FILES` and `READ_FILE`. Each daemon decides which
+//! files it exposes.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -31,13 +31,13 @@ pub enum FileError {
     #[error("{0}")]
     Forbidden(String),
     /// It is not there, or not to be shown.
-    #[error("there is no such file")]
+    #[error("no such file")]
     NotFound,
     /// A directory has nothing to read.
     #[error("Cannot read a directory.")]
     Directory,
     /// The disk says no.
-    #[error("the file cannot be read: {0}")]
+    #[error("cannot read the file: {0}")]
     Io(io::Error),
 }
 
@@ -132,7 +132,10 @@ pub fn open(path: &Path) -> Result<(File, u64), FileError> {
         return Err(FileError::Directory);
     }
     if !metadata.is_file() {
-        return Err(FileError::Io(io::Error::new(io::ErrorKind::InvalidInput, "not a plain file")));
+        return Err(FileError::Io(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "not a regular file",
+        )));
     }
     // Who owns it may have put a fifo there by now, or have the kernel ask him first (F_SETLEASE).
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
@@ -189,7 +192,7 @@ impl Wanted {
             None | Some("-1") => Ok(None),
             Some(text) => {
                 let number = text.parse().map(Some);
-                number.map_err(|_| format!("Failed to parse {name}: '{text}' is no number"))
+                number.map_err(|_| format!("Failed to parse {name}: '{text}' is not a number"))
             }
         };
         Ok(Self {

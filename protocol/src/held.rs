@@ -1,4 +1,4 @@
-//! Agents that a limit on giving up holds back, as the master tells operators and the command line reads.
+//! Response types for agents whose removal is deferred by a removal limit.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Ids: made from text, shown as text, and checked.
+//! Conversion and validation of ids.
 
 use crate::v1;
 use std::fmt;
@@ -19,7 +19,7 @@ pub enum IdError {
     #[error("an id must not be longer than {0} bytes")]
     TooLong(usize),
     /// It means a directory that is not its own.
-    #[error("'{0}' is not an id")]
+    #[error("'{0}' is not a valid id")]
     Directory(String),
     /// It holds a character that an id cannot have.
     #[error("'{}' contains invalid characters", .0.escape_debug())]

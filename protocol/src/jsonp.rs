@@ -1,4 +1,4 @@
-//! JSON for pages of other sites: an answer as a call of a function that the page has (surface 29).
+//! JSONP responses, with validation of the callback name.
 
 /// Query parameter that names the function.
 pub const PARAMETER: &str = "jsonp";

@@ -1,8 +1,7 @@
-//! The Mesos v1 messages as JSON and protobuf, RecordIO, and our own agent and master RPC.
+//! The Mesos v1 messages as JSON and protobuf, RecordIO, and the internal agent and quorum RPC.
 //!
-//! Everything here is mechanical: no decision about a cluster is taken in this crate. It does no
-//! I/O either, save what TLS needs (its files, and the first bytes of a connection), files that are shown, and those that
-//! say who may do what.
+//! This crate makes no cluster decisions. Its only I/O is for TLS, credentials, ACLs and `/files`.
+//! Code that only the daemons need is in `protocol/server`.
 
 pub mod access;
 pub mod codec;
@@ -13,6 +12,7 @@ pub mod pb;
 pub mod recordio;
 pub mod rpc;
 
+pub mod address;
 pub mod attribute;
 pub mod build_info;
 pub mod domain;
@@ -21,11 +21,14 @@ pub mod explanation;
 pub mod files;
 pub mod held;
 pub mod id;
+pub mod redact;
+pub mod reloadable;
 pub mod resource;
 pub mod role;
 pub mod tls;
 pub mod value_text;
 
+mod compat;
 mod report;
 mod task_state;
 
@@ -56,5 +59,5 @@ pub use generated::mesolith::quorum;
 /// agents and masters to agree.
 pub const API_VERSION: &str = "1.11.0";
 
-/// What `GET_LOGGING_LEVEL` says: how verbose logging is above what everybody sees, which nobody can change here.
+/// The verbosity that `GET_LOGGING_LEVEL` reports by default.
 pub const LOGGING_LEVEL: u32 = 0;

@@ -1,4 +1,4 @@
-//! The media types of v1 bodies, and how a client and a server settle on one.
+//! Media types and content negotiation for v1 bodies.
 
 use crate::json::{self, JsonError, JsonMessage};
 use crate::pb::{self, Checked, ProtobufError};

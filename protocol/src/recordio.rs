@@ -1,5 +1,4 @@
-//! RecordIO (semantics 39): the length of a record in decimal, a newline, the record, and at once
-//! the next one.
+//! RecordIO framing: a decimal length, a newline, then the record.
 
 use bytes::{Buf, Bytes, BytesMut};
 

@@ -1,6 +1,6 @@
-//! Where in a message the reader stands: the path to a value that does not fit, and the required
-//! fields that were not there.
+//! Decoder context: the path to an invalid value, missing required fields and the memory budget.
 
+use std::any::type_name;
 use std::fmt::{Display, Write};
 
 /// Missing fields that are named; there may be as many as the input has objects.
@@ -8,6 +8,9 @@ const MAX_MISSING: usize = 32;
 /// Memory that the messages of one input may take, in bytes: so much whatever its size, and no more than this. A few bytes
 /// can stand for a message of kilobytes.
 const MEMORY: (usize, usize) = (32 << 20, 512 << 20);
+/// Scheduler calls get a larger budget: an ACCEPT may hold 10,000 operations, and even a minimal
+/// operation decodes to several kilobytes.
+const SCHEDULER_CALL_FACTOR: usize = 8;
 
 /// Paths are gathered from the inside out, so that reading without errors costs nothing.
 #[derive(Debug, Default)]
@@ -21,8 +24,11 @@ pub struct Report {
 }
 
 impl Report {
-    /// For a reader of an input of this many bytes that somebody has sent, whose messages may take so many times its size.
-    pub(crate) fn of_input(bytes: usize, times: usize) -> Self {
+    /// Creates the context for decoding `bytes` of untrusted input as `M`, with a memory budget of
+    /// `times` the input size.
+    pub(crate) fn of_input<M>(bytes: usize, times: usize) -> Self {
+        let is_scheduler_call = type_name::<M>() == type_name::<crate::v1::scheduler::Call>();
+        let times = if is_scheduler_call { times * SCHEDULER_CALL_FACTOR } else { times };
         let (least, most) = MEMORY;
         let left = least.saturating_add(bytes.saturating_mul(times)).min(most);
         Self { left: Some(left), ..Self::default() }

@@ -1,4 +1,4 @@
-//! Role names (semantics 135, 136).
+//! Validates role names.
 
 /// The role of resources that are reserved for nobody.
 pub const DEFAULT: &str = "*";

@@ -1,9 +1,7 @@
-//! What both ends of our own RPC must agree on: its version, its limits, and how a connection is
-//! made.
+//! Version, limits and connection setup of the internal gRPC services.
 //!
-//! The services themselves are in [`crate::agents`] (agent to leader) and [`crate::quorum`] (master
-//! to master). Make clients and servers here, so that no side keeps tonic's own limits, which are
-//! too small for a large agent.
+//! The services are [`crate::agents`] (agent to leader) and [`crate::quorum`] (master to master).
+//! Create clients and servers here: tonic's default size limits are too small for a large agent.
 
 use crate::access::Credential;
 use crate::agents::agents_client::AgentsClient;
@@ -11,12 +9,16 @@ use crate::agents::agents_server::{Agents, AgentsServer};
 use crate::quorum::quorum_client::QuorumClient;
 use crate::quorum::quorum_server::{Quorum, QuorumServer};
 use crate::tls::{Tls, Trust};
+use hyper_util::rt::TokioIo;
 use std::time::Duration;
-use tonic::metadata::{Ascii, MetadataValue};
+
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status, transport};
+
+#[expect(deprecated, reason = "keeps the released paths")]
+pub use crate::compat::{Signature, Way};
 
 /// Version of the agent RPC. It rises when a side may no longer ignore what the other sends.
 pub const VERSION: u32 = 1;
@@ -42,60 +44,75 @@ pub struct AddressError {
     source: tonic::transport::Error,
 }
 
-/// How others are reached.
+/// TLS and authentication settings for outgoing connections.
 #[derive(Clone, Debug, Default)]
-pub struct Way {
-    /// With what TLS, if any.
+pub struct ConnectOptions {
+    /// TLS configuration; `None` for plaintext.
     pub tls: Option<Tls>,
-    /// As whom, if they want to know.
+    /// Credential sent with every call.
     pub credential: Option<Credential>,
 }
 
-/// A connection over which each call says who makes it.
-pub type Channel = InterceptedService<transport::Channel, Signature>;
+/// A connection that authenticates every call.
+pub type Channel = InterceptedService<transport::Channel, AuthInterceptor>;
 
-/// Says who makes a call.
+/// Adds the `authorization` header to a call.
 #[derive(Clone, Debug)]
-pub struct Signature(Option<MetadataValue<Ascii>>);
+pub struct AuthInterceptor(Option<Credential>);
 
-impl Signature {
-    /// That of a credential, if there is one.
+impl AuthInterceptor {
+    /// Creates an interceptor that sends `credential`, if any.
     pub fn of(credential: Option<&Credential>) -> Self {
-        // Base64 has no letters that a header could not hold
-        Self(credential.and_then(|credential| credential.header().parse().ok()))
+        Self(credential.cloned())
     }
 }
 
-impl Interceptor for Signature {
+impl Interceptor for AuthInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(header) = &self.0 {
-            request.metadata_mut().insert("authorization", header.clone());
+        // Base64 is always a valid header value.
+        if let Some(Ok(header)) = self.0.as_ref().map(|credential| credential.header().parse()) {
+            request.metadata_mut().insert("authorization", header);
         }
         Ok(request)
     }
 }
 
-/// Where to connect to: with TLS, if somebody is trusted.
+/// Creates an endpoint for `address`, with TLS if `trust` is given.
 pub fn endpoint(address: &str, trust: Option<&Trust>) -> Result<Endpoint, AddressError> {
     let endpoint = match trust {
         None => Endpoint::from_shared(format!("http://{address}")),
         Some(trust) => Endpoint::from_shared(format!("https://{address}"))
-            .and_then(|endpoint| endpoint.tls_config(trust.channels.clone())),
+            .and_then(|endpoint| trust.configure(endpoint, host(address))),
     };
     endpoint.map_err(|source| AddressError { address: address.to_owned(), source })
 }
 
-/// A connection to `address` (`host:port`) that is made when it is first used, and made anew when
-/// it is lost. To be called on a tokio runtime.
-pub fn channel(address: &str, way: &Way) -> Result<Channel, AddressError> {
-    let channel = endpoint(address, way.tls.as_ref().map(|tls| &tls.trust))?
+fn host(address: &str) -> &str {
+    crate::address::split(address).map_or(address, |(host, _)| host)
+}
+
+/// Creates a lazy, reconnecting channel to `address` (`host:port`). Each connection attempt uses
+/// the most recently loaded certificates. Must be called on a tokio runtime.
+pub fn channel(address: &str, options: &ConnectOptions) -> Result<Channel, AddressError> {
+    let endpoint = endpoint(address, None)?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_INTERVAL)
         .keep_alive_while_idle(true)
-        .tcp_nodelay(true)
-        .connect_lazy();
-    Ok(InterceptedService::new(channel, Signature::of(way.credential.as_ref())))
+        .tcp_nodelay(true);
+    let channel = match options.tls.clone() {
+        None => endpoint.connect_lazy(),
+        Some(tls) => {
+            let address = address.to_owned();
+            let connector = tower::service_fn(move |_: http::Uri| {
+                let (trust, address) = (tls.trust(), address.clone());
+                async move { trust.connect_http2(&address, host(&address)).await.map(TokioIo::new) }
+            });
+            // The timeout also covers the TLS handshake.
+            endpoint.connect_timeout(2 * CONNECT_TIMEOUT).connect_with_connector_lazy(connector)
+        }
+    };
+    Ok(InterceptedService::new(channel, AuthInterceptor::of(options.credential.as_ref())))
 }
 
 /// The agent's side of a session.

@@ -1,4 +1,4 @@
-//! What the states of a task mean.
+//! Classification of task states.
 
 use crate::v1::TaskState;
 

@@ -1,4 +1,4 @@
-//! Values as operators write them in flags: `8`, `[1-10,20-30]`, `{a,b}`, or plain text.
+//! Parses flag values: `8`, `[1-10,20-30]`, `{a,b}`, or plain text.
 
 use crate::v1::Value;
 use crate::v1::value::{Range, Ranges, Scalar, Set, Text, Type};

@@ -1,5 +1,4 @@
-//! Exchanges recorded from real Mesos (`golden/README.md`): our types read them, and write the
-//! same.
+//! Round-trips messages recorded from Apache Mesos (see `golden/README.md`).
 
 use protocol::json::{self, JsonMessage};
 use protocol::media::{ContentType, DecodeError, RECORDIO};

@@ -1,4 +1,4 @@
-//! TLS on real sockets: who is let in, and who is believed.
+//! Tests TLS handshakes, certificate verification and reloading over loopback.
 
 use std::path::{Path, PathBuf};
 
@@ -60,7 +60,7 @@ async fn say_securely(address: &str, trust: &Trust) -> Option<u8> {
 }
 
 #[tokio::test]
-async fn who_speaks_tls_is_served_and_others_if_that_is_wanted() {
+async fn plaintext_is_accepted_only_with_downgrade() {
     let dir = tempfile::tempdir().expect("a directory");
     let (certificate, key) = certificate(dir.path(), "127.0.0.1");
     let trust = Trust::load(Some(&certificate), None).expect("trusted");
@@ -73,7 +73,7 @@ async fn who_speaks_tls_is_served_and_others_if_that_is_wanted() {
 }
 
 #[tokio::test]
-async fn who_is_signed_by_others_or_named_otherwise_is_not_believed() {
+async fn unknown_issuers_and_wrong_names_are_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let (ours, key) = certificate(dir.path(), "127.0.0.1");
     let (theirs, their_key) = certificate(dir.path(), "elsewhere.example");
@@ -89,7 +89,7 @@ async fn who_is_signed_by_others_or_named_otherwise_is_not_believed() {
 }
 
 #[tokio::test]
-async fn who_shows_no_certificate_can_be_turned_away() {
+async fn client_certificates_can_be_required() {
     let dir = tempfile::tempdir().expect("a directory");
     let (ours, key) = certificate(dir.path(), "127.0.0.1");
     let (theirs, their_key) = certificate(dir.path(), "elsewhere.example");
@@ -110,9 +110,9 @@ async fn who_shows_no_certificate_can_be_turned_away() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_not_promised() {
+fn tls_requires_a_certificate() {
     let nameless = |flags: TlsFlags| Tls::load(&flags).expect_err("no certificate").to_string();
-    let words = "TLS needs a certificate and its key: --ssl-cert-file and --ssl-key-file";
+    let words = "TLS requires --ssl-cert-file and --ssl-key-file";
     assert_eq!(nameless(TlsFlags { ssl_require_client_cert: true, ..TlsFlags::default() }), words);
     assert_eq!(nameless(TlsFlags { ssl_enabled: Some(true), ..TlsFlags::default() }), words);
     let missing = flags(Path::new("missing"), Path::new("missing"), false);
@@ -121,7 +121,7 @@ fn what_cannot_be_kept_is_not_promised() {
 }
 
 #[test]
-fn files_of_no_use_are_named() {
+fn errors_name_the_invalid_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let (certificate, key) = certificate(dir.path(), "127.0.0.1");
     let (_, other_key) = self::certificate(dir.path(), "elsewhere.example");
@@ -136,4 +136,64 @@ fn files_of_no_use_are_named() {
     let unfit = "cannot use the certificate in DIR/127.0.0.1.pem";
     check(&flags(&certificate, &other_key, false), unfit);
     assert!(Tls::load(&TlsFlags::default()).expect("nothing to read").is_none());
+}
+
+/// Writes a self-signed CA certificate, as `openssl req -x509` does, and returns flags that use it.
+fn self_signed_ca(dir: &Path, names: &[&str], expiry_year: i32) -> TlsFlags {
+    let names: Vec<_> = names.iter().map(ToString::to_string).collect();
+    let mut params = rcgen::CertificateParams::new(names).expect("names");
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_after = rcgen::date_time_ymd(expiry_year, 2, 3);
+    let pair = rcgen::KeyPair::generate().expect("a key");
+    let (certificate, key) = (dir.join("ca.pem"), dir.join("ca.key"));
+    std::fs::write(&certificate, params.self_signed(&pair).expect("signed").pem())
+        .expect("written");
+    std::fs::write(&key, pair.serialize_pem()).expect("written");
+    TlsFlags { ssl_require_client_cert: true, ..flags(&certificate, &key, false) }
+}
+
+fn load(flags: &TlsFlags) -> Tls {
+    Tls::load(flags).expect("loaded").expect("enabled")
+}
+
+#[tokio::test]
+async fn a_trusted_ca_certificate_is_a_valid_leaf_if_name_and_dates_match() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (name, year, expected) in
+        [("127.0.0.1", 2999, Some(b'x')), ("other", 2999, None), ("127.0.0.1", 2001, None)]
+    {
+        let tls = load(&self_signed_ca(dir.path(), &[name], year));
+        assert_eq!(
+            say_securely(&serve(tls.clone()).await, &tls.trust()).await,
+            expected,
+            "{name} {year}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_reload_replaces_the_certificate_and_the_ca_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let issue = || {
+        let flags = self_signed_ca(dir.path(), &["127.0.0.1"], 2999);
+        load(&TlsFlags { ssl_ca_file: None, ssl_ca_dir: Some(dir.path().to_owned()), ..flags })
+    };
+    let (tls, next) = (issue(), issue());
+    let (address, old_trust) = (serve(tls.clone()).await, tls.trust());
+    assert_eq!(say_securely(&address, &next.trust()).await, None);
+    tls.replace(&next);
+    assert_eq!(say_securely(&address, &next.trust()).await, Some(b'x'));
+    assert_eq!(say_securely(&address, &old_trust).await, None);
+}
+
+#[test]
+fn certificate_defects_are_explained() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let warning = |names: &[&str], year| {
+        let info = load(&self_signed_ca(dir.path(), names, year)).certificate().expect("parsed");
+        info.warning(std::time::SystemTime::now()).unwrap_or_default()
+    };
+    assert_eq!(warning(&["host"], 2999), "");
+    assert!(warning(&["host"], 2001).contains("expired at 2001-02-03T00:00:00Z"));
+    assert!(warning(&[], 2999).contains("no subjectAltName"));
 }

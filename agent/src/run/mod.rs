@@ -37,7 +37,7 @@ use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::{directory_id, kernel, open_files};
 use nix::sys::stat::{Mode, umask};
 use protocol::access::{Credential, CredentialsError};
-use protocol::rpc::Way;
+use protocol::rpc::ConnectOptions;
 use protocol::tls::{Tls, TlsError};
 use protocol::v1;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -182,7 +182,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
     let goodbyes = unregister_on(goodbyes, inputs.clone());
     let session = Session::new(
         inputs,
-        (config.master.0.clone(), Way { tls: tls.clone(), credential }),
+        (config.master.0.clone(), ConnectOptions { tls: tls.clone(), credential }),
         config.registration_backoff_factor,
     );
     let ended = tokio::select! {

@@ -8,7 +8,7 @@ use agent_core::decide::Input;
 use agent_core::outlet::Outlet;
 use futures::channel::oneshot;
 use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
-use protocol::rpc::{self, Way};
+use protocol::rpc::{self, ConnectOptions};
 use rand::RngExt;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -51,7 +51,7 @@ enum End {
 pub(crate) struct Session {
     inputs: mpsc::Sender<Input>,
     configured: Vec<String>,
-    way: Way,
+    way: ConnectOptions,
     /// Masters in the order in which they are to be tried.
     candidates: VecDeque<String>,
     backoff: Backoff,
@@ -89,7 +89,7 @@ impl Session {
     /// rounds.
     pub(crate) fn new(
         inputs: mpsc::Sender<Input>,
-        (masters, way): (Vec<String>, Way),
+        (masters, way): (Vec<String>, ConnectOptions),
         backoff_max: Duration,
     ) -> Self {
         Self {

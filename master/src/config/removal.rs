@@ -107,7 +107,7 @@ mod tests {
             ("0/1mins", "not a count"),
             ("10001/1mins", "not a count"),
             ("-1/1mins", "not a count"),
-            ("1/soon", "has none of the units"),
+            ("1/soon", "has an unknown unit"),
             ("1/10", "has no unit"),
             ("1/1us", "at least 1ms"),
         ] {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use journal::{FORMAT, Identity, Journal, Member, MemberStatus, OpenError};
 use protocol::quorum::{self, IdentifyRequest, QuorumStatus, ShowRequest};
-use protocol::rpc::{self, Way};
+use protocol::rpc::{self, ConnectOptions};
 use tokio::sync::watch;
 
 use crate::config::{Config, QuorumError};
@@ -96,7 +96,7 @@ pub(crate) struct Taken {
 
 /// Finds the place of the master with this identity, waiting as long as it takes.
 pub(crate) async fn take_place(
-    (config, way): (&Config, &Way),
+    (config, way): (&Config, &ConnectOptions),
     identity: &mut Identity,
     place: &mut watch::Receiver<Place>,
 ) -> Result<Taken, FormError> {
@@ -125,7 +125,7 @@ async fn accept_invitation(
 
 /// Asks the founders until it is clear what this master is among them.
 pub(crate) async fn found(
-    (config, way): (&Config, &Way),
+    (config, way): (&Config, &ConnectOptions),
     identity: &mut Identity,
 ) -> Result<Taken, FormError> {
     let founders = config.founders()?;
@@ -169,7 +169,7 @@ impl Answer {
 
 /// The errors say why there is no answer.
 async fn ask(
-    (address, way): (&str, &Way),
+    (address, way): (&str, &ConnectOptions),
     own: &str,
     identity: &Identity,
 ) -> Result<Answer, String> {
@@ -262,7 +262,7 @@ pub(crate) fn check_address(
 /// Makes sure that the quorum that an open journal belongs to is formed. Done again by a founder
 /// that died halfway; a journal that holds something needs nothing.
 pub(crate) async fn form(
-    (config, way): (&Config, &Way),
+    (config, way): (&Config, &ConnectOptions),
     journal: &Journal,
     taken: Taken,
 ) -> Result<(), FormError> {

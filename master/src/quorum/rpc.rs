@@ -13,7 +13,7 @@ use protocol::quorum::{
     self, ChangeReply, ChangeRequest, Frame, IdentifyRequest, QuorumStatus, ShowRequest,
     change_request,
 };
-use protocol::rpc::{self, Way};
+use protocol::rpc::{self, ConnectOptions};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -35,7 +35,7 @@ pub(crate) struct QuorumService {
     /// Where its journal lies.
     pub(crate) dir: PathBuf,
     pub(crate) place: watch::Sender<Place>,
-    pub(crate) way: Way,
+    pub(crate) way: ConnectOptions,
     /// Whether a leader's first message may give this master its place.
     pub(crate) may_join: bool,
 }
@@ -169,7 +169,11 @@ fn frames(incoming: Streaming<Frame>) -> Frames {
     incoming.map(body).boxed()
 }
 
-async fn change(journal: &Journal, way: &Way, request: ChangeRequest) -> Result<(), Status> {
+async fn change(
+    journal: &Journal,
+    way: &ConnectOptions,
+    request: ChangeRequest,
+) -> Result<(), Status> {
     use change_request::Kind;
     let node = request.node_id;
     let changed = match request.kind() {
@@ -194,7 +198,11 @@ async fn change(journal: &Journal, way: &Way, request: ChangeRequest) -> Result<
 }
 
 /// The next free number, and who is to have it: a master that waits at `address` with `--join`.
-async fn newcomer(journal: &Journal, way: &Way, address: &str) -> Result<(u64, Member), Status> {
+async fn newcomer(
+    journal: &Journal,
+    way: &ConnectOptions,
+    address: &str,
+) -> Result<(u64, Member), Status> {
     let channel =
         rpc::channel(address, way).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let identity = rpc::quorum_client(channel).identify(IdentifyRequest {}).await;

@@ -5,13 +5,13 @@ use futures::StreamExt;
 use journal::{BoxFuture, Frames, Peer, Transport, TransportError};
 use protocol::quorum::Frame;
 use protocol::quorum::quorum_client::QuorumClient;
-use protocol::rpc::{self, Channel, Way};
+use protocol::rpc::{self, Channel, ConnectOptions};
 use tonic::Status;
 
 /// Makes connections. Each kind of traffic gets one of its own, so that no heartbeat waits behind a
 /// snapshot.
 #[derive(Clone, Debug)]
-pub(crate) struct Grpc(pub(crate) Way);
+pub(crate) struct Grpc(pub(crate) ConnectOptions);
 
 impl Transport for Grpc {
     fn peer(&self, node: u64, address: &str) -> Box<dyn Peer> {

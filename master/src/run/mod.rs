@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use journal::{Identity, Journal, OpenError};
 use protocol::access::Credential;
-use protocol::rpc::Way;
+use protocol::rpc::ConnectOptions;
 use protocol::tls::{Tls, TlsError};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -96,7 +96,8 @@ pub async fn run_on(
     let (config, threads) = (Arc::new(config), Threads::start().map_err(RunError::Threads)?);
     let (tls, access) = (Tls::load(&config.tls)?, Access::load(&config.access)?);
     let credential = config.access.credential.as_deref().map(Credential::load).transpose();
-    let way = Way { tls: tls.clone(), credential: credential.map_err(AccessError::from)? };
+    let way =
+        ConnectOptions { tls: tls.clone(), credential: credential.map_err(AccessError::from)? };
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
     let (place, seen) = watch::channel(Place::Waiting(identity.clone()));
     let doors = Services::new(QuorumService {
@@ -133,7 +134,7 @@ fn listen(config: &Config) -> Result<TcpListener, RunError> {
 /// Takes a place in the quorum, opens the doors, and leads when it is this master's turn.
 async fn work(
     (config, threads): (&Arc<Config>, &Threads),
-    (way, access): (&Way, Access),
+    (way, access): (&ConnectOptions, Access),
     mut identity: Identity,
     (place, mut seen): (watch::Sender<Place>, watch::Receiver<Place>),
     doors: &Services,

@@ -53,12 +53,12 @@ impl Agent {
         address: &str,
         hello: Hello,
     ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {
-        Self::try_connect_by(&rpc::Way::default(), address, hello).await
+        Self::try_connect_by(&rpc::ConnectOptions::default(), address, hello).await
     }
 
     /// The same as somebody who may have to prove who he is.
     pub(crate) async fn try_connect_by(
-        way: &rpc::Way,
+        way: &rpc::ConnectOptions,
         address: &str,
         hello: Hello,
     ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {

@@ -28,8 +28,9 @@ pub(crate) struct Agent {
 impl Agent {
     /// Connects, and returns once it is welcome.
     pub(crate) async fn join(address: &str, number: u16, resources: &str) -> Self {
-        let mut client =
-            rpc::agents_client(rpc::channel(address, &rpc::Way::default()).expect("an address"));
+        let mut client = rpc::agents_client(
+            rpc::channel(address, &rpc::ConnectOptions::default()).expect("an address"),
+        );
         let (say, messages) = mpsc::channel(WAITING_MAX);
         let hello = from_agent::Message::Hello(hello(number, resources));
         say.send(FromAgent { message: Some(hello) }).await.expect("there is room");

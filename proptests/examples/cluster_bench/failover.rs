@@ -56,8 +56,8 @@ impl Failover {
                 node_id: heir,
                 ..ChangeRequest::default()
             };
-            let channel =
-                rpc::channel(&masters.addresses[leader], &rpc::Way::default()).expect("an address");
+            let channel = rpc::channel(&masters.addresses[leader], &rpc::ConnectOptions::default())
+                .expect("an address");
             let mut client = rpc::quorum_client(channel);
             client.show(ShowRequest {}).await.expect("connected");
             let started = Instant::now();
@@ -73,8 +73,8 @@ impl Failover {
 
 /// Waits until all masters have all of the journal, and names one that does not lead.
 async fn caught_up(masters: &Masters, leader: usize) -> u64 {
-    let channel =
-        rpc::channel(&masters.addresses[leader], &rpc::Way::default()).expect("an address");
+    let channel = rpc::channel(&masters.addresses[leader], &rpc::ConnectOptions::default())
+        .expect("an address");
     let mut client = rpc::quorum_client(channel);
     loop {
         if let Ok(status) = client.show(ShowRequest {}).await {

@@ -1,4 +1,4 @@
-//! Access control lists (semantics 302): the first entry that covers a request decides.
+//! Access control lists (ACLs). The first entry that matches a request decides it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,14 +20,16 @@ const ENDPOINTS: [&str; 7] = [
     "/monitor/statistics",
 ];
 
-/// Who may do what.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Parsed ACLs.
+#[derive(Clone, Debug, Eq)]
 pub struct Acls {
     entries: BTreeMap<Action, Vec<Entry>>,
     /// Whether what no entry covers is allowed.
     permissive: bool,
     /// As it was given.
     text: String,
+    /// The source file, unless the ACLs were given inline.
+    path: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +61,7 @@ enum Kind {
 #[derive(Debug, thiserror::Error)]
 pub enum AclsError {
     /// The file that it names cannot be read.
-    #[error("cannot read the access control lists in {path}: {source}")]
+    #[error("cannot read ACL file {path}: {source}")]
     Read {
         /// The file.
         path: String,
@@ -67,13 +69,13 @@ pub enum AclsError {
         source: std::io::Error,
     },
     /// It is no JSON object.
-    #[error("the access control lists are not readable: {0}")]
+    #[error("cannot parse ACLs: {0}")]
     Json(serde_json::Error),
     /// Nothing that can be allowed has this name.
-    #[error("the access control lists speak of '{0}', which is no action")]
+    #[error("unknown ACL action '{0}'")]
     Unknown(String),
     /// One entry is not as it should be.
-    #[error("entry {number} of '{action}' in the access control lists: {fault}")]
+    #[error("invalid ACL entry {number} of '{action}': {fault}")]
     Entry {
         /// Of which action.
         action: &'static str,
@@ -84,7 +86,18 @@ pub enum AclsError {
     },
 }
 
+impl PartialEq for Acls {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
 impl Acls {
+    /// Reads the source file again. Inline ACLs are returned unchanged.
+    pub fn reread(&self) -> Result<Self, AclsError> {
+        self.path.as_deref().map_or_else(|| Ok(self.clone()), str::parse)
+    }
+
     /// Whether `principal` may do `action` to `object`. Nobody in particular is allowed what everybody is; without an
     /// object, it is about all of them.
     pub fn allow(&self, action: Action, principal: Option<&str>, object: Option<&str>) -> bool {
@@ -113,7 +126,7 @@ impl Acls {
         let mut lists: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
         let permissive = lists.remove("permissive").map(bool::deserialize).transpose();
         let permissive = permissive.map_err(AclsError::Json)?.unwrap_or(true);
-        let mut entries = BTreeMap::new();
+        let mut entries = BTreeMap::<_, Vec<Entry>>::new();
         for (name, list) in lists {
             let action = Action::find(&name).ok_or(AclsError::Unknown(name))?;
             let list = Vec::<Map<String, Value>>::deserialize(list).map_err(AclsError::Json)?;
@@ -124,28 +137,35 @@ impl Acls {
             });
             entries.insert(action, read.collect::<Result<_, _>>()?);
         }
-        Ok(Self { entries, permissive, text: text.to_owned() })
+        // ACLs written for Mesos lack `change_quorum`; the closest Mesos action stands in.
+        if let Some(fallback) = entries.get(&Action::MarkAgentsGone).cloned() {
+            entries.entry(Action::ChangeQuorum).or_insert(fallback);
+        }
+        Ok(Self { entries, permissive, text: text.to_owned(), path: None })
     }
 }
 
 impl Entry {
     fn read(action: Action, mut entry: Map<String, Value>) -> Result<Self, String> {
         let mut take = |name: &str| {
-            let entity = entry.remove(name).ok_or_else(|| format!("it has no '{name}'"))?;
+            let entity = entry.remove(name).ok_or_else(|| format!("missing field '{name}'"))?;
             Entity::deserialize(entity).map_err(|error| format!("'{name}': {error}"))
         };
         let read = Self { principals: take("principals")?, objects: take(action.objects())? };
         if action.is_whole() && read.objects.r#type == Kind::Some {
-            return Err(format!("'{}' has to be ANY or NONE", action.objects()));
+            return Err(format!("'{}' must be ANY or NONE", action.objects()));
         }
         let is_asked = |path: &&String| !ENDPOINTS.contains(&path.as_str());
         if let Some(path) = read.objects.values.iter().find(is_asked)
             && action == Action::GetEndpoints
         {
-            return Err(format!("nobody is asked for '{path}', but for {}", ENDPOINTS.join(", ")));
+            return Err(format!(
+                "unsupported path '{path}'; expected one of {}",
+                ENDPOINTS.join(", ")
+            ));
         }
         match entry.keys().next() {
-            Some(other) => Err(format!("it has '{other}', which means nothing here")),
+            Some(other) => Err(format!("unknown field '{other}'")),
             None => Ok(read),
         }
     }
@@ -176,7 +196,7 @@ impl FromStr for Acls {
         let path = text.strip_prefix("file://").unwrap_or(text);
         let read = std::fs::read_to_string(path);
         let read = read.map_err(|source| AclsError::Read { path: path.to_owned(), source })?;
-        Self::read(&read)
+        Ok(Self { path: Some(text.to_owned()), ..Self::read(&read)? })
     }
 }
 
@@ -271,22 +291,22 @@ mod tests {
     /// semantics 302
     #[test]
     fn what_would_not_count_is_refused() {
-        check_fault("", "cannot read the access control lists in ");
-        check_fault("[]", "not readable");
-        check_fault(r#"{"permissive":"no"}"#, "not readable");
-        check_fault(r#"{"run_task":[]}"#, "'run_task', which is no action");
+        check_fault("", "cannot read ACL file ");
+        check_fault("[]", "cannot parse");
+        check_fault(r#"{"permissive":"no"}"#, "cannot parse");
+        check_fault(r#"{"run_task":[]}"#, "unknown ACL action 'run_task'");
         check_fault(r#"{"run_tasks":[{}]}"#, "entry 1 of 'run_tasks'");
         let users = r#"{"run_tasks":[{"principals":{"type":"ANY"}}]}"#;
-        check_fault(users, "it has no 'users'");
+        check_fault(users, "missing field 'users'");
         let kind = r#"{"run_tasks":[{"principals":{"type":"admin"},"users":{"type":"ANY"}}]}"#;
         check_fault(kind, "unknown variant `admin`");
         let more = r#"{"run_tasks":[{"principals":{},"users":{},"roles":{}}]}"#;
-        check_fault(more, "it has 'roles'");
+        check_fault(more, "unknown field 'roles'");
         let path = r#"{"get_endpoints":[{"principals":{},"paths":{"values":["/state"]}}]}"#;
-        check_fault(path, "nobody is asked for '/state', but for /containers");
+        check_fault(path, "unsupported path '/state'; expected one of /containers");
         let one = r#"{"drain_agents":[{"principals":{},"agents":{"values":["S0"]}}]}"#;
-        check_fault(one, "'agents' has to be ANY or NONE");
-        check_fault("/no/such/file", "cannot read the access control lists in /no/such/file");
+        check_fault(one, "'agents' must be ANY or NONE");
+        check_fault("/no/such/file", "cannot read ACL file /no/such/file");
         check_fault("file:///no/such/file", "cannot read");
     }
 }

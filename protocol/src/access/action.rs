@@ -1,9 +1,9 @@
-//! What can be allowed and forbidden, by the names of Mesos's `acls.proto`.
+//! Authorizable actions, named as in Mesos's `acls.proto`.
 
 /// The actions, each with its name and that of its objects in an access control list.
 macro_rules! actions {
     ($($action:ident $name:literal $objects:literal,)*) => {
-        /// Something that somebody may be allowed to do, or not.
+        /// An action that ACLs can allow or deny.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Action {
             $(#[doc = concat!("`", $name, "`, to `", $objects, "`")] $action,)*
@@ -80,6 +80,7 @@ actions! {
     CreateMountDisks "create_mount_disks" "roles",
     DestroyMountDisks "destroy_mount_disks" "roles",
     DestroyRawDisks "destroy_raw_disks" "roles",
+    ChangeQuorum "change_quorum" "masters",
 }
 
 impl Action {

@@ -1,4 +1,4 @@
-//! Principals and their secrets, and how HTTP carries them (RFC 7617).
+//! Credential files and HTTP Basic authentication (RFC 7617).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,12 +11,14 @@ use http::header::AUTHORIZATION;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// Who somebody is, and how he proves it.
+use crate::reloadable::Reloadable;
+
+/// A principal and its secret. Clones share the secret, so that a reload reaches all of them.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 pub struct Credential {
-    /// His name.
+    /// Name of the principal.
     pub principal: String,
-    secret: String,
+    secret: Reloadable<String>,
 }
 
 impl fmt::Debug for Credential {
@@ -26,15 +28,21 @@ impl fmt::Debug for Credential {
     }
 }
 
-/// Everybody who can prove who he is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Credentials(BTreeMap<String, Credential>);
+/// The principals that can authenticate.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Credentials(BTreeMap<String, String>);
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.0.keys()).finish()
+    }
+}
 
 /// Why a file gives no credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
     /// It cannot be read.
-    #[error("cannot read the credentials in {path}")]
+    #[error("cannot read credentials file {path}")]
     Read {
         /// The file.
         path: PathBuf,
@@ -42,7 +50,7 @@ pub enum CredentialsError {
         source: std::io::Error,
     },
     /// It holds something else.
-    #[error("{path} does not hold {expected}")]
+    #[error("cannot parse {path}: expected {expected}")]
     Json {
         /// The file.
         path: PathBuf,
@@ -52,7 +60,7 @@ pub enum CredentialsError {
         source: serde_json::Error,
     },
     /// A colon ends the name on the wire.
-    #[error("principal '{principal}' in {path} is empty or has a ':', and could never be told")]
+    #[error("principal '{principal}' in {path} must not be empty or contain ':'")]
     Name {
         /// The file.
         path: PathBuf,
@@ -60,7 +68,7 @@ pub enum CredentialsError {
         principal: String,
     },
     /// Two secrets for one name.
-    #[error("{path} names principal '{principal}' twice")]
+    #[error("duplicate principal '{principal}' in {path}")]
     Twice {
         /// The file.
         path: PathBuf,
@@ -70,6 +78,26 @@ pub enum CredentialsError {
 }
 
 impl Credential {
+    /// Creates a credential. HTTP Basic authentication cannot carry a principal that contains `:`.
+    pub fn new(principal: impl Into<String>, secret: impl Into<String>) -> Self {
+        Self { principal: principal.into(), secret: Reloadable::new(secret.into()) }
+    }
+
+    /// Parses an `Authorization` header without verifying it.
+    pub fn from_header(header: &str) -> Option<Self> {
+        basic(header).map(|(principal, secret)| Self::new(principal, secret))
+    }
+
+    /// Returns the current secret.
+    pub fn secret(&self) -> String {
+        self.secret.get().to_string()
+    }
+
+    /// Replaces the secret in this credential and all its clones.
+    pub fn set_secret(&self, secret: String) {
+        self.secret.set(secret.into());
+    }
+
     /// Reads the file of one credential: `{"principal":"…","secret":"…"}`.
     ///
     /// # Errors
@@ -79,15 +107,15 @@ impl Credential {
         credential.checked(path)
     }
 
-    /// The value of the header `Authorization` by which he proves who he is.
+    /// Returns the value of the `Authorization` header.
     pub fn header(&self) -> String {
-        format!("Basic {}", BASE64.encode(format!("{}:{}", self.principal, self.secret)))
+        format!("Basic {}", BASE64.encode(format!("{}:{}", self.principal, self.secret.get())))
     }
 
-    /// Whether the header `Authorization` proves that somebody is this one.
+    /// Checks an `Authorization` header against this credential.
     pub fn is_proven_by(&self, header: &str) -> bool {
         basic(header).is_some_and(|(user, secret)| {
-            user == self.principal && is_same(secret.as_bytes(), self.secret.as_bytes())
+            user == self.principal && is_same(secret.as_bytes(), self.secret.get().as_bytes())
         })
     }
 
@@ -116,18 +144,28 @@ impl Credentials {
         for credential in file.credentials {
             let credential = credential.checked(path)?;
             let principal = credential.principal.clone();
-            if all.insert(principal.clone(), credential).is_some() {
+            if all.insert(principal.clone(), credential.secret()).is_some() {
                 return Err(CredentialsError::Twice { path: path.to_owned(), principal });
             }
         }
         Ok(Self(all))
     }
 
-    /// Who it is that sent the header `Authorization`, if it proves that.
+    /// Returns the principal that an `Authorization` header authenticates.
     pub fn find(&self, header: &str) -> Option<&str> {
-        let (user, _) = basic(header)?;
-        let credential = self.0.get(&user).filter(|known| known.is_proven_by(header))?;
-        Some(&credential.principal)
+        let (user, given) = basic(header)?;
+        let (principal, secret) = self.0.get_key_value(&user)?;
+        is_same(given.as_bytes(), secret.as_bytes()).then_some(principal)
+    }
+
+    /// Returns the secret of a principal, for challenge-response authentication.
+    pub fn secret(&self, principal: &str) -> Option<&str> {
+        self.0.get(principal).map(String::as_str)
+    }
+
+    /// Returns each principal with its secret, sorted by principal.
+    pub fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(principal, secret)| (principal.as_str(), secret.as_str()))
     }
 }
 
@@ -184,7 +222,7 @@ mod tests {
             {"principal":"web","secret":""}]}"#;
         let known = load("credentials", text).expect("credentials");
         let check = |header: &str, expected| assert_eq!(known.find(header), expected, "{header}");
-        let ops = Credential { principal: "ops".to_owned(), secret: "a:b".to_owned() };
+        let ops = Credential::new("ops", "a:b");
         check(&ops.header(), Some("ops"));
         check("basic b3BzOmE6Yg==", Some("ops"));
         check("Basic d2ViOg==", Some("web"));
@@ -202,10 +240,10 @@ mod tests {
             let error = load("faulty", text).expect_err(text).to_string();
             assert!(error.contains(fault), "{text}: {error}");
         };
-        check("ops secret", "does not hold credentials");
-        check(r#"{"credentials":[{"principal":"a"}]}"#, "does not hold credentials");
-        check(r#"{"credentials":[{"principal":"a:b","secret":""}]}"#, "has a ':'");
+        check("ops secret", "expected credentials");
+        check(r#"{"credentials":[{"principal":"a"}]}"#, "expected credentials");
+        check(r#"{"credentials":[{"principal":"a:b","secret":""}]}"#, "contain ':'");
         let one = r#"{"principal":"a","secret":"b"}"#;
-        check(&format!(r#"{{"credentials":[{one},{one}]}}"#), "'a' twice");
+        check(&format!(r#"{{"credentials":[{one},{one}]}}"#), "duplicate principal 'a'");
     }
 }

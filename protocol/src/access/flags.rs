@@ -1,26 +1,31 @@
-//! What masters and agents alike are told about those who ask them.
+//! Authentication and authorization flags shared by master and agent.
 
 use clap::ArgAction;
 
 use super::Acls;
 
-/// Whether operators must prove who they are, and who may do what.
+/// Operator authentication and ACL flags.
 #[derive(Clone, Debug, Default, PartialEq, clap::Args)]
 pub struct OperatorFlags {
-    /// Whether operators must prove who they are where they only read
-    #[arg(long, alias = "authenticate_http_readonly", env = "MESOLITH_AUTHENTICATE_HTTP_READONLY",
+    /// Require authentication on read-only endpoints, such as /state and /metrics
+    #[arg(long, help_heading = "Authentication and authorization", alias = "authenticate_http_readonly", env = "MESOLITH_AUTHENTICATE_HTTP_READONLY",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = ArgAction::Set)]
     pub authenticate_http_readonly: bool,
 
-    /// Whether operators must prove who they are where they can change something, which is so for /api/v1 as a whole
-    #[arg(long, alias = "authenticate_http_readwrite", env = "MESOLITH_AUTHENTICATE_HTTP_READWRITE",
+    /// Require authentication on endpoints that can change state, including all of /api/v1
+    #[arg(long, help_heading = "Authentication and authorization", alias = "authenticate_http_readwrite", env = "MESOLITH_AUTHENTICATE_HTTP_READWRITE",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = ArgAction::Set)]
     pub authenticate_http_readwrite: bool,
 
-    /// Who may do what, as Mesos's access control lists in JSON, or the path of a file with them
-    #[arg(long, env = "MESOLITH_ACLS", value_name = "JSON|PATH")]
+    /// ACLs in Mesos's JSON format, inline or as a file path. A file is reloaded on SIGHUP
+    #[arg(
+        long,
+        help_heading = "Authentication and authorization",
+        env = "MESOLITH_ACLS",
+        value_name = "JSON|PATH"
+    )]
     pub acls: Option<Acls>,
 }
 

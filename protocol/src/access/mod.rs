@@ -1,5 +1,4 @@
-//! Who somebody is, and what he may do: credentials and access control lists, in the files that
-//! operators of Mesos have (Mesos's `docs/authentication.md` and `docs/authorization.md`).
+//! Authentication and authorization: credentials and ACLs in Mesos's file formats.
 
 mod acls;
 mod action;

@@ -1,4 +1,4 @@
-//! What somebody may do.
+//! Permission checks for one principal.
 
 use std::sync::Arc;
 

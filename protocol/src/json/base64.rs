@@ -1,4 +1,4 @@
-//! Bytes: written as padded base64 (semantics 3), read with much patience (4).
+//! Byte fields in JSON: encoded as padded base64, decoded leniently.
 
 use super::codec::{TextVisitor, Value};
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! What one value looks like in JSON: a scalar, the name of an enum, or a message.
+//! JSON encoding of single values: scalars, enum names and nested messages.
 
 use super::JsonMessage;
 use super::read::MessageOrNull;

@@ -1,4 +1,4 @@
-//! What the build script wrote: `JsonMessage` and the serde traits for every v1 message.
+//! Generated `JsonMessage` and serde implementations.
 #![allow(clippy::all, clippy::pedantic, deprecated, unused_variables)]
 
 use super::codec::{Enumeration, Name, Nested, Plain};

@@ -1,4 +1,4 @@
-//! Reads lists: fields that repeat, and the arrays that a few endpoints take.
+//! Decodes repeated fields and top-level JSON arrays.
 
 use super::JsonMessage;
 use super::codec::Codec;

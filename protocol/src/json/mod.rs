@@ -1,10 +1,7 @@
-//! The v1 messages as JSON, with the rules of semantics 1-23.
+//! Mesos's JSON mapping of the v1 messages.
 //!
-//! The build script writes an impl of [`JsonMessage`] for every message; this module gives it the
-//! pieces:
-//!
-//! - `read` and `write`: fields by how often they occur (required, optional, repeated, map);
-//! - `number`, `base64` and `codec`: what one value looks like;
+//! The build script implements [`JsonMessage`] for every message. `read` and `write` handle field
+//! cardinality; `number`, `base64` and `codec` handle single values.
 
 mod base64;
 mod codec;
@@ -87,7 +84,7 @@ fn read_text<'a, T>(
     shape: &str,
     read: impl FnOnce(&mut TextReader<'a>, &mut Report) -> serde_json::Result<T>,
 ) -> Result<T, JsonError> {
-    let mut report = Report::of_input(text.len(), TIMES);
+    let mut report = Report::of_input::<T>(text.len(), TIMES);
     let mut json = serde_json::Deserializer::from_slice(text);
     let result = read(&mut json, &mut report).and_then(|value| json.end().map(|()| value));
     match result {

@@ -1,4 +1,4 @@
-//! Numbers: written as JSON numbers (semantics 5, 6), read from numbers or from text (15).
+//! Numeric fields: encoded as JSON numbers, decoded from numbers or strings.
 
 use super::codec::Value;
 use serde::de::{Deserializer, Error, Unexpected, Visitor};

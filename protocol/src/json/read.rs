@@ -1,4 +1,4 @@
-//! Reads messages: one visitor for all of them, and their fields by how often they occur.
+//! Decodes messages from JSON with one generic visitor.
 
 use super::JsonMessage;
 use super::codec::{Codec, Plain};
@@ -112,7 +112,9 @@ impl<'de, M: JsonMessage> Visitor<'de> for Message<'_, M> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<M, A::Error> {
         if !self.1.take(size_of::<M>()) {
-            return Err(A::Error::custom("there is too much in it"));
+            return Err(A::Error::custom(
+                "decoded message exceeds the memory limit; split it into smaller calls",
+            ));
         }
         let (mut message, mut seen) = (M::default(), 0u128);
         while let Some(known) = map.next_key_seed(Key::<M>(PhantomData))? {

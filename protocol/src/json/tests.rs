@@ -1,4 +1,4 @@
-//! One rule of semantics A per test, on the smallest message that shows it.
+//! Tests each JSON mapping rule on a minimal message.
 
 use super::*;
 use crate::v1::{self, agent, master, scheduler};

@@ -1,4 +1,4 @@
-//! Writes messages: their fields in declaration order, by how often they occur.
+//! Encodes messages as JSON, with fields in declaration order.
 
 use super::JsonMessage;
 use super::codec::Codec;

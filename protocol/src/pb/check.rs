@@ -1,7 +1,6 @@
-//! Walks the bytes of a message before prost reads them, led by tables that the build script wrote.
+//! Validates encoded protobuf against generated tables before prost decodes it.
 //!
-//! A singular message field that comes in several pieces is checked piece by piece; no encoder
-//! makes such pieces.
+//! A singular message field that occurs several times is validated per occurrence.
 
 use super::{MAX_DEPTH, ProtobufError};
 use crate::report::Report;
@@ -57,12 +56,9 @@ const TIMES: usize = 64;
 const MAP_VALUE_TAG: u32 = 2;
 
 /// Checks a message; what comes back is the message without enum values that are not known.
-pub(super) fn check<'a>(
-    table: &'static Table,
-    bytes: &'a [u8],
-) -> Result<Cow<'a, [u8]>, ProtobufError> {
-    let mut walk = Walk { report: Report::of_input(bytes.len(), TIMES), depth: 0 };
-    let kept = walk.message(table, bytes)?;
+pub(super) fn check<M: Checked>(bytes: &[u8]) -> Result<Cow<'_, [u8]>, ProtobufError> {
+    let mut walk = Walk { report: Report::of_input::<M>(bytes.len(), TIMES), depth: 0 };
+    let kept = walk.message(M::TABLE, bytes)?;
     match walk.report.into_missing() {
         Some(missing) => Err(ProtobufError::Missing(missing)),
         None => Ok(kept),
@@ -211,7 +207,7 @@ impl<'a> RawField<'a> {
             let (payload, after) = usize::try_from(length)
                 .ok()
                 .and_then(|length| rest.split_at_checked(length))
-                .ok_or_else(|| ProtobufError::Malformed(format!("field {tag} is cut off")))?;
+                .ok_or_else(|| ProtobufError::Malformed(format!("field {tag} is truncated")))?;
             *rest = after;
             payload
         } else {

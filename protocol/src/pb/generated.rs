@@ -1,4 +1,4 @@
-//! What the build script wrote: a table for every v1 message.
+//! Generated protobuf validation tables.
 #![allow(clippy::all, clippy::pedantic, deprecated, unused_variables)]
 
 use super::check::{Checked, Content, Field, Table};

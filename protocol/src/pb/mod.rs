@@ -1,5 +1,5 @@
-//! The v1 messages as protobuf, with the two checks that prost does not make: required fields must
-//! be there, and an enum value that the .proto does not know counts as unset.
+//! Protobuf encoding with two proto2 rules that prost omits: required fields must be present, and
+//! an unknown enum value counts as unset.
 
 mod check;
 mod generated;
@@ -19,7 +19,7 @@ pub enum ProtobufError {
     #[error("protobuf nested deeper than {MAX_DEPTH} messages")]
     TooDeep,
     /// The messages in it would take far more memory than the bytes.
-    #[error("there is too much in it")]
+    #[error("decoded message exceeds the memory limit; split it into smaller calls")]
     TooMuch,
     /// Required fields are not there; the text names them.
     #[error("{0}")]
@@ -39,7 +39,7 @@ pub fn to_vec<M: prost::Message>(message: &M) -> Vec<u8> {
 
 /// Reads a message. Fields that it does not know are passed over.
 pub fn from_slice<M: prost::Message + Default + Checked>(bytes: &[u8]) -> Result<M, ProtobufError> {
-    let known = check::check(M::TABLE, bytes)?;
+    let known = check::check::<M>(bytes)?;
     Ok(M::decode(known.as_ref())?)
 }
 

@@ -1,5 +1,4 @@
-//! What `from_slice` finds that prost does not, on bytes made by hand where no encoder would make
-//! them.
+//! Tests protobuf validation on valid and malformed input.
 
 use super::*;
 use crate::v1::{self, master, scheduler};
@@ -155,4 +154,18 @@ fn messages_take_no_more_than_they_may() {
     let check = |count: usize| from_slice::<executor::Call>(&one.repeat(count));
     assert!(!matches!(check(1000), Err(ProtobufError::TooMuch)));
     assert_eq!(check(200_000), Err(ProtobufError::TooMuch));
+}
+
+#[test]
+fn an_accept_with_ten_thousand_minimal_launches_decodes() {
+    use crate::v1::scheduler::Call;
+    let launch = serde_json::json!({"type": "LAUNCH", "launch": {"task_infos": [{
+        "name": "", "task_id": {"value": "t"}, "agent_id": {"value": "a"},
+        "command": {"value": "true"},
+        "resources": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}],
+    }]}});
+    let text = serde_json::json!({"accept": {"operations": vec![launch; 10_000]}}).to_string();
+    let call: Call = crate::json::from_slice(text.as_bytes()).expect("JSON within the budget");
+    let call: Call = from_slice(&to_vec(&call)).expect("protobuf within the budget");
+    assert_eq!(call.accept.expect("an ACCEPT").operations.len(), 10_000);
 }

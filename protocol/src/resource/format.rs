@@ -1,8 +1,8 @@
-//! The three formats of reservations (semantics 121-123, 131, 132).
+//! Converts between the three reservation formats.
 //!
 //! - old: one reservation, in `role` and, if it is dynamic, `reservation`;
 //! - stack: any number of reservations, in `reservations`, the outermost first;
-//! - endpoint: the stack, and the old fields too where they can say it.
+//! - endpoint: the stack, plus the old fields if there is at most one reservation.
 
 use crate::role;
 use crate::v1::Resource;

@@ -1,4 +1,4 @@
-//! What the build script wrote: the way to all resources in a message.
+//! Generated resource visitors.
 #![allow(clippy::all, clippy::pedantic, deprecated)]
 
 use super::format::HoldsResources;

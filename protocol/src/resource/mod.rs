@@ -1,7 +1,6 @@
-//! Resources on the wire: how they are made, checked, written in flags, and brought from one format
-//! to another.
+//! Construction, validation, parsing and format conversion of v1 resources.
 //!
-//! Their algebra (sums, differences, containment) is the core's, on its own types.
+//! Resource arithmetic is in the state machine.
 
 #![expect(deprecated, reason = "the old format of reservations lives in deprecated fields")]
 

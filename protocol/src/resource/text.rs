@@ -1,5 +1,4 @@
-//! Resources as the agent's flag writes them: `cpus:8;mem(role):512;ports:[1-10,20-30];set:{a,b}`,
-//! or a JSON array of resources.
+//! Parses `--resources`: `cpus:8;mem(role):512;ports:[1-10,20-30];set:{a,b}`, or a JSON array.
 
 use super::format::upgrade;
 use super::validate::{ResourceError, validate};
@@ -12,13 +11,13 @@ use crate::value_text::{self, ValueError};
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     /// The text starts as JSON does, and is not an array of resources.
-    #[error("the resources are not a JSON array of resources: {0}")]
+    #[error("cannot parse the resources as a JSON array: {0}")]
     Json(JsonError),
     /// An entry is not of the form `name:value` or `name(role):value`.
     #[error("resource '{0}' is not of the form name:value or name(role):value")]
     Form(String),
     /// A value cannot be read.
-    #[error("resource '{name}' has no value that can be read: {source}")]
+    #[error("resource '{name}' has an invalid value: {source}")]
     Value {
         /// Name of the resource.
         name: String,
@@ -26,7 +25,7 @@ pub enum TextError {
         source: ValueError,
     },
     /// A resource is a number, ranges or a set.
-    #[error("resource '{0}' is text, which resources cannot be")]
+    #[error("resource '{0}' must be a scalar, ranges or a set, not text")]
     Text(String),
     /// A resource breaks a rule.
     #[error(transparent)]
@@ -151,12 +150,12 @@ mod tests {
         for text in ["cpus", "cpus(a:1", "cpus)a(:1", "cpus(a)b:1", ":1", "(a):1"] {
             assert!(refused(text).contains("is not of the form"), "{text}");
         }
+        assert_eq!(refused("cpus:"), "resource 'cpus' has an invalid value: the value is empty");
         assert_eq!(
-            refused("cpus:"),
-            "resource 'cpus' has no value that can be read: the value is empty"
+            refused("cpus:many"),
+            "resource 'cpus' must be a scalar, ranges or a set, not text"
         );
-        assert_eq!(refused("cpus:many"), "resource 'cpus' is text, which resources cannot be");
-        assert!(refused("[{]").starts_with("the resources are not a JSON array"));
+        assert!(refused("[{]").starts_with("cannot parse the resources as a JSON array"));
         assert!(refused(r#"[{"name":"cpus"}]"#).contains("Missing required fields: [0].type"));
     }
 

@@ -1,9 +1,7 @@
-//! Laws that hold for every message, tried on random ones, with prost-reflect as the second
-//! opinion.
+//! Property tests of every message, with prost-reflect as an independent implementation.
 //!
-//! prost-reflect knows the .proto files and nothing of our code. Its JSON has camelCase, quoted
-//! integers and no defaults unless told otherwise, so it can judge all that is in a message, but
-//! not the rules of Mesos.
+//! prost-reflect uses the standard JSON mapping, so it checks message content, not Mesos's JSON
+//! rules.
 
 mod random;
 

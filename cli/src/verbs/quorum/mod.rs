@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use protocol::quorum::quorum_client::QuorumClient;
-use protocol::rpc::{self, Channel, Signature};
+use protocol::rpc::{self, AuthInterceptor, Channel};
 use tonic::Code;
 use tonic::service::interceptor::InterceptedService;
 
@@ -106,7 +106,7 @@ async fn connect(address: &Address) -> anyhow::Result<QuorumClient<Channel>> {
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(ANSWER_TIMEOUT);
     let channel = endpoint.connect().await.with_context(|| format!("connecting to {address}"))?;
-    let signature = Signature::of(client::credential());
+    let signature = AuthInterceptor::of(client::credential());
     Ok(QuorumClient::new(InterceptedService::new(channel, signature)))
 }
 

@@ -80,7 +80,8 @@ impl Etcd {
         });
         let members = members.collect();
         let leader = leader(clients).await;
-        let connect = |_| rpc::channel(&leader, &rpc::Way::default()).expect("an address");
+        let connect =
+            |_| rpc::channel(&leader, &rpc::ConnectOptions::default()).expect("an address");
         let connections = (0..CONNECTIONS).map(connect).collect();
         Some(Self { members, connections, _dir: dir })
     }
@@ -108,7 +109,8 @@ impl Drop for Etcd {
 async fn leader(clients: &[String]) -> String {
     loop {
         for address in clients {
-            let channel = rpc::channel(address, &rpc::Way::default()).expect("an address");
+            let channel =
+                rpc::channel(address, &rpc::ConnectOptions::default()).expect("an address");
             let told = ask(channel, "/etcdserverpb.Maintenance/Status", Nothing {}).await;
             if let Ok(Member { header: Some(Header { member }), leader }) = told
                 && member == leader

@@ -1,4 +1,4 @@
-//! One rule per test, on JSON that breaks just that one.
+//! Tests each resource validation rule.
 #![expect(clippy::needless_pass_by_value, reason = "expectations read better as values")]
 
 use super::*;

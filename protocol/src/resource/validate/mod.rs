@@ -1,5 +1,4 @@
-//! The rules that one resource must keep, in whatever format its reservations are (semantics
-//! 116-127).
+//! Validates resources in any reservation format.
 
 use crate::id;
 use crate::role::{self, RoleError};
@@ -36,7 +35,7 @@ pub struct ResourceError {
 pub enum Problem {
     #[error("Empty resource name")]
     NoName,
-    #[error("it has {0} bytes with its labels, and may have {RESOURCE_BYTES_MAX}")]
+    #[error("the resource is {0} bytes including labels; the limit is {RESOURCE_BYTES_MAX}")]
     TooLong(usize),
     #[error("Invalid {0} resource: '{0}' must be set, and no other value")]
     WrongValue(&'static str),

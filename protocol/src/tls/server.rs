@@ -1,0 +1,107 @@
+//! A daemon's reloadable TLS configuration, and the handshake on incoming connections.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+
+use super::{Authorities, CertificateInfo, TlsError, TlsFlags, Trust, pem};
+use crate::reloadable::Reloadable;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first byte of every TLS connection: the handshake record type (RFC 8446, 5.1).
+const HANDSHAKE: u8 = 22;
+
+/// An accepted connection, plaintext or TLS.
+pub type Accepted = Either<TcpStream, TlsStream<TcpStream>>;
+
+/// The server and client TLS configuration of a daemon. Clones share reloads.
+#[derive(Clone, Debug)]
+pub struct Tls(Reloadable<Configuration>);
+
+#[derive(Debug)]
+struct Configuration {
+    server: Arc<ServerConfig>,
+    client: Trust,
+    certificate: Option<CertificateInfo>,
+    allows_plaintext: bool,
+}
+
+impl Tls {
+    /// Reads the files that the flags name. Returns `None` if TLS is disabled.
+    pub fn load(flags: &TlsFlags) -> Result<Option<Self>, TlsError> {
+        let Some((path, key_path)) = flags.own()? else { return Ok(None) };
+        let unusable = |source| TlsError::Certificate { path: path.to_owned(), source };
+        let (chain, key) = pem::identity(path, key_path)?;
+        let certificate = chain.first().and_then(|leaf| CertificateInfo::parse(leaf));
+        let authorities =
+            Authorities::load(flags.ssl_ca_file.as_deref(), flags.ssl_ca_dir.as_deref())?;
+        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(unusable)?;
+        let builder = if flags.requires_client_cert() {
+            builder.with_client_cert_verifier(authorities.client_verifier()?)
+        } else {
+            builder.with_no_client_auth()
+        };
+        let mut server = builder.with_single_cert(chain, key).map_err(unusable)?;
+        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Ok(Some(Self(Reloadable::new(Configuration {
+            server: Arc::new(server),
+            client: Trust::new(&authorities, Some((path, key_path)))?,
+            certificate,
+            allows_plaintext: flags.ssl_support_downgrade,
+        }))))
+    }
+
+    /// Uses the configuration of `next` for all new connections.
+    pub fn replace(&self, next: &Self) {
+        self.0.set(next.0.get());
+    }
+
+    /// Returns the current configuration for outgoing connections.
+    pub fn trust(&self) -> Trust {
+        self.0.get().client.clone()
+    }
+
+    /// Describes the certificate in use.
+    pub fn certificate(&self) -> Option<CertificateInfo> {
+        self.0.get().certificate
+    }
+
+    /// Performs the handshake, or passes a plaintext connection through if that is allowed.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+        let current = self.0.get();
+        let accepted = async {
+            let mut first = [0];
+            let is_tls = stream.peek(&mut first).await? == 0 || first == [HANDSHAKE];
+            if is_tls {
+                let acceptor = TlsAcceptor::from(Arc::clone(&current.server));
+                acceptor.accept(stream).await.map(Either::Right)
+            } else if current.allows_plaintext {
+                Ok(Either::Left(stream))
+            } else {
+                Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "plaintext connection on a TLS port",
+                ))
+            }
+        };
+        timeout(HANDSHAKE_TIMEOUT, accepted).await.map_err(|_| io::ErrorKind::TimedOut)?
+    }
+}
+
+/// Accepts a connection, with a TLS handshake if TLS is enabled.
+pub async fn accept(tls: Option<&Tls>, stream: TcpStream) -> io::Result<Accepted> {
+    match tls {
+        Some(tls) => tls.accept(stream).await,
+        None => Ok(Either::Left(stream)),
+    }
+}
