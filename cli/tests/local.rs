@@ -161,7 +161,7 @@ fn a_journal_that_was_cut_short_is_read_from_its_snapshot() {
     let gone = gone.expect("mesolith can be run");
     assert_eq!(gone.status.code(), Some(1));
     let said = text(&gone.stderr);
-    assert!(said.contains("index 1 is not kept any more: the journal begins at"), "{said}");
+    assert!(said.contains("index 1 has been pruned: the journal begins at"), "{said}");
     cluster.signal(Signal::SIGTERM);
     cluster.process.wait().expect("our child");
 }

@@ -1,4 +1,4 @@
-//! Journals that reach one another as those of masters do, without the masters: for benchmarks.
+//! Runs journals over the masters' gRPC transport without a master, for benchmarks.
 
 use std::sync::Arc;
 

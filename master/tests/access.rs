@@ -1,4 +1,4 @@
-//! Who may ask for what: credentials and access control lists, as operators give them.
+//! Tests authentication and ACLs.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Agents that fall silent, leave, and are told what to start.
+//! Tests agent timeouts, unregistration and launch delivery.
 
 use protocol::agents::{ExecutorExited, FrameworkStopped, Hello, Unregister, from_agent, to_agent};
 use serde_json::{Value, json};

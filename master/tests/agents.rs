@@ -1,4 +1,4 @@
-//! What operators do to agents, over real sockets.
+//! Tests operator calls on agents.
 
 use protocol::agents::{Hello, to_agent};
 use protocol::held::HeldAgents;

@@ -1,4 +1,4 @@
-//! The stream of every decision, from any index, at any master.
+//! Tests the `/events` stream.
 
 use http_body_util::BodyExt;
 use hyper::body::Incoming;

@@ -1,4 +1,4 @@
-//! Task groups, over real sockets.
+//! Tests task groups.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Requests by the book, and requests that are not: statuses, headers and bodies.
+//! Tests status codes, headers and bodies for valid and invalid HTTP requests.
 
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -107,7 +107,7 @@ async fn it_is_explained_who_is_offered_what() {
     assert_eq!(verdict(&answer).0.as_deref(), Some("TOO_SMALL"));
 
     for (query, expected) in [
-        ("", "explaining needs 'framework_id', as in /explain?framework_id=…".to_owned()),
+        ("", "Expecting 'framework_id=value' in query".to_owned()),
         ("framework_id=x", "no framework 'x' is known".into()),
         ("framework_id=ID&agent_id=y", "no agent 'y' is known".into()),
         ("framework_id=ID&role=z", "no role 'z' is known of framework 'ID' at index".into()),

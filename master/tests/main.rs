@@ -1,5 +1,4 @@
-//! Masters with real sockets and journals. All of these tests are one program: each program more
-//! would compile what they share once more, and be linked.
+//! Integration tests with real sockets and journals, in one binary to save build time.
 
 mod access;
 mod agent_sessions;

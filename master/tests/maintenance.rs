@@ -1,4 +1,4 @@
-//! Maintenance over real sockets: planned, asked for, carried out and over.
+//! Tests the maintenance lifecycle.
 
 use protocol::agents::{Hello, to_agent};
 use serde_json::{Value, json};

@@ -1,5 +1,4 @@
-//! Metrics: the names that tools know, what each is documented to be, and that counters of the cluster
-//! go on with another leader.
+//! Tests that metrics match their documentation and survive failover.
 
 use std::collections::BTreeMap;
 

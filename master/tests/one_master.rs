@@ -1,4 +1,4 @@
-//! The life of a task on one master, over real sockets.
+//! Tests the task lifecycle on a single master.
 
 use protocol::agents::to_agent;
 use protocol::v1::TaskState;

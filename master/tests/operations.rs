@@ -1,4 +1,4 @@
-//! Reservations and volumes over real sockets: what schedulers and operators ask, and hear of it.
+//! Tests reservations and persistent volumes.
 
 use protocol::agents::{Confirm, from_agent};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! What operators ask over the v1 API and over the endpoints from before it, and what they are sent.
+//! Tests the operator API and the classic endpoints.
 
 use protocol::v1::TaskState;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Rates of principals: calls that come too fast wait, and are refused when too many wait.
+//! Tests per-principal rate limits.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Operators' streams that go on where they were lost, at any master.
+//! Tests resumable operator subscriptions.
 
 use std::path::Path;
 
@@ -173,7 +173,7 @@ async fn positions_that_are_none_or_far_are_refused() {
         assert_eq!(answer.status, status, "{call} after {after}");
         assert!(answer.text().contains(says), "{}", answer.text());
     };
-    check("SUBSCRIBE", "soon", 400, "no position").await;
+    check("SUBSCRIBE", "soon", 400, "not a valid 'Mesolith-After' position").await;
     check("SUBSCRIBE", "1000000", 503, "not to 1000000").await;
     check("GET_STATE", "1", 400, "SUBSCRIBE").await;
 }

@@ -1,4 +1,4 @@
-//! Three masters: redirects of the followers, and what survives the loss of the leader.
+//! Tests redirects and failover with three masters.
 
 use std::time::Instant;
 

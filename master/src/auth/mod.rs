@@ -1,4 +1,4 @@
-//! Who asks, and what he may do (semantics 35, 36, V).
+//! Authentication, authorization and rate limiting of clients.
 
 pub(crate) mod permissions;
 pub(crate) mod rate_limit;
@@ -54,7 +54,7 @@ pub enum AccessError {
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
     /// There is nothing to compare with.
-    #[error("whoever has to prove who he is needs to be known: --{0} needs --credentials")]
+    #[error("--{0} requires --credentials")]
     Unknown(&'static str),
 }
 

@@ -1,4 +1,4 @@
-//! What somebody may do.
+//! Authorization of subscriptions, agent registrations and resource operations.
 
 use std::ops::Deref;
 

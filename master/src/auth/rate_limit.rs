@@ -1,7 +1,7 @@
-//! How fast the schedulers of each principal may call (gaps 63).
+//! Per-principal rate limits for scheduler calls.
 //!
-//! Calls of one principal are let in at even distances. One that comes early waits for its turn; when as
-//! many wait as may, the next one is told when to come again. No scheduler is ended for it.
+//! Calls are admitted at even intervals. An early call is queued. If the queue is full, the call is
+//! rejected with a retry delay, and the scheduler stays subscribed.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

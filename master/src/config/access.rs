@@ -1,4 +1,4 @@
-//! About who may ask this master for what.
+//! Authentication and authorization flags.
 
 use std::path::PathBuf;
 
@@ -7,25 +7,36 @@ use protocol::access::OperatorFlags;
 /// Flags for credentials and access control lists.
 #[derive(Clone, Debug, clap::Args)]
 pub struct AccessFlags {
-    /// File of everybody who can prove who he is: {"credentials":[{"principal":"ops","secret":"…"}]}
-    #[arg(long, env = "MESOLITH_CREDENTIALS", value_name = "PATH")]
+    /// JSON file with the principals that can authenticate, reloaded on SIGHUP:
+    /// {"credentials":[{"principal":"ops","secret":"…"}]}
+    #[arg(
+        long,
+        help_heading = "Authentication and authorization",
+        env = "MESOLITH_CREDENTIALS",
+        value_name = "PATH"
+    )]
     pub credentials: Option<PathBuf>,
-    /// File of what the masters prove to one another who they are with: {"principal":"master","secret":"…"}. With
-    /// it nobody else takes part in the quorum or changes it.
-    #[arg(long, env = "MESOLITH_CREDENTIAL", value_name = "PATH")]
+    /// JSON file with the credential that masters use to authenticate to each other, also required
+    /// by `mesolith quorum`: {"principal":"master","secret":"…"}
+    #[arg(
+        long,
+        help_heading = "Authentication and authorization",
+        env = "MESOLITH_CREDENTIAL",
+        value_name = "PATH"
+    )]
     pub credential: Option<PathBuf>,
-    /// Whether frameworks must prove who they are.
-    #[arg(long, visible_alias = "authenticate-frameworks", env = "MESOLITH_AUTHENTICATE_HTTP_FRAMEWORKS",
+    /// Require frameworks to authenticate
+    #[arg(long, help_heading = "Authentication and authorization", visible_alias = "authenticate-frameworks", env = "MESOLITH_AUTHENTICATE_HTTP_FRAMEWORKS",
           aliases = ["authenticate_http_frameworks", "authenticate_frameworks", "authenticate"],
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = clap::ArgAction::Set)]
     pub authenticate_http_frameworks: bool,
-    /// Whether agents must prove who they are.
-    #[arg(long, alias = "authenticate_agents", env = "MESOLITH_AUTHENTICATE_AGENTS",
+    /// Require agents to authenticate
+    #[arg(long, help_heading = "Authentication and authorization", alias = "authenticate_agents", env = "MESOLITH_AUTHENTICATE_AGENTS",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = clap::ArgAction::Set)]
     pub authenticate_agents: bool,
-    /// About operators, and who may do what.
+    /// Operator authentication and ACLs.
     #[command(flatten)]
     pub operators: OperatorFlags,
 }

@@ -1,4 +1,4 @@
-//! What bears on who is offered what, beside what the journal holds.
+//! Allocator flags.
 
 use protocol::domain;
 use protocol::v1::DomainInfo;
@@ -9,40 +9,49 @@ use super::minimums::OfferMinimums;
 /// The allocator's flags. They are in no journal: whoever asks about the past says them again.
 #[derive(Clone, Debug, clap::Args)]
 pub struct AllocationFlags {
-    /// What an offer has at least: any one of these quantities; empty for anything.
+    /// Minimum size of an offer, as alternatives separated by '|'. Empty: no minimum
     #[arg(
         long,
+        help_heading = "Allocation",
         alias = "min_allocatable_resources",
         env = "MESOLITH_MIN_ALLOCATABLE_RESOURCES",
         default_value = "cpus:0.01|mem:32"
     )]
     pub min_allocatable_resources: OfferMinimums,
-    /// Which role comes first: the one with the smallest dominant share, or one drawn by lot, with its weight as its chance.
-    #[arg(long, alias = "role_sorter", env = "MESOLITH_ROLE_SORTER", default_value = "drf")]
-    pub role_sorter: SorterName,
-    /// Which framework of a role comes first.
+    /// Order in which roles receive offers: lowest dominant share first, or weighted random
     #[arg(
         long,
+        help_heading = "Allocation",
+        alias = "role_sorter",
+        env = "MESOLITH_ROLE_SORTER",
+        default_value = "drf"
+    )]
+    pub role_sorter: SorterName,
+    /// Order in which the frameworks of a role receive offers
+    #[arg(
+        long,
+        help_heading = "Allocation",
         alias = "framework_sorter",
         env = "MESOLITH_FRAMEWORK_SORTER",
         default_value = "drf"
     )]
     pub framework_sorter: SorterName,
-    /// Whether agents with GPUs are offered only to frameworks that take GPUs.
-    #[arg(long, alias = "filter_gpu_resources", env = "MESOLITH_FILTER_GPU_RESOURCES",
+    /// Offer agents with GPUs only to GPU-capable frameworks
+    #[arg(long, help_heading = "Allocation", alias = "filter_gpu_resources", env = "MESOLITH_FILTER_GPU_RESOURCES",
           default_value_t = true, action = clap::ArgAction::Set)]
     pub filter_gpu_resources: bool,
-    /// Resources that count for nobody's share, such as gpus: names, separated by commas.
+    /// Comma-separated resource names to exclude from fair sharing, such as gpus
     #[arg(
         long,
+        help_heading = "Allocation",
         alias = "fair_sharing_excluded_resource_names",
         env = "MESOLITH_FAIR_SHARING_EXCLUDED_RESOURCE_NAMES",
         value_delimiter = ','
     )]
     pub fair_sharing_excluded_resource_names: Vec<String>,
-    /// Where this master is, the same region for all masters:
+    /// Fault domain of this master. All masters must be in the same region:
     /// {"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}
-    #[arg(long, env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
+    #[arg(long, help_heading = "Allocation", env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
     pub domain: Option<DomainInfo>,
 }
 

@@ -1,4 +1,4 @@
-//! The leader's clock: starts at the wall clock, then runs evenly whatever happens to that.
+//! The leader's clock: starts at wall-clock time and then advances monotonically.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -21,7 +21,7 @@ impl Clock {
         if journal.since_ms(wall) > SKEW_TOLERATED_MS {
             tracing::warn!(
                 behind_ms = journal.since_ms(wall),
-                "the clock of this machine is behind the journal; time goes on from the journal's"
+                "system clock is behind the journal; continuing from the journal's last timestamp"
             );
         }
         Self { base: wall.max(journal), started: Instant::now() }

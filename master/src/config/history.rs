@@ -1,4 +1,4 @@
-//! How much of what is over is remembered, and for how long.
+//! Retention flags for completed frameworks and tasks.
 
 use std::time::Duration;
 
@@ -11,29 +11,30 @@ use super::milliseconds;
 /// it.
 #[derive(Clone, Debug, clap::Args)]
 pub struct HistoryFlags {
-    /// How many frameworks that are over are remembered.
+    /// Maximum number of completed frameworks to retain
     #[arg(
         long,
+        help_heading = "Completed frameworks and tasks",
         alias = "max_completed_frameworks",
         env = "MESOLITH_MAX_COMPLETED_FRAMEWORKS",
         default_value_t = 50
     )]
     pub max_completed_frameworks: u32,
-    /// How many ended tasks of each framework are remembered.
+    /// Maximum number of completed tasks to retain per framework
     #[arg(
         long,
+        help_heading = "Completed frameworks and tasks",
         alias = "max_completed_tasks_per_framework",
         env = "MESOLITH_MAX_COMPLETED_TASKS_PER_FRAMEWORK",
         default_value_t = 1000
     )]
     pub max_completed_tasks_per_framework: u32,
-    /// How long a framework that is over is remembered, with its tasks; as long as it is one of the last
-    /// by default.
-    #[arg(long, alias = "max_completed_framework_age", env = "MESOLITH_MAX_COMPLETED_FRAMEWORK_AGE",
+    /// How long a completed framework and its tasks are retained. Default: no age limit
+    #[arg(long, help_heading = "Completed frameworks and tasks", alias = "max_completed_framework_age", env = "MESOLITH_MAX_COMPLETED_FRAMEWORK_AGE",
           value_parser = duration_text::parse)]
     pub max_completed_framework_age: Option<Duration>,
-    /// How long an ended task is remembered; as long as it is one of its framework's last by default.
-    #[arg(long, alias = "max_completed_task_age", env = "MESOLITH_MAX_COMPLETED_TASK_AGE",
+    /// How long a completed task is retained. Default: no age limit
+    #[arg(long, help_heading = "Completed frameworks and tasks", alias = "max_completed_task_age", env = "MESOLITH_MAX_COMPLETED_TASK_AGE",
           value_parser = duration_text::parse)]
     pub max_completed_task_age: Option<Duration>,
 }

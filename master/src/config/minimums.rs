@@ -1,4 +1,4 @@
-//! What an offer has at least, as `--min_allocatable_resources` says it.
+//! Parses `--min-allocatable-resources`.
 
 use std::fmt;
 use std::str::FromStr;

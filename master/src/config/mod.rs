@@ -1,4 +1,4 @@
-//! The master's flags, by Mesos's names where Mesos has them.
+//! The master's flags, with Mesos's names where they exist.
 
 pub(crate) mod clock;
 
@@ -32,135 +32,158 @@ pub use removal::{RemovalRate, RemovalRateError, RemovalShare, RemovalShareError
 pub use retention::JournalFlags;
 pub use weights::{Weights, WeightsError};
 
-/// How a master is started. Every flag can come from the environment, as `MESOLITH_<FLAG>`.
+/// Master configuration. Every flag can also be set in the environment, as `MESOLITH_<FLAG>`.
 #[derive(Clone, Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct Config {
-    /// Address to listen on.
-    #[arg(long, env = "MESOLITH_IP", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
+    /// IP address to listen on; use :: for IPv6
+    #[arg(long, help_heading = "Network", env = "MESOLITH_IP", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
     pub ip: IpAddr,
-    /// Port for everything: the HTTP API, agents and the other masters.
-    #[arg(long, env = "MESOLITH_PORT", default_value_t = 5050)]
+    /// Port for the HTTP API, agents and other masters
+    #[arg(long, help_heading = "Network", env = "MESOLITH_PORT", default_value_t = 5050)]
     pub port: u16,
-    /// Name that clients are shown, and sent to; the address by default.
-    #[arg(long, env = "MESOLITH_HOSTNAME")]
+    /// Host name advertised to clients and used in redirects. Default: the advertised IP address
+    #[arg(long, help_heading = "Network", env = "MESOLITH_HOSTNAME")]
     pub hostname: Option<String>,
-    /// Address that others reach this master at, when it is not the one it listens on.
-    #[arg(long, alias = "advertise_ip", env = "MESOLITH_ADVERTISE_IP")]
+    /// IP address advertised to clients and peers. Default: --ip, or a detected address of this
+    /// host if --ip is a wildcard
+    #[arg(long, help_heading = "Network", alias = "advertise_ip", env = "MESOLITH_ADVERTISE_IP")]
     pub advertise_ip: Option<IpAddr>,
-    /// Port that others reach this master at, when it is not the one it listens on.
-    #[arg(long, alias = "advertise_port", env = "MESOLITH_ADVERTISE_PORT")]
-    pub advertise_port: Option<u16>,
-    /// Directory of this master's journal: empty at first, and this master's alone.
-    #[arg(long, alias = "work_dir", env = "MESOLITH_WORK_DIR")]
-    pub work_dir: PathBuf,
-    /// Directory in which this master's log is kept, which goes to stderr, too: as `mesolith-master.log`, shown like an
-    /// `--external-log-file`.
-    #[arg(long, alias = "log_dir", env = "MESOLITH_LOG_DIR")]
-    pub log_dir: Option<PathBuf>,
-    /// File that this master's log goes to, if something writes one: it is shown as `/master/log` by `/files/read`
-    /// and `READ_FILE`.
-    #[arg(long, alias = "external_log_file", env = "MESOLITH_EXTERNAL_LOG_FILE")]
-    pub external_log_file: Option<PathBuf>,
-    /// All founding masters, this one among them, as host:port,host:port,…; alone by default.
-    #[arg(long, env = "MESOLITH_MASTERS", value_delimiter = ',')]
-    pub masters: Vec<String>,
-    /// Wait to be added to a quorum that exists already (`mesolith quorum add`); --masters is then
-    /// only asked for this master's own name.
-    #[arg(long, env = "MESOLITH_JOIN")]
-    pub join: bool,
-    /// Name of the cluster, for people.
-    #[arg(long, env = "MESOLITH_CLUSTER")]
-    pub cluster: Option<String>,
-    /// How often an agent is pinged.
-    #[arg(long, alias = "agent_ping_timeout", env = "MESOLITH_AGENT_PING_TIMEOUT",
-          default_value = "15secs", value_parser = duration_text::parse)]
-    pub agent_ping_timeout: Duration,
-    /// Pings that an agent may miss before its stream is closed.
-    #[arg(long, alias = "max_agent_ping_timeouts", env = "MESOLITH_MAX_AGENT_PING_TIMEOUTS",
-          default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-    pub max_agent_ping_timeouts: u32,
-    /// How long an agent may be away before it counts as unreachable.
-    #[arg(long, alias = "agent_reregister_timeout", env = "MESOLITH_AGENT_REREGISTER_TIMEOUT",
-          default_value = "10mins", value_parser = duration_text::parse)]
-    pub agent_reregister_timeout: Duration,
-    /// How often all that is free is offered anew.
-    #[arg(long, alias = "allocation_interval", env = "MESOLITH_ALLOCATION_INTERVAL",
-          default_value = "1secs", value_parser = parse_interval)]
-    pub allocation_interval: Duration,
-    /// Offers are rescinded after this long; never by default.
-    #[arg(long, alias = "offer_timeout", env = "MESOLITH_OFFER_TIMEOUT",
-          value_parser = duration_text::parse)]
-    pub offer_timeout: Option<Duration>,
-    /// About who is offered what.
-    #[command(flatten)]
-    pub allocation: AllocationFlags,
-    /// Whether agents must say where they are.
-    #[arg(long, alias = "require_agent_domain", env = "MESOLITH_REQUIRE_AGENT_DOMAIN",
-          default_value_t = false, action = clap::ArgAction::Set)]
-    pub require_agent_domain: bool,
-    /// Weights of roles, as role=weight,role=weight.
-    #[arg(long, env = "MESOLITH_WEIGHTS")]
-    pub weights: Option<Weights>,
-    /// Whether frameworks whose user is root may subscribe. Commands may name a user of their own all the same.
-    #[arg(long, alias = "root_submissions", env = "MESOLITH_ROOT_SUBMISSIONS",
-          default_value_t = true, action = clap::ArgAction::Set)]
-    pub root_submissions: bool,
-    /// How long an agent that is unreachable or was marked gone is remembered.
-    #[arg(long, alias = "registry_max_agent_age", env = "MESOLITH_REGISTRY_MAX_AGENT_AGE",
-          default_value = "2weeks", value_parser = duration_text::parse)]
-    pub registry_max_agent_age: Duration,
-    /// How many unreachable agents are remembered, and how many that were marked gone.
+    /// Port advertised to clients and peers. Default: --port
     #[arg(
         long,
+        help_heading = "Network",
+        alias = "advertise_port",
+        env = "MESOLITH_ADVERTISE_PORT"
+    )]
+    pub advertise_port: Option<u16>,
+    /// Directory for this master's journal. Must be empty on first start, and not shared
+    #[arg(long, alias = "work_dir", env = "MESOLITH_WORK_DIR")]
+    pub work_dir: PathBuf,
+    /// Also write the log to mesolith-master.log in this directory, and serve it as /master/log
+    #[arg(
+        long,
+        help_heading = "Logging and monitoring",
+        alias = "log_dir",
+        env = "MESOLITH_LOG_DIR"
+    )]
+    pub log_dir: Option<PathBuf>,
+    /// Externally written log file to serve as /master/log
+    #[arg(
+        long,
+        help_heading = "Logging and monitoring",
+        alias = "external_log_file",
+        env = "MESOLITH_EXTERNAL_LOG_FILE"
+    )]
+    pub external_log_file: Option<PathBuf>,
+    /// Initial quorum members, including this master, as comma-separated host:port. Default: a
+    /// single-master quorum
+    #[arg(long, help_heading = "Quorum", env = "MESOLITH_MASTERS", value_delimiter = ',')]
+    pub masters: Vec<String>,
+    /// Wait to be added to an existing quorum with `mesolith quorum add`, instead of forming one
+    #[arg(long, help_heading = "Quorum", env = "MESOLITH_JOIN")]
+    pub join: bool,
+    /// Display name of the cluster
+    #[arg(long, env = "MESOLITH_CLUSTER")]
+    pub cluster: Option<String>,
+    /// Interval between pings to an agent
+    #[arg(long, help_heading = "Agents", alias = "agent_ping_timeout", env = "MESOLITH_AGENT_PING_TIMEOUT",
+          default_value = "15secs", value_parser = duration_text::parse)]
+    pub agent_ping_timeout: Duration,
+    /// Number of missed pings after which an agent is disconnected
+    #[arg(long, help_heading = "Agents", alias = "max_agent_ping_timeouts", env = "MESOLITH_MAX_AGENT_PING_TIMEOUTS",
+          default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_agent_ping_timeouts: u32,
+    /// Time that a disconnected agent has to reregister before it is marked unreachable
+    #[arg(long, help_heading = "Agents", alias = "agent_reregister_timeout", env = "MESOLITH_AGENT_REREGISTER_TIMEOUT",
+          default_value = "10mins", value_parser = duration_text::parse)]
+    pub agent_reregister_timeout: Duration,
+    /// Interval between full allocation cycles
+    #[arg(long, help_heading = "Allocation", alias = "allocation_interval", env = "MESOLITH_ALLOCATION_INTERVAL",
+          default_value = "1secs", value_parser = parse_interval)]
+    pub allocation_interval: Duration,
+    /// Rescind unused offers after this duration, such as 5mins. Default: never
+    #[arg(long, help_heading = "Allocation", alias = "offer_timeout", env = "MESOLITH_OFFER_TIMEOUT",
+          value_parser = duration_text::parse)]
+    pub offer_timeout: Option<Duration>,
+    /// Allocator flags.
+    #[command(flatten)]
+    pub allocation: AllocationFlags,
+    /// Reject agents that have no --domain
+    #[arg(long, help_heading = "Agents", alias = "require_agent_domain", env = "MESOLITH_REQUIRE_AGENT_DOMAIN",
+          default_value_t = false, action = clap::ArgAction::Set)]
+    pub require_agent_domain: bool,
+    /// Role weights, as comma-separated role=weight
+    #[arg(long, help_heading = "Allocation", env = "MESOLITH_WEIGHTS")]
+    pub weights: Option<Weights>,
+    /// Allow frameworks whose user is root. Does not restrict the user in a task's command
+    #[arg(long, help_heading = "Authentication and authorization", alias = "root_submissions", env = "MESOLITH_ROOT_SUBMISSIONS",
+          default_value_t = true, action = clap::ArgAction::Set)]
+    pub root_submissions: bool,
+    /// How long unreachable and gone agents are retained
+    #[arg(long, help_heading = "Agents", alias = "registry_max_agent_age", env = "MESOLITH_REGISTRY_MAX_AGENT_AGE",
+          default_value = "2weeks", value_parser = duration_text::parse)]
+    pub registry_max_agent_age: Duration,
+    /// Maximum number of unreachable agents, and of gone agents, to retain
+    #[arg(
+        long,
+        help_heading = "Agents",
         alias = "registry_max_agent_count",
         env = "MESOLITH_REGISTRY_MAX_AGENT_COUNT",
         default_value_t = 102_400
     )]
     pub registry_max_agent_count: u32,
-    /// How many agents that are away are given up in how much time at most, such as 1/10mins; by
-    /// default all at once.
+    /// Maximum rate at which agents are marked unreachable, such as 1/10mins. Default: unlimited
     #[arg(
         long,
+        help_heading = "Agents",
         alias = "agent_removal_rate_limit",
         env = "MESOLITH_AGENT_REMOVAL_RATE_LIMIT",
         value_name = "COUNT/TIME"
     )]
     pub agent_removal_rate_limit: Option<RemovalRate>,
-    /// How many of all agents may be given up because they did not come back to a new leader; of more
-    /// none is.
+    /// Maximum percentage of agents to mark unreachable after a failover. If more fail to
+    /// reregister, none is marked
     #[arg(
         long,
+        help_heading = "Agents",
         alias = "recovery_agent_removal_limit",
         env = "MESOLITH_RECOVERY_AGENT_REMOVAL_LIMIT",
         value_name = "PERCENT",
         default_value = "100%"
     )]
     pub recovery_agent_removal_limit: RemovalShare,
-    /// How many calls the schedulers of each principal may make in a second, and how many of more may
-    /// wait: {"limits":[{"principal":"batch","qps":50,"capacity":100}]}
-    #[arg(long, alias = "rate_limits", env = "MESOLITH_RATE_LIMITS", value_name = "JSON")]
-    pub rate_limits: Option<RateLimits>,
-    /// How many operators may listen to events; of more the oldest is dropped.
+    /// Scheduler call rate and queue capacity per principal:
+    /// {"limits":[{"principal":"batch","qps":50,"capacity":100}]}
     #[arg(
         long,
+        help_heading = "Authentication and authorization",
+        alias = "rate_limits",
+        env = "MESOLITH_RATE_LIMITS",
+        value_name = "JSON"
+    )]
+    pub rate_limits: Option<RateLimits>,
+    /// Maximum number of operator event subscribers; beyond it the oldest is disconnected
+    #[arg(
+        long,
+        help_heading = "Logging and monitoring",
         alias = "max_operator_event_stream_subscribers",
         env = "MESOLITH_MAX_OPERATOR_EVENT_STREAM_SUBSCRIBERS",
         default_value_t = 1000
     )]
     pub max_operator_event_stream_subscribers: u32,
-    /// Whether metrics tell of each framework.
-    #[arg(long, alias = "publish_per_framework_metrics",
+    /// Publish metrics for each framework
+    #[arg(long, help_heading = "Logging and monitoring", alias = "publish_per_framework_metrics",
           env = "MESOLITH_PUBLISH_PER_FRAMEWORK_METRICS",
           default_value_t = true, action = clap::ArgAction::Set)]
     pub publish_per_framework_metrics: bool,
-    /// About what is over.
+    /// Retention of completed frameworks and tasks.
     #[command(flatten)]
     pub history: HistoryFlags,
-    /// About who may ask for what.
+    /// Authentication and authorization flags.
     #[command(flatten)]
     pub access: AccessFlags,
-    /// About TLS on the port.
+    /// TLS flags.
     #[command(flatten)]
     pub tls: TlsFlags,
     /// About the journal's files.
@@ -318,7 +341,7 @@ impl Config {
 fn parse_interval(text: &str) -> Result<Duration, String> {
     let interval = duration_text::parse(text).map_err(|error| error.to_string())?;
     if interval < Duration::from_millis(1) {
-        return Err("an interval has at least 1ms".to_owned());
+        return Err("the interval must be at least 1ms".to_owned());
     }
     Ok(interval)
 }

@@ -1,4 +1,4 @@
-//! Whether the list of founding masters makes sense.
+//! Validates `--masters`.
 
 use super::Config;
 
@@ -13,12 +13,15 @@ pub enum QuorumError {
     Twice(String),
     /// An even number of masters tolerates no more failures than one less.
     #[error(
-        "--masters names {0} masters; a quorum is founded by 1, 3 or 5, since an even number \
-         survives no more failures than one less"
+        "--masters names {0} masters, but a new quorum requires 1, 3 or 5; an even number adds \
+         no fault tolerance"
     )]
     Count(usize),
     /// This master is not in the list.
-    #[error("--masters does not name this master: it is known as {known}, the list is {list}")]
+    #[error(
+        "--masters does not name this master ({known} not in {list}); set --ip, --advertise-ip \
+     or --hostname to match its entry"
+    )]
     OwnMissing {
         /// Names of this master.
         known: String,

@@ -1,4 +1,4 @@
-//! `--rate-limits`: how many calls the schedulers of each principal may make.
+//! Parses `--rate-limits`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,16 +31,16 @@ pub struct RateLimits {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RateLimitsError {
     /// It is no `RateLimits` in JSON.
-    #[error("the rate limits are not readable: {0}")]
+    #[error("cannot parse the rate limits: {0}")]
     Json(String),
     /// One principal has several limits.
     #[error("the rate limits name principal '{0}' twice")]
     Twice(String),
     /// So many calls in a second are none, or nothing that can be measured.
-    #[error("{0} calls in a second are no rate: it is above 0, and a call in 10 years at least")]
+    #[error("invalid qps {0}: must be positive and allow at least one call in 10 years")]
     Rate(f64),
     /// A line for calls that do not wait.
-    #[error("a capacity without the rate that it belongs to: {0}")]
+    #[error("capacity requires qps: {0}")]
     Capacity(String),
 }
 
@@ -114,13 +114,13 @@ mod tests {
 
     #[test]
     fn what_says_no_rates_is_refused() {
-        check("", "not readable");
-        check("[]", "not readable");
+        check("", "cannot parse");
+        check("[]", "cannot parse");
         check(r#"{"limits":[{"qps":1}]}"#, "principal");
         check(r#"{"limits":[{"principal":"a"},{"principal":"a","qps":1}]}"#, "'a' twice");
         for qps in ["0", "-1", "1e-300"] {
-            check(&format!(r#"{{"aggregate_default_qps":{qps}}}"#), "no rate");
+            check(&format!(r#"{{"aggregate_default_qps":{qps}}}"#), "invalid qps");
         }
-        check(r#"{"limits":[{"principal":"a","capacity":1}]}"#, "rate that it belongs to: a");
+        check(r#"{"limits":[{"principal":"a","capacity":1}]}"#, "capacity requires qps: a");
     }
 }

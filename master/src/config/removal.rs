@@ -1,4 +1,4 @@
-//! `--agent-removal-rate-limit` and `--recovery-agent-removal-limit`.
+//! Parses `--agent-removal-rate-limit` and `--recovery-agent-removal-limit`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -71,7 +71,7 @@ pub struct RemovalShare(pub(super) u32);
 
 /// A text that is no share.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is not a share from 0% to 100%")]
+#[error("'{0}' is not a percentage from 0% to 100%")]
 pub struct RemovalShareError(String);
 
 impl FromStr for RemovalShare {

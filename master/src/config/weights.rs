@@ -1,4 +1,4 @@
-//! Weights of roles, as `--weights` has them.
+//! Parses `--weights`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What waits to be decided.
+//! The leader's queue of pending commands.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! The leader: decides commands one after the other on a working state that runs ahead of the
-//! journal, and lets nothing out before it is committed.
+//! The leader decides commands in order on a working state that runs ahead of the journal, and
+//! releases their effects after the commit.
 //!
-//! [`Core`] is all of that without a clock, a thread or a socket; `shell` gives it those.
+//! [`Core`] has no I/O; `shell` connects it to the clock, the inbox and the journal.
 
 mod allocation;
 mod core;

@@ -1,4 +1,4 @@
-//! What operators should read of in the log: agents that are given up, or are not.
+//! Logs agents that are marked unreachable or whose removal is deferred.
 
 use statemachine::Event;
 use statemachine::agent::Spared;
@@ -8,7 +8,7 @@ pub(super) fn log(events: &[Event]) {
     for event in events {
         match event {
             Event::AgentUnreachable(it) => {
-                tracing::warn!(agent = %it.id, "an agent is given up: it is unreachable");
+                tracing::warn!(agent = %it.id, "agent marked unreachable");
             }
             Event::AgentsSpared(it) => {
                 let (agents, until) = (it.agents.len(), it.until);
@@ -16,14 +16,14 @@ pub(super) fn log(events: &[Event]) {
                     Spared::Recovery => tracing::error!(
                         agents,
                         %until,
-                        "more agents than --recovery-agent-removal-limit allows have not come back \
-                         to this leader: they are held until enough are back, a leader with a higher \
-                         limit is elected, or they are marked gone"
+                        "more agents than --recovery-agent-removal-limit allows have not reregistered; their \
+                         removal is deferred until enough reregister, they are marked gone, or a leader with a \
+                         higher limit is elected"
                     ),
                     Spared::Rate => tracing::warn!(
                         agents,
                         %until,
-                        "agents wait to be given up: --agent-removal-rate-limit is reached"
+                        "agent removal deferred by --agent-removal-rate-limit"
                     ),
                 }
             }

@@ -1,5 +1,5 @@
-//! The leader's task: feeds the core from the inbox and the clock, its batches to the journal, and
-//! what comes back out to those who wait.
+//! The leader task: feeds commands to the core, proposes its batches and releases committed
+//! effects.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A master from its start to its end.
+//! Master startup and shutdown.
 
 pub(crate) mod server;
 
@@ -107,7 +107,7 @@ pub async fn run_on(
         way: way.clone(),
         may_join: config.join,
     });
-    tracing::info!(address = %config.address(), "this master listens");
+    tracing::info!(address = %config.address(), "master listening");
     let served = tokio::spawn(serve(listener, tls, doors.clone()));
     let ran = tokio::select! {
         () = shutdown => Ok(()),

@@ -1,4 +1,4 @@
-//! The one port: HTTP/1.1 for clients, gRPC over HTTP/2 for agents and masters.
+//! The master's listener: HTTP/1.1 for clients, and gRPC for agents and masters, on one port.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};

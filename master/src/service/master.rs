@@ -1,4 +1,4 @@
-//! What every part of a running master shares.
+//! State shared by all parts of a running master.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -90,7 +90,7 @@ impl Master {
             return false;
         }
         let done = self.journal.mend(damaged).await;
-        done.inspect_err(|error| tracing::error!(%error, "the history cannot be mended")).is_ok()
+        done.inspect_err(|error| tracing::error!(%error, "cannot repair journal history")).is_ok()
     }
 
     /// This master as clients know it.
@@ -123,7 +123,8 @@ impl Master {
             capabilities: vec![
                 capability(master_info::capability::Type::AgentUpdate),
                 capability(master_info::capability::Type::AgentDraining),
-                capability(master_info::capability::Type::QuotaV2),
+                // Mesos 1.11 sends QUOTA_V2 without a type; mesos-go rejects the name in JSON.
+                master_info::Capability::default(),
             ],
         }
     }

@@ -1,4 +1,4 @@
-//! What this process has seen pass by. It begins anew with the process, and is not the cluster's.
+//! Process-local counters, which reset on restart.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};

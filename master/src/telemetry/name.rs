@@ -1,4 +1,4 @@
-//! Metrics by name: flat, as Mesos has them, and for Prometheus with labels for what varies.
+//! A set of metrics, exposed with Mesos's flat names or in the Prometheus text format.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

@@ -1,4 +1,4 @@
-//! How long something took: the last time, and how it was spread lately.
+//! Timer metrics: the latest duration and percentiles of recent samples.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};

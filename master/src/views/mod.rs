@@ -1,5 +1,4 @@
-//! What operators read, from the committed state. Nothing here waits for the leader or holds it up:
-//! a view is a clone that shares everything.
+//! Read-only views of the committed state. They work on a snapshot and never block the leader.
 
 pub(crate) mod classic;
 pub(crate) mod json;

@@ -1,4 +1,4 @@
-//! Events as operators hear them (semantics U).
+//! Events of the operator API's SUBSCRIBE stream.
 
 use protocol::v1::master::Event;
 use protocol::v1::master::event::{

@@ -1,4 +1,4 @@
-//! What somebody may see: the rest is left out, not refused (semantics 296, 301).
+//! View filtering: omits the objects that a principal's ACLs do not allow it to view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

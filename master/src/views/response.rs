@@ -1,4 +1,4 @@
-//! The answers of the operator API (semantics 309 to 315).
+//! Responses of the operator API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

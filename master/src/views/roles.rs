@@ -1,5 +1,4 @@
-//! Roles: those with frameworks, allocations, reservations, weights or quotas, and all above them
-//! (semantics 137).
+//! Aggregates frameworks, allocations, reservations, weights and quotas over the role hierarchy.
 
 use std::collections::{BTreeMap, BTreeSet};
 

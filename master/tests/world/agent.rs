@@ -1,4 +1,4 @@
-//! An agent that the test plays.
+//! An emulated agent.
 
 use protocol::agents::{
     FromAgent, Hello, Launch, LaunchGroup, Pong, TaskReport, ToAgent, Update, Welcome, from_agent,

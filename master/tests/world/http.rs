@@ -1,4 +1,4 @@
-//! A small HTTP client that shows each chunk by itself.
+//! A minimal HTTP client that preserves chunk boundaries.
 
 use bytes::Bytes;
 use http::{HeaderMap, Request};

@@ -1,4 +1,4 @@
-//! Whole masters in one process on loopback, with a scheduler and an agent that the test plays.
+//! Runs masters in-process on loopback, with emulated schedulers and agents.
 
 pub(crate) mod agent;
 pub(crate) mod http;

@@ -1,4 +1,4 @@
-//! A scheduler that the test plays, in JSON over HTTP.
+//! An emulated v1 scheduler that uses JSON.
 
 use std::collections::VecDeque;
 

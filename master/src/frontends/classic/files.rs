@@ -1,5 +1,4 @@
-//! `/files/…`, `LIST_FILES` and `READ_FILE`: a master's own log, if it is told which file that is
-//! (`--external-log-file`; semantics 268, 285). Each master shows its own.
+//! Serves this master's own log through `/files/*`, `LIST_FILES` and `READ_FILE`.
 
 use std::path::PathBuf;
 

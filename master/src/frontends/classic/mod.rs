@@ -1,4 +1,4 @@
-//! The endpoints from before the v1 API. Those that only read take any method (semantics 318).
+//! The endpoints that predate the v1 API. As in Mesos, read-only endpoints accept any method.
 
 pub(crate) mod files;
 
@@ -34,7 +34,7 @@ fn check_timeout(query: &str) -> Result<(), ApiError> {
     let Some(text) = parameter(query, "timeout") else { return Ok(()) };
     duration_text::parse(&text)
         .map(drop)
-        .map_err(|error| ApiError::BadRequest(format!("'{text}' is no timeout: {error}")))
+        .map_err(|error| ApiError::BadRequest(format!("invalid timeout '{text}': {error}")))
 }
 
 /// Answers one request.

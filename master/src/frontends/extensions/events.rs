@@ -1,5 +1,5 @@
-//! `GET /events`: every decision as it is committed, and before that those of the past (gaps 21, 22). One
-//! line of JSON each, as `mesolith replay log --json` has them. v1's own stream leaves most of them out.
+//! `GET /events`: streams past and newly committed journal events as JSON lines, in the format of
+//! `mesolith replay log --json`.
 //!
 //! ```text
 //!  journal's files ──from=N──▶ lines up to what is applied ─┐
@@ -7,8 +7,8 @@
 //!  applied entries ──────────▶ lines from there on ─────────┘
 //! ```
 //!
-//! Each listener goes at its own pace: who is too slow for the entries in memory reads them from the
-//! files. A listener may lose its connection and go on, at any master, after the last index it has seen.
+//! A subscriber that falls behind reads from the journal files. After a disconnect it can resume
+//! from its last index at any master.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,11 +67,11 @@ pub(crate) async fn answer(
 
 /// Room for one more who listens.
 pub(crate) fn permit(master: &Master) -> Result<OwnedSemaphorePermit, ApiError> {
-    master
-        .listeners
-        .clone()
-        .try_acquire_owned()
-        .map_err(|_| ApiError::Unavailable("as many listen to events as are allowed to".to_owned()))
+    master.listeners.clone().try_acquire_owned().map_err(|_| {
+        ApiError::Unavailable(
+            "too many event subscribers (see --max-operator-event-stream-subscribers)".to_owned(),
+        )
+    })
 }
 
 /// An answer that goes on for as long as something is sent.
@@ -90,7 +90,7 @@ pub(crate) fn response(
 
 fn read(query: &str) -> Result<Wish, String> {
     let from = parameter(query, "from")
-        .map(|text| text.parse().map_err(|_| format!("'{text}' is no index to begin from")));
+        .map(|text| text.parse().map_err(|_| format!("invalid start index '{text}'")));
     let names = parameters(query, Field::Event.name());
     let names: Vec<_> = names
         .flat_map(|names| names.split(',').map(str::to_owned).collect::<Vec<_>>())
@@ -98,7 +98,7 @@ fn read(query: &str) -> Result<Wish, String> {
         .collect();
     let is_known = |name: &str| replay::decision_names().any(|known| known == name);
     if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
-        return Err(format!("there is no event '{unknown}'"));
+        return Err(format!("unknown event '{unknown}'"));
     }
     let filter = Filter::default().with(Field::Event, names);
     let others = Field::ALL.into_iter().filter(|field| *field != Field::Event);
@@ -118,15 +118,13 @@ async fn check_begin(master: &Master, from: u64) -> Result<(), ApiError> {
     let journal = master.journal.clone();
     let oldest = tokio::task::spawn_blocking(move || journal.oldest_snapshot()).await;
     let Ok(Ok(oldest)) = oldest else {
-        return Err(ApiError::Unavailable("the journal cannot be read".to_owned()));
+        return Err(ApiError::Unavailable("cannot read the journal".to_owned()));
     };
     let first = oldest.map_or(kept, |index| index + 1);
     if from >= first {
         return Ok(());
     }
-    Err(ApiError::Unknown(format!(
-        "index {from} is not kept any more: the journal begins at {first}"
-    )))
+    Err(ApiError::Unknown(format!("index {from} has been pruned: the journal begins at {first}")))
 }
 
 /// What tells one client.
@@ -200,7 +198,7 @@ impl Listener {
             }
             // who names no entry takes what there is
             if std::mem::replace(&mut since, to) > 0 {
-                tracing::warn!(%error, from, to, "a listener cannot be told of the past");
+                tracing::warn!(%error, from, to, "cannot read journal history for an event subscriber");
                 return Err(Ended);
             }
         }
@@ -264,8 +262,8 @@ mod tests {
         check("from=7&event=OffersMade,AgentGone", Ok((Some(7), &events)));
         check("task=a,%2F&agent=S0", Ok((None, &[(Field::Task, "a,/"), (Field::Agent, "S0")])));
         check("event=&from=0", Ok((Some(0), &[])));
-        check("from=x", Err("'x' is no index to begin from"));
-        check("from=-1", Err("'-1' is no index to begin from"));
-        check("event=TASK_ADDED", Err("there is no event 'TASK_ADDED'"));
+        check("from=x", Err("invalid start index 'x'"));
+        check("from=-1", Err("invalid start index '-1'"));
+        check("event=TASK_ADDED", Err("unknown event 'TASK_ADDED'"));
     }
 }

@@ -1,4 +1,4 @@
-//! `/explain`: why a framework is offered what it is (gaps 31). Ours; Mesos has nothing like it.
+//! `/explain`: reports why a framework does or does not receive offers.
 
 use std::sync::Arc;
 
@@ -39,8 +39,8 @@ pub(crate) async fn answer(
 }
 
 fn asked_in(query: &str) -> Result<WhyNot, String> {
-    let framework = parameter(query, "framework_id")
-        .ok_or("explaining needs 'framework_id', as in /explain?framework_id=…")?;
+    let framework =
+        parameter(query, "framework_id").ok_or("Expecting 'framework_id=value' in query")?;
     let needs = quantities(parameter(query, "needs").as_deref().unwrap_or_default());
     Ok(WhyNot {
         framework,

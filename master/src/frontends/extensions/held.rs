@@ -1,5 +1,4 @@
-//! `/held-agents`: who is away for too long and is not given up because of a limit (decision 0023), and
-//! giving them up all the same. Ours; Mesos has nothing like it.
+//! `/held-agents`: lists agents whose removal is deferred by a limit, and overrides that limit.
 
 use http::request::Parts;
 use http::{Method, Response};

@@ -1,4 +1,4 @@
-//! `/metrics` for Prometheus: the same numbers under names that it can hold.
+//! `/metrics`: all metrics in the Prometheus text format.
 
 use std::sync::Arc;
 

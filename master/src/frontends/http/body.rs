@@ -1,4 +1,4 @@
-//! Bodies that come in and go out, and the answers of requests that are refused.
+//! Request bodies, response bodies and error responses.
 
 use std::io::Read;
 use std::time::Duration;
@@ -86,7 +86,9 @@ pub(crate) async fn collect(
             tokio::spawn(drain(incoming));
             return Err(BodyError::TooLarge);
         }
-        Err(error) => return Err(BodyError::Broken(format!("the body is broken: {error}"))),
+        Err(error) => {
+            return Err(BodyError::Broken(format!("cannot read the request body: {error}")));
+        }
     };
     match headers.get(CONTENT_ENCODING).map(HeaderValue::as_bytes) {
         Some(b"gzip") => unpack(&body),
@@ -179,11 +181,12 @@ impl ApiError {
             ),
             Self::TooLarge => (
                 StatusCode::PAYLOAD_TOO_LARGE,
-                format!("a body may have {BODY_BYTES_MAX} bytes at most"),
+                format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes"),
             ),
-            Self::TooSlow => {
-                (StatusCode::REQUEST_TIMEOUT, format!("the body took longer than {BODY_TIMEOUT:?}"))
-            }
+            Self::TooSlow => (
+                StatusCode::REQUEST_TIMEOUT,
+                format!("timed out after {BODY_TIMEOUT:?} while reading the request body"),
+            ),
             Self::UnsupportedMediaType => (
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "Expecting 'Content-Type' of application/json or application/x-protobuf".to_owned(),
@@ -211,7 +214,7 @@ fn not_allowed(allowed: &'static str, received: &str) -> Response<Body> {
 }
 
 const UNPROVEN: &str =
-    "401 Unauthorized. Who asks this has to prove who he is (mesolith: --credential FILE)";
+    "401 Unauthorized. Authentication required. With the mesolith CLI, pass --credential FILE.";
 
 /// semantics 36
 fn unproven(realm: Realm) -> Response<Body> {
@@ -224,8 +227,8 @@ fn unproven(realm: Realm) -> Response<Body> {
 }
 
 fn undecided() -> Response<Body> {
-    let text = "Leadership was lost before the call was known to be committed: \
-                it may have happened, or not";
+    let text =
+        "Leadership was lost before the commit was confirmed; the outcome of the call is unknown";
     let mut response = whole("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response.headers_mut().insert(OUTCOME, HeaderValue::from_static("UNKNOWN"));

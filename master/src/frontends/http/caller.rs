@@ -1,5 +1,5 @@
-//! Who asks: as is proven where somebody has to prove it, and elsewhere as requests say, which is written down and
-//! decides nothing.
+//! Identifies the sender of a request. An unauthenticated principal is recorded for auditing, and
+//! never used for authorization.
 
 use std::net::IpAddr;
 

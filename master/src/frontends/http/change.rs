@@ -1,5 +1,4 @@
-//! Calls that change something: decided by the leader, once if they have a key, and only if what they replace
-//! is what their caller has seen.
+//! Reads the `Idempotency-Key` and `If-Match` headers of mutating requests.
 
 use http::header::{ETAG, HeaderName, HeaderValue, IF_MATCH};
 use http::request::Parts;
@@ -80,7 +79,7 @@ fn seen(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
     let tag = tag.filter(|tag| !tag.contains('"'));
     tag.map(|tag| Some(Tag::from(tag))).ok_or_else(|| {
         ApiError::BadRequest(format!(
-            "{value:?} is not one tag in quotes, which 'If-Match' has to be"
+            "invalid 'If-Match' header {value:?}: expected one quoted entity tag"
         ))
     })
 }

@@ -1,4 +1,4 @@
-//! Answers of some size are packed for clients that take it (semantics 37).
+//! Compresses large responses for clients that accept gzip.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! Whether this master may answer, or who else (semantics 32, 34, 319).
+//! Decides whether to serve a request, redirect it to the leader or return 503.
 
 use http::Uri;
 use protocol::v1::MasterInfo;
@@ -91,7 +91,7 @@ pub(crate) fn lost() -> ApiError {
 fn unavailable(standing: Standing) -> ApiError {
     ApiError::Unavailable(match standing {
         Standing::Recovering => "Master has not finished recovery".to_owned(),
-        Standing::Stopped(reason) => format!("This master takes no decisions: {reason}"),
+        Standing::Stopped(reason) => format!("This master cannot commit changes: {reason}"),
         Standing::Leading(_) | Standing::Following(_) | Standing::Electing => {
             "No leader elected".to_owned()
         }

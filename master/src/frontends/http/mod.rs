@@ -1,4 +1,4 @@
-//! The HTTP API: wire to command, and nothing else.
+//! HTTP routing, authentication and response handling shared by all front ends.
 
 pub(crate) mod body;
 pub(crate) mod caller;

@@ -1,8 +1,4 @@
-//! What agents have made of what operators asked for: answers of 202 say so, and whoever wants may wait
-//! (gaps 30). Mesos leaves them to poll.
-//!
-//! The decision is in the journal when the answer comes; `FINISHED` says that the agent has written it
-//! down, made or removed the directories of volumes, and will have done so after any crash.
+//! Reports the outcome of resource operations in 202 responses and on `/outcome`.
 
 use std::time::Duration;
 
@@ -92,10 +88,12 @@ pub(crate) fn patience(headers: &HeaderMap) -> Result<Option<Duration>, ApiError
 
 fn read_wait(text: &str) -> Result<Duration, ApiError> {
     let wait = duration_text::parse(text).map_err(|error| {
-        ApiError::BadRequest(format!("cannot wait for '{text}', which is no duration: {error}"))
+        ApiError::BadRequest(format!("invalid wait duration '{text}': {error}"))
     })?;
     if wait > WAIT_MAX {
-        return Err(ApiError::BadRequest(format!("a wait is at most {WAIT_MAX:?}, not {text}")));
+        return Err(ApiError::BadRequest(format!(
+            "wait duration {text} exceeds the maximum of {WAIT_MAX:?}"
+        )));
     }
     Ok(wait)
 }

@@ -1,7 +1,8 @@
-//! Which state a read is answered from, and how far that is (gaps 33).
+//! Read consistency.
 //!
-//! Clients of Mesos are sent to the leader. A request that names an index is answered by any master, as
-//! soon as it has applied that entry; every answer names the index that it was taken at.
+//! Reads are redirected to the leader by default. Any master serves a request with
+//! `Mesolith-Min-Index` once it has applied that entry. Every response carries its index in
+//! `Mesolith-Index`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +82,7 @@ pub(crate) async fn text<B: Into<Bytes>>(
 }
 
 fn unwritten(what: &str) -> ApiError {
-    ApiError::Unavailable(format!("{what} could not be answered"))
+    ApiError::Unavailable(format!("cannot render {what}"))
 }
 
 impl Seen {
@@ -149,7 +150,7 @@ pub(crate) async fn reach(
     }
     let index = Seen::now(master).index;
     Err(ApiError::Unavailable(format!(
-        "this master has come to index {index} within {wait:?}, and not to {min}"
+        "timed out after {wait:?} waiting for index {min}; this master is at index {index}"
     )))
 }
 
@@ -157,6 +158,8 @@ fn min_index(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     let Some(value) = headers.get(MIN_INDEX) else { return Ok(None) };
     let index = value.to_str().ok().and_then(|text| text.parse().ok());
     index.map(Some).ok_or_else(|| {
-        ApiError::BadRequest(format!("{value:?} is no index, which 'Mesolith-Min-Index' has to be"))
+        ApiError::BadRequest(format!(
+            "invalid 'Mesolith-Min-Index' header {value:?}: expected a journal index"
+        ))
     })
 }

@@ -1,4 +1,4 @@
-//! Which handler a path leads to: the longest known prefix, at whole segments (semantics 317).
+//! Routes a path to its handler by the longest prefix of whole segments.
 
 use http::Method;
 

@@ -1,4 +1,4 @@
-//! Calls that are taken, of all types that change something.
+//! Valid examples of every mutating call.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,5 @@
-//! Ids in a call that name what is another's. Chance alone hardly ever puts the right kind of id into the
-//! right field of the right call, so these are gone through one by one.
+//! Systematically replaces the ids in a call with those of another framework, which random mutation
+//! rarely achieves.
 
 use serde_json::{Value, json};
 

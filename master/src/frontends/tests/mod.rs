@@ -1,6 +1,5 @@
-//! Calls that are almost right: each field of a valid call, one or several at a time, is dropped,
-//! repeated, negated, made huge, empty, of another type, or names what belongs to somebody else. Nothing
-//! panics, nothing that must stay true is broken, and no other framework is disturbed.
+//! Mutation tests of API calls. A malformed call must not panic, violate an invariant or affect
+//! another framework.
 
 mod calls;
 mod foreign;

@@ -1,4 +1,4 @@
-//! One field after another of a call is spoilt.
+//! Mutates the fields of a call.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

@@ -1,5 +1,4 @@
-//! What operators ask of single agents: `MARK_AGENT_GONE`, `DRAIN_AGENT`, `DEACTIVATE_AGENT` and
-//! `REACTIVATE_AGENT` (semantics 228, 236, 240).
+//! `MARK_AGENT_GONE`, `DRAIN_AGENT`, `DEACTIVATE_AGENT` and `REACTIVATE_AGENT`.
 
 use http::{Response, StatusCode};
 use protocol::access::Action;

@@ -1,5 +1,4 @@
-//! Maintenance, as operators ask for it over the v1 API and over the endpoints from before it
-//! (semantics 242 to 245).
+//! Maintenance schedules and machine state.
 
 use bytes::Bytes;
 use http::request::Parts;

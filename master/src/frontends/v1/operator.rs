@@ -1,4 +1,4 @@
-//! `POST /api/v1`: what operators ask (semantics 307 to 315, U).
+//! `POST /api/v1`: the HTTP front end of the operator service.
 
 use std::sync::Arc;
 
@@ -54,7 +54,9 @@ pub(crate) async fn answer(
         let wish = (after, content_type, rights);
         return match r#type {
             Type::Subscribe => resume::answer(master, &parts.headers, wish).await,
-            _ => Err(ApiError::BadRequest("only SUBSCRIBE goes on after a position".to_owned())),
+            _ => Err(ApiError::BadRequest(
+                "'Mesolith-After' is only valid with SUBSCRIBE".to_owned(),
+            )),
         };
     }
     match r#type {

@@ -1,5 +1,4 @@
-//! Quotas of roles: `GET_QUOTA`, `UPDATE_QUOTA`, the older `SET_QUOTA` and `REMOVE_QUOTA`, and `/quota`
-//! (semantics 185 to 188, 293).
+//! `GET_QUOTA`, `UPDATE_QUOTA`, and the deprecated `SET_QUOTA` and `REMOVE_QUOTA`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -177,14 +176,15 @@ fn read_request(request: &QuotaRequest) -> Result<(Role, Quota), String> {
             && resource.revocable.is_none()
             && resource.shared.is_none();
         let scalar = resource.scalar.as_ref().filter(|_| is_plain);
-        let scalar = scalar.ok_or_else(|| fault("only plain scalar resources are guaranteed"))?;
+        let scalar =
+            scalar.ok_or_else(|| fault("only plain scalar resources can be guaranteed"))?;
         let (name, amount) = read_amount(name, scalar.value).map_err(|what| fault(&what))?;
         if guarantees.insert(name, amount).is_some() {
-            return Err(fault("it is named twice"));
+            return Err(fault("duplicate resource name"));
         }
     }
     if guarantees.is_empty() {
-        return Err(format!("A quota request for role '{role}' has to guarantee something"));
+        return Err(format!("A quota request for role '{role}' requires at least one guarantee"));
     }
     let limits = guarantees.clone();
     guarantees.retain(|_, amount| *amount > Scalar(0));
@@ -205,14 +205,16 @@ fn read_amount(name: &str, value: f64) -> Result<(Name, Scalar), String> {
     let name = Name::from(name);
     let most = match name {
         Name::Mem | Name::Disk => Scalar::MAX.to_f64(),
-        Name::Ports => return Err("ports are ranges, and quotas hold for amounts".to_owned()),
+        Name::Ports => {
+            return Err("quota applies only to scalar resources, not to ports".to_owned());
+        }
         Name::Cpus | Name::Gpus | Name::Other(_) => AMOUNT_MAX,
     };
     if name.as_str().is_empty() {
-        return Err("a resource without a name".to_owned());
+        return Err("empty resource name".to_owned());
     }
     if !(0.0..=most).contains(&value) {
-        return Err(format!("{name}:{value} does not lie between 0 and {most}"));
+        return Err(format!("{name}:{value} must be between 0 and {most}"));
     }
     Ok((name, Scalar::from_f64(value)))
 }

@@ -1,5 +1,4 @@
-//! What operators do with the resources of agents: reservations and persistent volumes, over the v1
-//! API and the endpoints from before it (semantics 166 to 169).
+//! Operator calls for reservations and persistent volumes.
 
 use http::request::Parts;
 use http::{HeaderMap, Method, Response, StatusCode};

@@ -1,8 +1,8 @@
-//! SUBSCRIBE of the operator API from any place of the journal on, at any master: a listener that lost its
-//! stream misses nothing and hears nothing twice. Who does not name a place gets v1's own stream.
+//! Resumable operator SUBSCRIBE: any master streams v1 events from a journal position, without gaps
+//! or duplicates.
 //!
-//! Each record is v1's, with its position added: `57.3` is the third event of entry 57. Both come from the
-//! same fold and the same words as the stream of the leader, so all masters tell the same.
+//! Each record carries its position: `57.3` is the third event of entry 57. All masters derive
+//! identical records from the journal.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -74,7 +74,7 @@ pub(crate) fn after(headers: &HeaderMap) -> Result<Option<Position>, ApiError> {
     let Some(value) = headers.get(AFTER) else { return Ok(None) };
     let position = value.to_str().ok().and_then(|text| text.parse().ok());
     position.map(Some).ok_or_else(|| {
-        let what = "is no position such as 57 or 57.3, which 'Mesolith-After' has to be";
+        let what = "is not a valid 'Mesolith-After' position, such as 57 or 57.3";
         ApiError::BadRequest(format!("{value:?} {what}"))
     })
 }
@@ -127,7 +127,7 @@ async fn past(master: &Arc<Master>, after: Position) -> Result<Past, ApiError> {
         Ok(Ok(past)) => Ok(past),
         Ok(Err(error @ PastError::Outside { .. })) => Err(ApiError::Unknown(error.to_string())),
         Ok(Err(error)) => Err(ApiError::Unavailable(error.to_string())),
-        Err(_) => Err(ApiError::Unavailable("the past cannot be folded".to_owned())),
+        Err(_) => Err(ApiError::Unavailable("cannot replay the journal".to_owned())),
     }
 }
 
@@ -250,7 +250,7 @@ impl Listener {
             (told, teller) = tokio::task::spawn_blocking(tell).await.map_err(|_| Ended)?;
             let Err(error) = told else { continue };
             if !self.master.mend(&error, &mut mended).await {
-                tracing::warn!(%error, to = newest, "an operator cannot be told of the past");
+                tracing::warn!(%error, to = newest, "cannot read journal history for an operator subscription");
                 return Err(Ended);
             }
         }

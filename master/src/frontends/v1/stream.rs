@@ -1,5 +1,5 @@
-//! The body of a stream: one record a frame, and so one HTTP chunk (clients.md), with a heartbeat
-//! whenever the interval is over.
+//! Streaming response bodies with periodic heartbeats. Each record is one HTTP chunk, which some
+//! clients rely on.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Weights of roles: `GET_WEIGHTS`, `UPDATE_WEIGHTS` and `/weights` (semantics 189, 293).
+//! `GET_WEIGHTS` and `UPDATE_WEIGHTS`.
 
 use http::request::Parts;
 use http::{Method, Response, StatusCode};

@@ -1,5 +1,5 @@
-//! When an allocation is due before its time: resources came, or became free by themselves, or a
-//! framework wants them (semantics 170).
+//! Triggers allocation before the next interval when resources become available or a framework
+//! requests offers.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Where pieces add up for whoever needs more than each of them (decision 0041).
+//! Coalesces freed resources for frameworks that need larger offers (decision 0041).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Deciding ahead of the journal, without I/O.
+//! The leader's I/O-free core, which decides commands ahead of their commit.
 //!
 //! ```text
 //!  inputs ─turn─▶ decided at once on the working state ─▶ one batch ─▶ (journal) ─▶ committed()
@@ -249,12 +249,12 @@ impl<T> Core<T> {
             tracing::error!(
                 command = record.cause,
                 bytes,
-                "refused: the journal does not take so much"
+                "command rejected: its events exceed the journal's record size limit"
             );
             self.state = turn.state();
             let fault = format!(
-                "what comes of this would take {bytes} bytes in the journal, and may take \
-                 {RECORD_BYTES_MAX}: ask for less at a time"
+                "the call would write {bytes} bytes to the journal, and the limit is \
+                 {RECORD_BYTES_MAX}; split it into smaller calls"
             );
             return Err(Rejection::Invalid(fault.into()));
         }

@@ -1,4 +1,4 @@
-//! What the state tells of the cluster as a whole.
+//! Cluster-wide resource, agent, framework and task metrics.
 
 use protocol::v1::task_status;
 use statemachine::agent::Spared;

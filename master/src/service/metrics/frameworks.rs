@@ -1,5 +1,5 @@
-//! What is known of each framework: what it was offered and what became of its tasks is the state's,
-//! calls and events are this process's.
+//! Per-framework metrics. Offer and task counts are replicated; call and event counts are per
+//! process.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! The machine that the master is on.
+//! Disk usage of the master's work directory.
 
 use std::path::Path;
 

@@ -1,6 +1,5 @@
-//! Metrics by Mesos's names (surface 37). What the state tells is read from it, so that it goes on
-//! whoever leads (gaps 20); what only passes by is counted by each process. `docs/METRICS.md` has all
-//! names.
+//! Collects the master's metrics, which are listed in `docs/METRICS.md`. Those derived from
+//! replicated state survive failover; the others are per process.
 
 mod cluster;
 mod frameworks;

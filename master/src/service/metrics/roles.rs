@@ -1,4 +1,4 @@
-//! What the allocator knows of each role: shares, filters and quotas.
+//! Per-role share, offer filter and quota metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 

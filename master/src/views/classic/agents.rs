@@ -1,4 +1,4 @@
-//! Agents, as slaves (semantics 290).
+//! Agents in `/state` and `/slaves`.
 
 use std::collections::BTreeMap;
 

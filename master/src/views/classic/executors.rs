@@ -1,4 +1,4 @@
-//! Executors of frameworks' own (semantics 288).
+//! Custom executors in `/state` and `/frameworks`.
 
 use protocol::v1::executor_info;
 use protocol::v1::{CommandInfo, Environment, ExecutorInfo, Label};

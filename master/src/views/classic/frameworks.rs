@@ -1,4 +1,4 @@
-//! Frameworks.
+//! Frameworks in `/state` and `/frameworks`.
 
 use std::sync::Arc;
 

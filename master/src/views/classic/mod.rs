@@ -1,5 +1,4 @@
-//! The JSON of the endpoints from before the v1 API (semantics T): flat, with every key present,
-//! and agents still called slaves. Written straight from the state, one entry at a time.
+//! JSON views of the endpoints that predate the v1 API, serialized incrementally from the state.
 
 mod agents;
 mod executors;

@@ -1,5 +1,4 @@
-//! Resources as one flat object: `{"cpus":8.0,"gpus":0.0,…,"ports":"[31000-32000]"}`
-//! (semantics 288).
+//! Converts state machine resources to the flat JSON of the classic endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

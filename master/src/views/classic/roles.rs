@@ -1,4 +1,4 @@
-//! Roles with their weight, quota and what is held in them and below.
+//! `/roles`: weight, quota and resources of each role, including its descendants.
 
 use std::collections::BTreeMap;
 

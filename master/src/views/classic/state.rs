@@ -1,4 +1,4 @@
-//! `/state` (semantics 287).
+//! The `/state` response.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `/state-summary`: agents and frameworks with how many tasks each has in which state.
+//! `/state-summary`: agents and frameworks with task counts by state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

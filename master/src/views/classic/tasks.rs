@@ -1,4 +1,4 @@
-//! Tasks (semantics 289, 291).
+//! Tasks in `/state` and `/tasks`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Agents: their Hello, and their infos as others see them.
+//! Converts agent registrations and `AgentInfo`.
 
 use prost::Message;
 use protocol::agents::Hello;
@@ -20,10 +20,10 @@ const AGENT_PORT: i32 = 5051;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HelloError {
     /// It speaks another version of the protocol.
-    #[error("the agent speaks version {0} of the agent protocol, this master {VERSION}")]
+    #[error("agent protocol version {0} is not supported; this master uses version {VERSION}")]
     Version(u32),
     /// It says nothing of the agent.
-    #[error("the hello lacks the agent's info")]
+    #[error("the registration has no AgentInfo")]
     NoInfo,
     /// It belongs elsewhere.
     #[error("the agent belongs to cluster {theirs}, this is cluster {ours}")]
@@ -34,13 +34,13 @@ pub(crate) enum HelloError {
         ours: String,
     },
     /// Its id is not of this cluster's making.
-    #[error("'{0}' is no agent id of this cluster")]
+    #[error("'{0}' is not an agent id of this cluster")]
     Id(String),
     /// The masters have no domain to compare it with (semantics 234).
     #[error("the agent has a domain and this master has none")]
     Domain,
     /// It does not say where it is (semantics 234).
-    #[error("the agent has no domain, and this master wants one (--require-agent-domain)")]
+    #[error("the agent has no domain, which --require-agent-domain requires")]
     NoDomain,
     /// Its resources break a rule.
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! `OfferConstraints` (semantics 62, 67, 71).
+//! Converts and validates `OfferConstraints`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) fn read(roles: &[Role], wire: Option<&Wire>) -> Result<OfferConstrain
         }
         count += given.groups.iter().map(|group| group.attribute_constraints.len()).sum::<usize>();
         if count > CONSTRAINTS_MAX {
-            return Err(format!("Offer constraints are more than {CONSTRAINTS_MAX}"));
+            return Err(format!("Offer constraints exceed the limit of {CONSTRAINTS_MAX}"));
         }
         let groups = read_role(given).map_err(|fault| {
             format!("Offer constraints of role '{role}' are not valid: {fault}")
@@ -43,8 +43,8 @@ pub(crate) fn read(roles: &[Role], wire: Option<&Wire>) -> Result<OfferConstrain
     let patterns = constraints.patterns();
     if patterns > PATTERNS_MAX {
         return Err(format!(
-            "Offer constraints have {patterns} patterns, and may have {PATTERNS_MAX}: texts that are compared as a whole \
-             (TextEquals) are not counted"
+            "Offer constraints have {patterns} patterns, and the limit is {PATTERNS_MAX} \
+             (TextEquals does not count)"
         ));
     }
     Ok(constraints)
@@ -73,7 +73,7 @@ fn read_constraint(given: &AttributeConstraint) -> Result<Constraint, String> {
                 Ok(PseudoattributeType::Region) => Selector::Region,
                 Ok(PseudoattributeType::Zone) => Selector::Zone,
                 Ok(PseudoattributeType::Unknown) | Err(_) => {
-                    return Err("the pseudoattribute is not known".to_owned());
+                    return Err("unknown pseudoattribute".to_owned());
                 }
             }
         }
@@ -188,7 +188,7 @@ mod tests {
             format!(r#"[{{"attribute_constraints":[{all}]}}]"#)
         };
         check(&many(PATTERNS_MAX), "");
-        check(&many(PATTERNS_MAX + 1), "1001 patterns, and may have 1000");
+        check(&many(PATTERNS_MAX + 1), "1001 patterns, and the limit is 1000");
         check("[]", "there must be a group");
         check(r#"[{"attribute_constraints":[]}]"#, "a constraint in each group");
     }

@@ -1,4 +1,4 @@
-//! `FrameworkInfo` (semantics 57 to 69).
+//! Converts `FrameworkInfo`.
 
 use std::collections::BTreeMap;
 

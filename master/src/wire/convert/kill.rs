@@ -1,4 +1,4 @@
-//! How long a task may take to end.
+//! Converts kill policies.
 
 use protocol::v1::{DurationInfo, KillPolicy, TaskInfo};
 use statemachine::task::Task;

@@ -1,4 +1,4 @@
-//! Maintenance: schedules, machines, and inverse offers.
+//! Converts maintenance schedules, machines and inverse offers.
 
 use protocol::v1::allocator::{InverseOfferStatus, inverse_offer_status};
 use protocol::v1::maintenance::{ClusterStatus, Schedule, Window, cluster_status};

@@ -1,4 +1,4 @@
-//! Between v1 messages and the core's own types. Nothing is decided here.
+//! Converts between v1 messages and state machine types.
 
 pub(crate) mod agent;
 pub(crate) mod constraints;
@@ -34,7 +34,7 @@ pub(crate) fn time_info(time: Time) -> protocol::v1::TimeInfo {
 /// what is committed cannot be refused any more.
 pub(crate) fn decode_own<M: Message + Default>(payload: &[u8]) -> M {
     M::decode(payload).unwrap_or_else(|error| {
-        tracing::error!(%error, "a payload in the journal cannot be read");
+        tracing::error!(%error, "cannot decode a payload in the journal");
         M::default()
     })
 }

@@ -1,4 +1,4 @@
-//! Offers as frameworks see them.
+//! Converts offers to v1 messages.
 
 use protocol::v1::{self, resource::AllocationInfo};
 use statemachine::agent::Agent;

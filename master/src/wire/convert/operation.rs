@@ -1,4 +1,4 @@
-//! What a framework or an operator wants done with resources, and what has become of it (semantics D).
+//! Converts resource operations and their statuses.
 
 use std::sync::Arc;
 
@@ -67,10 +67,7 @@ pub(crate) fn read(
         Type::CreateDisk => Request::Unsupported("CREATE_DISK"),
         Type::DestroyDisk => Request::Unsupported("DESTROY_DISK"),
         Type::Unknown => {
-            tracing::info!(
-                wire_id = terms.wire_id,
-                "an operation of an unknown type is left undone"
-            );
+            tracing::info!(wire_id = terms.wire_id, "ignoring an operation of unknown type");
             return None;
         }
     };
@@ -137,7 +134,7 @@ pub(crate) fn given(given: &[Resource], offered: Option<&str>) -> Given {
 fn one(resource: &Resource, offered: Option<&str>) -> Given<statemachine::resources::Resource> {
     let read = given(std::slice::from_ref(resource), offered)?;
     let first = read.iter().next().cloned();
-    first.ok_or_else(|| Arc::from("a resource of no size"))
+    first.ok_or_else(|| Arc::from("the resource is empty"))
 }
 
 /// One status, as a scheduler hears it.

@@ -1,4 +1,4 @@
-//! Resources (semantics 116 to 134).
+//! Converts resources.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Statuses of tasks (semantics K, M).
+//! Converts task statuses.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(crate) enum StatusError {
     #[error("a status update must carry a uuid of 16 bytes")]
     Uuid,
     /// Its state is not one.
-    #[error("a status update must say a state")]
+    #[error("a status update must have a state")]
     State,
 }
 

@@ -1,4 +1,4 @@
-//! Tasks and executors.
+//! Converts tasks and executors.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Scheduler calls (semantics 44 to 48).
+//! Validates scheduler calls.
 
 use protocol::v1::offer::Operation;
 use protocol::v1::scheduler::Call;
@@ -79,7 +79,7 @@ fn check_count(accept: &Accept) -> Result<(), String> {
     if count <= ACCEPTED_MAX {
         return Ok(());
     }
-    Err(format!("{count} tasks and operations are more than an ACCEPT may have ({ACCEPTED_MAX})"))
+    Err(format!("{count} tasks and operations exceed the limit of {ACCEPTED_MAX} per ACCEPT"))
 }
 
 /// 16 bytes with one of the five versions (semantics 194, 323).
@@ -143,7 +143,7 @@ mod tests {
             )
         };
         check(&count(ACCEPTED_MAX - 1), Ok(Type::Accept));
-        let fault = "10001 tasks and operations are more than an ACCEPT may have (10000)";
+        let fault = "10001 tasks and operations exceed the limit of 10000 per ACCEPT";
         check(&count(ACCEPTED_MAX), Err(fault));
     }
 

@@ -1,4 +1,4 @@
-//! Commands and containers (semantics 154 to 156).
+//! Validates `CommandInfo` and `ContainerInfo`.
 
 use protocol::v1::environment::variable::Type as VariableType;
 use protocol::v1::volume::source::Type as SourceType;
@@ -34,7 +34,7 @@ fn environment(environment: &Environment) -> Result<(), String> {
                 check_secret(secret)?;
                 let data = secret.value.as_ref().map(|value| value.data.as_slice());
                 if data.is_some_and(|data| data.contains(&0)) {
-                    return Err(format!("Environment variable '{name}' holds a NUL byte"));
+                    return Err(format!("Environment variable '{name}' contains a NUL byte"));
                 }
             }
             VariableType::Unknown => {
@@ -51,7 +51,11 @@ fn check_secret(secret: &Secret) -> Result<(), String> {
         secret::Type::Value => secret.value.is_some() && secret.reference.is_none(),
         secret::Type::Unknown => false,
     };
-    if fits { Ok(()) } else { Err("A secret does not hold what its type names".to_owned()) }
+    if fits {
+        Ok(())
+    } else {
+        Err("Secret must set exactly the field that matches its type".to_owned())
+    }
 }
 
 /// Checks a container.
@@ -88,6 +92,6 @@ fn check_volume(volume: &Volume) -> Result<(), String> {
     if fits {
         Ok(())
     } else {
-        Err("A volume's source does not hold what its type names".to_owned())
+        Err("Volume source must set the field that matches its type".to_owned())
     }
 }

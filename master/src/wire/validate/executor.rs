@@ -1,4 +1,4 @@
-//! Executors (semantics 138, 143, 146 to 148).
+//! Validates `ExecutorInfo`.
 
 use protocol::id;
 use protocol::v1::executor_info::Type;

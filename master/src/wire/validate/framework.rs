@@ -1,4 +1,4 @@
-//! `FrameworkInfo` as a SUBSCRIBE brings it (semantics 65 to 70).
+//! Validates `FrameworkInfo`.
 
 use std::collections::BTreeSet;
 

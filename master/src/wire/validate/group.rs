@@ -1,4 +1,4 @@
-//! Task groups (semantics 93, 97, 147 to 153).
+//! Validates task groups.
 
 use protocol::v1::{ExecutorInfo, Resource, TaskInfo, container_info, health_check};
 use statemachine::task::Fault;
@@ -25,8 +25,7 @@ pub(crate) fn grouped_task(task: &TaskInfo, terms: ValidationContext<'_>) -> Opt
             .is_none_or(|check| check.r#type() == health_check::Type::Command);
         if has_network && !is_local {
             return Err(
-                "HTTP and TCP health checks are not supported on a task with a network of \
-                        its own"
+                "HTTP and TCP health checks are not supported on a task with its own network"
                     .to_owned(),
             );
         }

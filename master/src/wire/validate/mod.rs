@@ -1,4 +1,4 @@
-//! What can be said about a message without the state: whether it has the shape it must have.
+//! Stateless validation of v1 messages.
 
 mod call;
 mod command;

@@ -1,4 +1,4 @@
-//! Frameworks that want more than there is, for a while of simulated time: who gets how much, and what lies idle.
+//! Simulates competing frameworks to test fairness and utilization.
 
 use std::collections::BTreeMap;
 

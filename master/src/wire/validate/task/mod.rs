@@ -1,4 +1,4 @@
-//! Tasks (semantics 138 to 157), in the order in which faults are named (140).
+//! Validates `TaskInfo`, reporting errors in the same order as Mesos.
 
 use protocol::v1::{
     CheckInfo, DurationInfo, HealthCheck, KillPolicy, LinuxInfo, Resource, TaskInfo, check_info,
@@ -116,7 +116,7 @@ fn check_check(check: &CheckInfo) -> Result<(), String> {
         Type::Unknown => return Err("its type is unknown".to_owned()),
     };
     if !whole {
-        return Err("what its type names is not set".to_owned());
+        return Err("the field that matches its type is not set".to_owned());
     }
     if let (Type::Command, Some(run)) = (check.r#type(), &check.command) {
         if run.command.value.is_none() {
@@ -167,7 +167,7 @@ fn check_path(path: Option<&str>) -> Result<(), String> {
 
 fn seconds_not_negative<const N: usize>(seconds: [Option<f64>; N]) -> Result<(), String> {
     if seconds.iter().flatten().any(|seconds| *seconds < 0.0 || seconds.is_nan()) {
-        return Err("its times must not be negative".to_owned());
+        return Err("its durations must not be negative".to_owned());
     }
     Ok(())
 }

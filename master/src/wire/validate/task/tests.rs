@@ -314,13 +314,13 @@ fn environments_hold_what_their_types_name() {
     check(&format!(r#""value":"y","secret":{reference}"#), "of type VALUE has a secret");
     check(&format!(r#""type":"SECRET","secret":{reference}"#), "");
     check(&format!(r#""type":"SECRET","secret":{}"#, value("eHk=")), "");
-    check(&format!(r#""type":"SECRET","secret":{}"#, value("eAB5")), "holds a NUL byte");
+    check(&format!(r#""type":"SECRET","secret":{}"#, value("eAB5")), "contains a NUL byte");
     check(r#""type":"SECRET""#, "needs a secret");
     check(&format!(r#""type":"SECRET","value":"y","secret":{reference}"#), "and no value");
-    check(r#""type":"SECRET","secret":{"type":"REFERENCE"}"#, "does not hold what its type names");
+    check(r#""type":"SECRET","secret":{"type":"REFERENCE"}"#, "the field that matches its type");
     let both = r#"{"type":"VALUE","value":{"data":"eA=="},"reference":{"name":"n"}}"#;
-    check(&format!(r#""type":"SECRET","secret":{both}"#), "does not hold");
-    check(r#""type":"SECRET","secret":{"type":"UNKNOWN"}"#, "does not hold");
+    check(&format!(r#""type":"SECRET","secret":{both}"#), "the field that matches its type");
+    check(r#""type":"SECRET","secret":{"type":"UNKNOWN"}"#, "the field that matches its type");
     check(r#""type":"UNKNOWN","value":"y""#, "unknown type");
 }
 
@@ -346,12 +346,12 @@ fn volumes_come_from_one_place() {
     check(r#""labels":null"#, only_one);
     check(&format!(r#""host_path":"/x",{}"#, source(r#""type":"HOST_PATH""#)), only_one);
     for r#type in ["HOST_PATH", "SANDBOX_PATH", "DOCKER_VOLUME", "SECRET", "CSI_VOLUME"] {
-        check(&source(&format!(r#""type":"{type}""#)), "does not hold what its type names");
+        check(&source(&format!(r#""type":"{type}""#)), "the field that matches its type");
     }
     let csi = r#""type":"CSI_VOLUME","csi_volume":{"plugin_name":"p"}"#;
-    check(&source(csi), "does not hold what its type names");
+    check(&source(csi), "the field that matches its type");
     let secret = r#""type":"SECRET","secret":{"type":"VALUE"}"#;
-    check(&source(secret), "does not hold what its type names");
+    check(&source(secret), "the field that matches its type");
     check(&source(r#""type":"UNKNOWN""#), "'source.type' is unknown");
 }
 
