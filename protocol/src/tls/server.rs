@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -20,7 +21,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDSHAKE: u8 = 22;
 
 /// An accepted connection, plaintext or TLS.
-pub type Accepted = Either<TcpStream, TlsStream<TcpStream>>;
+pub type Accepted<S = TcpStream> = Either<S, TlsStream<S>>;
 
 /// The server and client TLS configuration of a daemon. Clones share reloads.
 #[derive(Clone, Debug)]
@@ -78,10 +79,20 @@ impl Tls {
 
     /// Performs the handshake, or passes a plaintext connection through if that is allowed.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
+        self.accept_wrapped(stream, |stream| stream).await
+    }
+
+    /// Like [`accept`](Self::accept), but runs TLS over the transport that `wrap` returns.
+    pub async fn accept_wrapped<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: TcpStream,
+        wrap: impl FnOnce(TcpStream) -> S,
+    ) -> io::Result<Accepted<S>> {
         let current = self.0.get();
         let accepted = async {
             let mut first = [0];
             let is_tls = stream.peek(&mut first).await? == 0 || first == [HANDSHAKE];
+            let stream = wrap(stream);
             if is_tls {
                 let acceptor = TlsAcceptor::from(Arc::clone(&current.server));
                 acceptor.accept(stream).await.map(Either::Right)
