@@ -14,4 +14,5 @@ mod operators;
 mod rates;
 mod resume;
 mod three_masters;
+mod v0;
 mod world;

@@ -104,6 +104,15 @@ impl Access {
         principal.map(|principal| Some(principal.into())).ok_or(Unproven(realm))
     }
 
+    /// Checks whether a realm requires authentication.
+    pub(crate) fn requires(&self, realm: Realm) -> bool {
+        self.closed.contains(&realm)
+    }
+
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
     /// What somebody may do.
     pub(crate) fn rights(&self, principal: Option<&Principal>) -> Rights {
         Rights(access::Rights::new(self.acls.clone(), principal.map(|it| it.0.clone())))

@@ -36,6 +36,10 @@ pub struct AccessFlags {
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = clap::ArgAction::Set)]
     pub authenticate_agents: bool,
+    /// Connect back to a v0 scheduler only at the IP address that its messages come from
+    #[arg(long, alias = "require_peer_address_ip_match", env = "LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
+          value_parser = clap::builder::BoolishValueParser::new())]
+    pub require_peer_address_ip_match: bool,
     /// Operator authentication and ACLs.
     #[command(flatten)]
     pub operators: OperatorFlags,

@@ -6,4 +6,5 @@ pub(crate) mod extensions;
 pub(crate) mod http;
 #[cfg(test)]
 mod tests;
+pub(crate) mod v0;
 pub(crate) mod v1;

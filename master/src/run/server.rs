@@ -1,6 +1,7 @@
 //! The master's listener: HTTP/1.1 for clients, and gRPC for agents and masters, on one port.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use libprocess::{Dialer, Origin, Protocol, Replay};
 use protocol::access::Credential;
 use protocol::agents::agents_server::AgentsServer;
 use protocol::quorum::quorum_server::QuorumServer;
@@ -23,6 +25,7 @@ use tower::ServiceExt;
 use crate::auth::is_master;
 use crate::frontends::agents::AgentsService;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
+use crate::frontends::v0;
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 
@@ -47,6 +50,7 @@ pub(crate) struct Services {
     quorum: QuorumServer<QuorumService>,
     /// What masters prove with that they are masters, if they have to.
     credential: Option<Credential>,
+    tls: Option<Tls>,
     /// Set once this master has its place.
     master: Arc<OnceLock<Open>>,
 }
@@ -55,25 +59,31 @@ pub(crate) struct Services {
 struct Open {
     master: Arc<Master>,
     agents: AgentsServer<AgentsService>,
+    v0: Arc<v0::Frontend>,
 }
 
 impl Services {
     pub(crate) fn new(quorum: QuorumService) -> Self {
         let credential = quorum.way.credential.clone();
-        Self { quorum: rpc::quorum_server(quorum), credential, master: Arc::default() }
+        let tls = quorum.way.tls.clone();
+        Self { quorum: rpc::quorum_server(quorum), credential, tls, master: Arc::default() }
     }
 
     /// From now on clients and agents are served.
     pub(crate) fn open(&self, master: Arc<Master>) {
         let agents = rpc::agents_server(AgentsService(master.clone()));
+        let dialer =
+            Dialer::new(self.tls.clone(), master.config.access.require_peer_address_ip_match);
+        let v0 = v0::Frontend::new(master.clone(), dialer);
         // it is opened once only
-        let _ = self.master.set(Open { master, agents });
+        let _ = self.master.set(Open { master, agents, v0 });
     }
 
     /// Ends the journal, if there is one: what was acknowledged is on disk already.
     pub(crate) async fn close(&self) {
         if let Some(open) = self.master.get() {
             open.master.journal.shutdown().await;
+            open.master.streams.end_all();
         }
     }
 
@@ -131,10 +141,11 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                 if let Err(error) = stream.set_nodelay(true) {
                     tracing::debug!(%error, "a connection keeps its delay");
                 }
+                let Ok(local) = stream.local_addr() else { continue };
                 let (doors, tls) = (doors.clone(), tls.clone());
                 connections.spawn(async move {
                     match tls::accept(tls.as_ref(), stream).await {
-                        Ok(stream) => converse(stream, Peer(address.ip()), doors).await,
+                        Ok(stream) => select_protocol(stream, address, local, doors).await,
                         Err(error) => tracing::debug!(%error, "a connection is no use"),
                     }
                     drop(permit);
@@ -149,7 +160,28 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
     }
 }
 
-async fn converse(stream: Accepted, peer: Peer, doors: Services) {
+/// Serves a connection as v0 or as HTTP, depending on its first bytes.
+async fn select_protocol(
+    stream: Accepted,
+    peer: SocketAddr,
+    local: SocketAddr,
+    services: Services,
+) {
+    let origin = Origin { peer, is_tls: matches!(stream, Accepted::Right(_)) };
+    match tokio::time::timeout(HEAD_TIMEOUT, libprocess::sniff(stream)).await {
+        Ok(Ok((Protocol::Http, stream))) => converse(stream, Peer(peer.ip()), services).await,
+        // A driver does not replace a closed connection, so it waits for the master to start.
+        Ok(Ok((Protocol::V0, stream))) => loop {
+            if let Some(open) = services.master.get() {
+                return Box::pin(open.v0.clone().serve(stream, origin, local)).await;
+            }
+            tokio::time::sleep(ACCEPT_AGAIN).await;
+        },
+        Ok(Err(_)) | Err(_) => tracing::debug!(%peer, "connection closed before its first request"),
+    }
+}
+
+async fn converse(stream: Replay<Accepted>, peer: Peer, doors: Services) {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     // without half_close: that a scheduler is gone shows in the end of what it sends, at once, and no
     // sooner than with the next heartbeat if that end might be its request's alone

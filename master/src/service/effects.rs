@@ -1,34 +1,29 @@
-//! The only place from which the leader speaks: committed answers and effects become messages on
-//! open streams.
+//! Delivers committed replies and effects to open streams. The leader sends from nowhere else.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::agents::{self, ToAgent, to_agent};
 use protocol::media::ContentType;
-use protocol::v1::scheduler::event::Type;
-use protocol::v1::scheduler::{Event, call, event};
 use protocol::v1::{self, TaskStatus};
 use protocol::{json, recordio};
 use statemachine::agent::Destroyed;
-use statemachine::offer::Offer;
 use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
 use statemachine::{
-    AgentId, Directive, Effect, EventNumber, FrameworkId, FrameworkMessage, Rejection, Reply,
-    Session, State, TaskId, TaskKey, TaskState,
+    AgentId, Directive, Effect, EventNumber, FrameworkId, Rejection, Reply, Session, State, TaskId,
+    TaskKey, TaskState,
 };
 use tokio::sync::mpsc;
 
 use crate::leader::{Decided, Outgoing, Release, ReplyTo};
 use crate::service::master::Master;
+use crate::service::scheduler::events;
 use crate::views::operator;
 use crate::wire::convert::kill::kill_policy;
-use crate::wire::convert::{
-    agent, framework, maintenance, offer, operation, resources, status, task, time_info,
-};
+use crate::wire::convert::{agent, framework, resources, task, time_info};
 
-/// How often a stream shows that it lives (semantics 56, 297).
+/// Interval between heartbeats on scheduler and operator streams.
 pub(crate) const HEARTBEAT_SECONDS: f64 = 15.0;
 
 /// Sends what the leader releases, in order, until the leader's task is gone.
@@ -64,7 +59,7 @@ fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
     }
 }
 
-/// Tells whoever asked.
+/// Delivers the outcome of a command to its sender.
 fn answer(
     master: &Master,
     state: &State,
@@ -78,12 +73,11 @@ fn answer(
         (ReplyTo::Caller(caller), outcome) => drop(caller.send(outcome)),
         (ReplyTo::Scheduler(session), Ok(Reply::Subscribed(framework, wire_id))) => {
             master.counters.retain(state);
-            subscribed(master, session, framework, &wire_id);
+            events::subscribed(master, session, framework, &wire_id);
         }
         (ReplyTo::Scheduler(session), outcome) => {
             let why = outcome.err().map_or_else(String::new, |rejection| rejection.to_string());
-            tell(master, session, &error(why));
-            master.streams.end(session);
+            events::fail(master, session, why);
         }
         (ReplyTo::Agent(session), Ok(Reply::Registered(agent))) => {
             registered(master, state, (session, term), agent);
@@ -106,23 +100,6 @@ fn answer(
             tracing::error!(%rejection, "this master cannot lead");
         }
     }
-}
-
-fn subscribed(master: &Master, session: Session, framework: FrameworkId, wire_id: &str) {
-    if !master.streams.subscribed(session, framework) {
-        // hung up before it was subscribed
-        master.ended(session, statemachine::framework::Disconnect { framework, session });
-        return;
-    }
-    let subscribed = event::Subscribed {
-        framework_id: wire_id.into(),
-        heartbeat_interval_seconds: Some(HEARTBEAT_SECONDS),
-        master_info: Some(master.info()),
-    };
-    let subscribed = Event { subscribed: Some(subscribed), ..of_type(Type::Subscribed) };
-    tell(master, session, &subscribed);
-    master.counters.call(framework, call::Type::Subscribe);
-    tell_heartbeat(master, session);
 }
 
 fn registered(master: &Master, state: &State, (session, term): (Session, u64), agent: AgentId) {
@@ -152,7 +129,9 @@ fn refused(reason: &Rejection) -> to_agent::Message {
 
 fn dispatch(master: &Master, state: &State, effect: Effect) {
     match effect {
-        Effect::Framework { to, session, message } => inform(master, state, (to, session), message),
+        Effect::Framework { to, session, message } => {
+            events::deliver(master, state, to, session, message);
+        }
         Effect::Agent { session, directive, .. } => {
             let is_last = matches!(directive, Directive::Leave { .. });
             direct(master, session, directive_message(state, directive));
@@ -172,80 +151,6 @@ fn dispatch(master: &Master, state: &State, effect: Effect) {
             }
         }
     }
-}
-
-fn inform(
-    master: &Master,
-    state: &State,
-    (framework, session): (FrameworkId, Session),
-    message: FrameworkMessage,
-) {
-    match message {
-        FrameworkMessage::Offers(offers) => {
-            let event = offers_event(state, framework, &offers);
-            tell(master, session, &event);
-        }
-        FrameworkMessage::Failure(text) => {
-            tell(master, session, &error(text.to_string()));
-            master.streams.end(session);
-        }
-        FrameworkMessage::Closed => master.streams.end(session),
-        FrameworkMessage::Rescinded(offer) => {
-            let rescind = event::Rescind { offer_id: state.offer_text(offer).into() };
-            let event = Event { rescind: Some(rescind), ..of_type(Type::Rescind) };
-            tell(master, session, &event);
-        }
-        FrameworkMessage::InverseOffers(offers) => {
-            let offers = offers.iter().filter_map(|it| maintenance::inverse_offer(state, it));
-            let inverse_offers = Some(event::InverseOffers { inverse_offers: offers.collect() });
-            tell(master, session, &Event { inverse_offers, ..of_type(Type::InverseOffers) });
-        }
-        FrameworkMessage::InverseRescinded(offer) => {
-            let inverse_offer_id = state.offer_text(offer).into();
-            let rescinded = Some(event::RescindInverseOffer { inverse_offer_id });
-            let of_type = of_type(Type::RescindInverseOffer);
-            tell(master, session, &Event { rescind_inverse_offer: rescinded, ..of_type });
-        }
-        FrameworkMessage::Updated(update) => {
-            let subject = status::Subject::of_update(&update);
-            let status = status::write(state, &subject, &update.status);
-            let update = Some(event::Update { status });
-            tell(master, session, &Event { update, ..of_type(Type::Update) });
-        }
-        FrameworkMessage::OperationUpdated(update) => {
-            let status = operation::write_status(state, &update);
-            let update_operation_status = Some(event::UpdateOperationStatus { status });
-            let of_type = of_type(Type::UpdateOperationStatus);
-            tell(master, session, &Event { update_operation_status, ..of_type });
-        }
-        FrameworkMessage::Failed { agent, executor } => {
-            let failure = event::Failure {
-                agent_id: Some(state.agent_text(agent).into()),
-                executor_id: executor.as_ref().map(|(executor, _)| (**executor).into()),
-                status: executor.map(|(_, status)| status),
-            };
-            tell(master, session, &Event { failure: Some(failure), ..of_type(Type::Failure) });
-        }
-        FrameworkMessage::Message { agent, executor, data } => {
-            let message = event::Message {
-                agent_id: state.agent_text(agent).into(),
-                executor_id: (*executor).into(),
-                data: data.to_vec(),
-            };
-            tell(master, session, &Event { message: Some(message), ..of_type(Type::Message) });
-        }
-    }
-}
-
-fn offers_event(state: &State, framework: FrameworkId, offers: &[Arc<Offer>]) -> Event {
-    let capabilities = state
-        .frameworks
-        .get(&framework)
-        .map(|framework| framework.description.capabilities)
-        .unwrap_or_default();
-    let offers = offers.iter().filter_map(|offer| offer::write(state, offer, capabilities));
-    let offers = event::Offers { offers: offers.collect() };
-    Event { offers: Some(offers), ..of_type(Type::Offers) }
 }
 
 fn directive_message(state: &State, directive: Directive) -> to_agent::Message {
@@ -369,39 +274,12 @@ fn reconcile(
     }
 }
 
-fn of_type(r#type: Type) -> Event {
-    Event { r#type: Some(r#type as i32), ..Event::default() }
-}
-
-/// An ERROR event.
-pub(crate) fn error(message: String) -> Event {
-    Event { error: Some(event::Error { message }), ..of_type(Type::Error) }
-}
-
-/// A HEARTBEAT for a scheduler, framed.
-pub(crate) fn scheduler_heartbeat(content_type: ContentType) -> Bytes {
-    record(content_type, &of_type(Type::Heartbeat))
-}
-
 /// One record of a stream.
 pub(crate) fn record<M>(content_type: ContentType, message: &M) -> Bytes
 where
     M: json::JsonMessage + serde::Serialize + prost::Message,
 {
     recordio::encode(&content_type.encode(message))
-}
-
-fn tell(master: &Master, session: Session, event: &Event) {
-    let told = master.streams.tell(session, |content_type| record(content_type, event));
-    if let Some(framework) = told {
-        master.counters.event(framework, event.r#type.unwrap_or_default());
-    }
-}
-
-fn tell_heartbeat(master: &Master, session: Session) {
-    if let Some(framework) = master.streams.tell(session, scheduler_heartbeat) {
-        master.counters.event(framework, Type::Heartbeat as i32);
-    }
 }
 
 fn direct(master: &Master, session: Session, message: to_agent::Message) {

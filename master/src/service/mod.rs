@@ -1,5 +1,7 @@
 //! Handles calls and delivers effects, independently of the transport.
 
+pub(crate) mod caller;
 pub(crate) mod effects;
 pub(crate) mod master;
 pub(crate) mod metrics;
+pub(crate) mod scheduler;

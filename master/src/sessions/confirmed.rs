@@ -1,5 +1,5 @@
-//! How far agents have done as they were told, as far as this leader has heard. Nothing is lost with it: an
-//! agent that comes back, to whichever leader, is told all that it has and confirms that anew.
+//! Tracks the latest directive that each agent has confirmed to this leader. It is not persisted: an
+//! agent that reregisters receives its resources again and confirms them again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use statemachine::{AgentId, EventNumber};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Agents of which this is remembered; of more, those with the lowest numbers are forgotten.
+/// Maximum number of tracked agents. Beyond it, those with the lowest ids are pruned.
 const AGENTS_MAX: usize = 100_000;
 
-/// Up to which directive each agent has confirmed.
+/// The latest confirmed directive of each agent.
 #[derive(Debug)]
 pub(crate) struct Confirmed(watch::Sender<BTreeMap<AgentId, EventNumber>>);
 
@@ -22,7 +22,7 @@ impl Default for Confirmed {
 }
 
 impl Confirmed {
-    /// An agent has confirmed all up to this directive.
+    /// Records that an agent has confirmed every directive up to this one.
     pub(crate) fn note(&self, agent: AgentId, directive: EventNumber) {
         self.0.send_modify(|confirmed| {
             let known = confirmed.entry(agent).or_insert(directive);
@@ -38,12 +38,11 @@ impl Confirmed {
         self.0.borrow().get(&agent).is_some_and(|confirmed| *confirmed >= directive)
     }
 
-    /// Waits until any agent confirms something, or until `deadline`, and never longer than `pause`: what
-    /// else may end a wait is looked at then.
+    /// Waits for any confirmation, for `deadline` or for `pause`, whichever comes first.
     pub(crate) async fn changed(&self, deadline: Instant, pause: Duration) {
         let mut changes = self.0.subscribe();
         let until = deadline.min(Instant::now() + pause);
-        // both ways the caller looks again
+        // The caller checks its condition again in either case.
         let _ = tokio::time::timeout_at(until, changes.changed()).await;
     }
 }

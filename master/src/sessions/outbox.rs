@@ -1,5 +1,4 @@
-//! What waits to be sent over one stream, within a limit of bytes: a slow client is dropped, not
-//! buffered without end.
+//! The send queue of one stream, limited in bytes so that a slow client cannot exhaust memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,12 +6,12 @@ use std::task::{Context, Poll};
 
 use tokio::sync::mpsc;
 
-/// Bytes that may wait for one client.
+/// Maximum size of one client's queue.
 pub(crate) const OUTBOX_BYTES_MAX: usize = 64 << 20;
 
-/// The client did not take what was sent, or is gone.
+/// The queue is full or the client has disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stuck;
+pub(crate) struct PushError;
 
 /// The sending end.
 #[derive(Debug)]
@@ -28,7 +27,7 @@ pub(crate) struct Drain<T> {
     waiting: Arc<AtomicUsize>,
 }
 
-/// An outbox and its other end. When the outbox is dropped, the drain ends after what is in it.
+/// Creates a queue. When the outbox is dropped, the drain ends after the queued messages.
 pub(crate) fn outbox<T>() -> (Outbox<T>, Drain<T>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let waiting = Arc::new(AtomicUsize::new(0));
@@ -36,26 +35,33 @@ pub(crate) fn outbox<T>() -> (Outbox<T>, Drain<T>) {
 }
 
 impl<T> Outbox<T> {
-    /// Queues one message that takes about so many bytes.
-    pub(crate) fn push(&self, bytes: usize, message: T) -> Result<(), Stuck> {
+    /// Queues a message of approximately `bytes` bytes.
+    pub(crate) fn push(&self, bytes: usize, message: T) -> Result<(), PushError> {
         let before = self.waiting.fetch_add(bytes, Ordering::Relaxed);
         // the first message always fits, however large
         if before > 0 && before.saturating_add(bytes) > OUTBOX_BYTES_MAX {
-            return Err(Stuck);
+            return Err(PushError);
         }
-        self.sender.send((bytes, message)).map_err(|_| Stuck)
+        self.sender.send((bytes, message)).map_err(|_| PushError)
     }
 }
 
 impl<T> Drain<T> {
-    /// The next message; none at the end.
+    /// Waits for the next message. Returns `None` at the end of the stream.
     pub(crate) async fn next(&mut self) -> Option<T> {
         let (bytes, message) = self.receiver.recv().await?;
         self.waiting.fetch_sub(bytes, Ordering::Relaxed);
         Some(message)
     }
 
-    /// The same for those who poll.
+    /// Returns the next message if one is queued.
+    pub(crate) fn try_next(&mut self) -> Option<T> {
+        let (bytes, message) = self.receiver.try_recv().ok()?;
+        self.waiting.fetch_sub(bytes, Ordering::Relaxed);
+        Some(message)
+    }
+
+    /// Polls for the next message.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<T>> {
         self.receiver.poll_recv(context).map(|next| {
             let (bytes, message) = next?;
@@ -87,7 +93,7 @@ mod tests {
     fn a_client_that_takes_nothing_is_stuck() {
         let (outbox, drain) = outbox();
         outbox.push(2 * OUTBOX_BYTES_MAX, ()).expect("one message always fits");
-        assert_eq!(outbox.push(1, ()), Err(Stuck));
+        assert_eq!(outbox.push(1, ()), Err(PushError));
         drop(drain);
     }
 
@@ -95,6 +101,6 @@ mod tests {
     fn a_client_that_is_gone_is_stuck() {
         let (outbox, drain) = outbox();
         drop(drain);
-        assert_eq!(outbox.push(1, ()), Err(Stuck));
+        assert_eq!(outbox.push(1, ()), Err(PushError));
     }
 }

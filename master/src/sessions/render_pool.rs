@@ -1,15 +1,9 @@
-//! Where long answers are written: few at a time, and once for all who wait for the same.
+//! Renders large responses with bounded concurrency and coalesces identical requests.
 //!
-//! The whole state of a large cluster is megabytes of text, and a thousand dashboards may ask for it at
-//! once. Were each served by itself, they would take the memory of all their answers together, and the
-//! processors from the leader, who would lose its term.
+//! The state of a large cluster is megabytes of text, and a thousand dashboards may request it at
+//! once. Rendering each response separately would exhaust memory and starve the leader of CPU.
 //!
-//! ```text
-//!  asked ──▶ waiting, by what is asked for ──a place is free──▶ written from what is newest then ──▶ all who waited
-//! ```
-//!
-//! Who asks for what is being written already waits for the next: the answer is never older than the
-//! question.
+//! A request joins only a job that has not started, so a response is never older than its request.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -21,7 +15,7 @@ use tokio::sync::Semaphore;
 
 type Waiting<T> = Shared<BoxFuture<'static, Option<T>>>;
 
-/// Writes answers. Clones share the places.
+/// Renders responses. Clones share the concurrency limit.
 #[derive(Clone)]
 pub(crate) struct RenderPool<T> {
     places: Arc<Semaphore>,
@@ -35,19 +29,19 @@ impl<T> fmt::Debug for RenderPool<T> {
 }
 
 impl<T: Clone + Send + Sync + 'static> RenderPool<T> {
-    /// So many write at the same time.
+    /// Creates a pool that runs `places` jobs at a time.
     pub(crate) fn new(places: usize) -> Self {
         Self { places: Arc::new(Semaphore::new(places)), waiting: Arc::default() }
     }
 
-    /// Half of the processors, that the others decide and vote meanwhile.
+    /// Uses half of the CPUs, leaving the rest to the leader and to Raft.
     pub(crate) fn of_this_machine() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self::new((processors / 2).max(1))
     }
 
-    /// What `write` makes, or what another's does who waits for the same `subject`; none if that
-    /// panicked. It runs on a thread that may block, even if nobody waits for it any more.
+    /// Returns the result of `write`, or of a queued job with the same `subject`; `None` if it panicked.
+    /// The job runs on a blocking thread, even if every requester has disconnected.
     pub(crate) async fn write(
         &self,
         subject: String,
@@ -72,7 +66,7 @@ impl<T: Clone + Send + Sync + 'static> RenderPool<T> {
     }
 }
 
-/// A panic elsewhere leaves the map whole: every change to it is one call.
+/// Ignores poisoning: every change to the map is a single call.
 fn lock<T>(
     waiting: &Mutex<HashMap<String, Waiting<T>>>,
 ) -> MutexGuard<'_, HashMap<String, Waiting<T>>> {

@@ -1,4 +1,4 @@
-//! The streams that are open: schedulers', agents' and operators'. Sessions name them.
+//! The open streams of schedulers, agents and operators, by session.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use protocol::agents::ToAgent;
 use protocol::media::ContentType;
+use protocol::v1::scheduler::Event;
+use protocol::{pb, recordio};
 use statemachine::{AgentId, FrameworkId, Session, agent, framework};
 
 use crate::auth::Rights;
@@ -25,18 +27,36 @@ pub(crate) struct Streams {
 struct Open {
     schedulers: HashMap<Session, Scheduler>,
     agents: HashMap<Session, Agent>,
-    /// The stream of each that is registered.
+    /// The session of each registered agent.
     registered: HashMap<AgentId, Session>,
     operators: BTreeMap<Session, Operator>,
+}
+
+/// How the events of a scheduler's stream are encoded.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Encoding {
+    /// As records of a v1 response body.
+    RecordIo(ContentType),
+    /// As unframed protobuf, for a front end that translates them.
+    Protobuf,
+}
+
+impl Encoding {
+    pub(crate) fn encode(self, event: &Event) -> Bytes {
+        match self {
+            Self::RecordIo(content_type) => recordio::encode(&content_type.encode(event)),
+            Self::Protobuf => pb::to_vec(event).into(),
+        }
+    }
 }
 
 /// A scheduler's stream.
 #[derive(Debug)]
 struct Scheduler {
     stream_id: String,
-    content_type: ContentType,
+    encoding: Encoding,
     outbox: Outbox<Bytes>,
-    /// Whose it is, once it has subscribed.
+    /// Set once the subscription is committed.
     framework: Option<FrameworkId>,
 }
 
@@ -44,7 +64,7 @@ struct Scheduler {
 #[derive(Debug)]
 struct Agent {
     outbox: Outbox<ToAgent>,
-    /// Whose it is, once it is registered.
+    /// Set once the registration is committed.
     agent: Option<AgentId>,
 }
 
@@ -52,14 +72,14 @@ struct Agent {
 #[derive(Debug)]
 struct Operator {
     content_type: ContentType,
-    /// What it may hear.
+    /// Filters the events that the operator receives.
     rights: Rights,
     outbox: Outbox<Bytes>,
-    /// Set once it is known from which state its events go on.
+    /// Set once the initial state has been taken.
     is_listening: bool,
 }
 
-/// The client's side of a new stream. Dropped with the connection, and the stream ends.
+/// The receiving end of a stream. Dropping it closes the stream.
 #[derive(Debug)]
 pub(crate) struct Opened<T> {
     pub(crate) session: Session,
@@ -78,19 +98,18 @@ impl Streams {
         Self { open: Arc::default(), opened: Arc::default(), inbox }
     }
 
-    /// Opens a scheduler's stream to the leader of `term`, under an id that later calls must name
-    /// (semantics 49).
+    /// Opens a scheduler's stream to the leader of `term`. Later calls must carry `stream_id`.
     pub(crate) fn open_scheduler(
         &self,
         term: u64,
-        content_type: ContentType,
-    ) -> (String, Opened<Bytes>) {
-        let stream_id = uuid::Uuid::new_v4().to_string();
+        stream_id: &str,
+        encoding: Encoding,
+    ) -> Opened<Bytes> {
         let (outbox, opened) = self.opened(term);
         let scheduler =
-            Scheduler { stream_id: stream_id.clone(), content_type, outbox, framework: None };
+            Scheduler { stream_id: stream_id.to_owned(), encoding, outbox, framework: None };
         self.lock().schedulers.insert(opened.session, scheduler);
-        (stream_id, opened)
+        opened
     }
 
     /// Opens an agent's stream to the leader of `term`.
@@ -100,7 +119,7 @@ impl Streams {
         opened
     }
 
-    /// Opens an operator's stream. Of more than `max` the oldest ends (semantics 300).
+    /// Opens an operator's stream, and closes the oldest if there are more than `max`.
     pub(crate) fn open_operator(
         &self,
         term: u64,
@@ -119,7 +138,7 @@ impl Streams {
         opened
     }
 
-    /// Says whose a scheduler's stream is. False if it has ended already.
+    /// Binds a stream to its framework. Returns false if the stream is already closed.
     pub(crate) fn subscribed(&self, session: Session, framework: FrameworkId) -> bool {
         let mut open = self.lock();
         let Some(scheduler) = open.schedulers.get_mut(&session) else { return false };
@@ -127,10 +146,10 @@ impl Streams {
         true
     }
 
-    /// Says whose an agent's stream is. False if it has ended already.
+    /// Binds a stream to its agent. Returns false if the stream is already closed.
     ///
-    /// The one that it had before ends. That may be the one which it uses, if this Hello was held up on its way: nothing said
-    /// there would count any more, and it would never know.
+    /// Closes the agent's previous stream. If this Hello was delayed, the agent may still be using that
+    /// stream, and would not notice that its messages are ignored.
     pub(crate) fn registered(&self, session: Session, agent: AgentId) -> bool {
         let mut open = self.lock();
         if let Some(displaced) = open.registered.remove(&agent) {
@@ -142,7 +161,7 @@ impl Streams {
         true
     }
 
-    /// Whose an agent's stream is; none if it is not registered yet, or has ended.
+    /// Returns the agent of an open, registered stream.
     pub(crate) fn agent(&self, session: Session) -> Option<AgentId> {
         self.lock().agents.get(&session)?.agent
     }
@@ -152,31 +171,26 @@ impl Streams {
         self.lock().agents.contains_key(&session)
     }
 
-    /// Whose a scheduler's stream is; none if it is not subscribed yet, or has ended.
+    /// Returns the framework of an open, subscribed stream.
     pub(crate) fn framework(&self, session: Session) -> Option<FrameworkId> {
         self.lock().schedulers.get(&session)?.framework
     }
 
-    /// The id that calls of this scheduler must name; none if its stream has ended.
+    /// Returns the id that a scheduler's calls must carry, if its stream is open.
     pub(crate) fn stream_id(&self, session: Session) -> Option<String> {
         self.lock().schedulers.get(&session).map(|scheduler| scheduler.stream_id.clone())
     }
 
-    /// Sends a record to a scheduler, written for it by `write`; says whose stream it is, if that is
-    /// known.
-    pub(crate) fn tell(
-        &self,
-        session: Session,
-        write: impl FnOnce(ContentType) -> Bytes,
-    ) -> Option<FrameworkId> {
+    /// Queues an event for a scheduler, and returns its framework if it has subscribed.
+    pub(crate) fn send_event(&self, session: Session, event: &Event) -> Option<FrameworkId> {
         let open = self.lock();
         let scheduler = open.schedulers.get(&session)?;
         let framework = scheduler.framework;
-        let record = write(scheduler.content_type);
+        let record = scheduler.encoding.encode(event);
         let stuck = scheduler.outbox.push(record.len(), record).is_err();
         drop(open);
         if stuck {
-            tracing::warn!(%session, "a scheduler does not take its events; its stream is closed");
+            tracing::warn!(%session, "closing scheduler stream: its send queue is full");
             self.end(session);
         }
         framework
@@ -190,30 +204,30 @@ impl Streams {
         let stuck = agent.outbox.push(bytes, message).is_err();
         drop(open);
         if stuck {
-            tracing::warn!(%session, "an agent does not take its directives; its stream is closed");
+            tracing::warn!(%session, "closing agent stream: its send queue is full");
             self.end(session);
         }
     }
 
-    /// Whether anybody would hear a [`broadcast`](Self::broadcast).
+    /// Checks whether a [`broadcast`](Self::broadcast) has any recipient.
     pub(crate) fn has_operators(&self) -> bool {
         !self.lock().operators.is_empty()
     }
 
-    /// How many operators listen.
+    /// Counts the operator streams.
     pub(crate) fn operators(&self) -> usize {
         self.lock().operators.len()
     }
 
-    /// From now on an operator hears every [`broadcast`](Self::broadcast).
+    /// Includes an operator in every later [`broadcast`](Self::broadcast).
     pub(crate) fn listen(&self, session: Session) {
         if let Some(operator) = self.lock().operators.get_mut(&session) {
             operator.is_listening = true;
         }
     }
 
-    /// Sends a record to every operator that listens; those that do not take it are dropped. It is written anew for each
-    /// whose rights are restricted, and may then be none.
+    /// Queues a record for every operator, and closes streams whose queue is full. For an operator with
+    /// restricted permissions the record is rendered separately, and may be omitted.
     pub(crate) fn broadcast(&self, write: impl Fn(ContentType, &Rights) -> Option<Bytes>) {
         let mut written: [Option<Bytes>; 2] = [None, None];
         self.lock().operators.retain(|_, operator| {
@@ -233,13 +247,13 @@ impl Streams {
         });
     }
 
-    /// Ends a stream, whoever's it is: what waits in it is still sent, and if it was a subscribed
-    /// scheduler's or a registered agent's, the leader is told.
+    /// Closes a stream after its queued messages, and reports the disconnection of a subscribed
+    /// scheduler or a registered agent to the leader.
     pub(crate) fn end(&self, session: Session) {
         self.end_because(session, agent::Cause::Closed);
     }
 
-    /// Like [`end`](Self::end); `cause` is what the leader is told of an agent.
+    /// Closes a stream like [`end`](Self::end), with the cause of an agent's disconnection.
     pub(crate) fn end_because(&self, session: Session, cause: agent::Cause) {
         let mut open = self.lock();
         let framework = open.schedulers.remove(&session).and_then(|it| it.framework);
@@ -255,7 +269,7 @@ impl Streams {
         }
     }
 
-    /// Ends all streams: this master does not lead any more.
+    /// Closes all streams after the loss of leadership.
     pub(crate) fn end_all(&self) {
         *self.lock() = Open::default();
     }
@@ -272,7 +286,7 @@ impl Streams {
     }
 }
 
-/// The term in which a session began: sessions of different leaders never meet.
+/// Returns the term in which a session began. Sessions of different terms never collide.
 fn term(session: Session) -> u64 {
     session.0 >> 32
 }

@@ -9,10 +9,8 @@ use statemachine::Principal;
 
 use crate::auth::Rights;
 use crate::leader::Caller;
+use crate::service::caller::cut;
 use crate::service::master::Master;
-
-/// Longer names are cut: they are written with every decision.
-const NAME_CHARS_MAX: usize = 128;
 
 /// Where a request came from; the server puts it beside each.
 #[derive(Clone, Copy, Debug)]
@@ -43,20 +41,6 @@ pub(crate) fn operator(parts: &Parts) -> Caller {
     }
 }
 
-/// A scheduler, with the principal of its framework.
-pub(crate) fn scheduler(principal: Option<&Principal>) -> Caller {
-    let is_long = |it: &&Principal| cut(it).len() < it.len();
-    let principal = match principal.filter(is_long) {
-        Some(long) => Some(Principal::from(cut(long))),
-        None => principal.cloned(),
-    };
-    Caller { principal, ..Caller::default() }
-}
-
-fn cut(name: &str) -> &str {
-    name.char_indices().nth(NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end])
-}
-
 #[cfg(test)]
 mod tests {
     use http::header::AUTHORIZATION;
@@ -80,14 +64,5 @@ mod tests {
         check("Basic b3Bz", None);
         check("Bearer b3BzOng=", None);
         check("Basic", None);
-    }
-
-    #[test]
-    fn no_name_is_written_whole_that_is_endless() {
-        let long = Principal::from("\u{e4}".repeat(1000).as_str());
-        let named = |it: &Principal| scheduler(Some(it)).principal.map(|it| it.chars().count());
-        assert_eq!(named(&long), Some(NAME_CHARS_MAX));
-        assert_eq!(named(&Principal::from("ops")), Some(3));
-        assert_eq!(scheduler(None), Caller::default());
     }
 }

@@ -78,11 +78,6 @@ pub(crate) fn info(master: &Master) -> Option<MasterInfo> {
     Some(master.describe((host, port.parse().ok()?), hostname.to_owned()))
 }
 
-/// Refuses if this master does not lead in `term` any more.
-pub(crate) fn leading_still(master: &Master, term: u64) -> Result<(), ApiError> {
-    if master.stand.now() == Standing::Leading(term) { Ok(()) } else { Err(lost()) }
-}
-
 /// The answer to a call whose outcome is not known, because leadership went.
 pub(crate) fn lost() -> ApiError {
     ApiError::Undecided

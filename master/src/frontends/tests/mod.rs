@@ -16,6 +16,8 @@ use statemachine::{
 
 use super::v1::{agent_calls, maintenance, operator, quota, resource_calls, weights};
 use crate::auth::Rights;
+use crate::service::scheduler::command::command;
+use crate::service::scheduler::subscribe::{read_subscribe, read_update};
 use crate::wire::validate;
 
 /// The framework that calls, and the one that must not notice.
@@ -72,16 +74,16 @@ fn scheduler_command(world: &mut World, mut call: scheduler::Call) -> Option<Com
     let wire_id = call.framework_id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
     if let (Type::Subscribe, Some(subscribe)) = (r#type, call.subscribe.take()) {
         // whoever brings the bystander's id takes it over, as anybody may
-        let command = super::v1::scheduler::read_subscribe(&subscribe, world.session()).ok()?;
+        let command = read_subscribe(&subscribe, world.session()).ok()?;
         return (wire_id != "c-0001").then(|| command.into());
     }
     if wire_id != "c-0000" {
         return None; // it does not know the stream's id
     }
     if let (Type::UpdateFramework, Some(update)) = (r#type, call.update_framework.take()) {
-        return Some(super::v1::scheduler::read_update(CALLER, &update).ok()?.into());
+        return Some(read_update(CALLER, &update).ok()?.into());
     }
-    super::v1::scheduler::command(&world.state, (CALLER, Rights::ALL), r#type, call).ok()?
+    command(&world.state, (CALLER, Rights::ALL), r#type, call).ok()?
 }
 
 /// What the operator API makes of a call that changes something.

@@ -1,7 +1,6 @@
 //! The Mesos v1 scheduler and operator APIs.
 
 pub(crate) mod agent_calls;
-pub(crate) mod call_metrics;
 pub(crate) mod maintenance;
 pub(crate) mod operator;
 pub(crate) mod quota;

@@ -46,6 +46,8 @@ pub(crate) fn frameworks<'a>(state: &'a State, id: Option<&'a str>) -> impl Seri
 pub(super) struct Brief {
     id: String,
     name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pid: Option<String>,
     used_resources: serde_json::Value,
     offered_resources: serde_json::Value,
     capabilities: Vec<&'static str>,
@@ -118,6 +120,7 @@ impl Brief {
             hostname: info.hostname().to_owned(),
             webui_url: info.webui_url().to_owned(),
             name: info.name,
+            pid: framework::pid(&it.description),
             active: is_active(it),
             connected: it.connection.is_connected(),
             recovered: matches!(it.connection, Connection::Awaited { .. }),

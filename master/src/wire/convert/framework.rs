@@ -79,6 +79,24 @@ pub(crate) fn write(framework: &Framework) -> FrameworkInfo {
     }
 }
 
+/// Fields appended to the stored `FrameworkInfo`. Older masters skip them as unknown fields.
+#[derive(Message)]
+struct Extension {
+    #[prost(string, optional, tag = 10000)]
+    pid: Option<String>,
+}
+
+/// Stores the address of a v0 scheduler with its framework.
+pub(crate) fn set_pid(description: &mut Description, pid: String) {
+    let extension = Extension { pid: Some(pid) }.encode_to_vec();
+    description.payload = [&description.payload[..], &extension].concat().into();
+}
+
+/// Returns the address of the framework's latest scheduler, if that used v0.
+pub(crate) fn pid(description: &Description) -> Option<String> {
+    Extension::decode(&*description.payload).ok()?.pid
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -16,7 +16,10 @@ pub(crate) fn scheduler_call(call: &Call) -> Result<Type, String> {
         return Err(missing(part));
     }
     if let (Type::Subscribe, Some(subscribe)) = (r#type, &call.subscribe) {
-        if call.framework_id != subscribe.framework_info.id {
+        // An empty id counts as none.
+        let ids = [&call.framework_id, &subscribe.framework_info.id];
+        let [outer, inner] = ids.map(|id| id.as_ref().map_or("", |id| id.value.as_str()));
+        if outer != inner {
             return Err("'framework_id' differs from 'subscribe.framework_info.id'".to_owned());
         }
     } else if call.framework_id.is_none() {
@@ -157,6 +160,8 @@ mod tests {
             (id("framework_id"), id("id"), Ok(Type::Subscribe)),
             (id("framework_id"), String::new(), differs),
             (String::new(), id("id"), differs),
+            (String::new(), id("id").replace("\"f\"", "\"\""), Ok(Type::Subscribe)),
+            (id("framework_id").replace("\"f\"", "\"\""), String::new(), Ok(Type::Subscribe)),
             (id("framework_id").replace("\"f\"", "\"g\""), id("id"), differs),
         ] {
             let text = format!(

@@ -1,23 +1,22 @@
-//! What the calls of a scheduler come to.
+//! Converts scheduler calls to state machine commands.
 
 use prost::Message;
 use protocol::v1::scheduler::Call;
 use protocol::v1::scheduler::call::Type;
 use statemachine::{Command, FrameworkId, State, framework, maintenance, offer, operation, task};
 
-use super::ApiError;
+use super::CallError;
 use crate::auth::Rights;
 use crate::wire::convert;
 use crate::wire::validate::ValidationContext;
 
-/// The command that a call comes to; none for calls that mean nothing to this version, which Mesos
-/// takes without an answer as well.
+/// Converts a call. Returns `None` for a call that is accepted and has no effect, as in Mesos.
 pub(crate) fn command(
     state: &State,
     (framework, rights): (FrameworkId, &Rights),
     r#type: Type,
     call: Call,
-) -> Result<Option<Command>, ApiError> {
+) -> Result<Option<Command>, CallError> {
     let roles = |roles: Vec<String>| roles.into_iter().map(Into::into).collect();
     let command = match r#type {
         Type::Teardown => framework::Teardown { framework }.into(),
@@ -63,10 +62,7 @@ pub(crate) fn command(
             operation::Reconcile { framework, operations }.into()
         }
         Type::Subscribe | Type::UpdateFramework | Type::Unknown => {
-            let name = r#type.as_str_name();
-            return Err(ApiError::NotImplemented(format!(
-                "{name} is not supported by this version"
-            )));
+            return Err(CallError::Unsupported(r#type));
         }
     };
     Ok(Some(command))
@@ -80,7 +76,7 @@ fn accept(state: &State, (framework, rights): (FrameworkId, &Rights), call: Call
     };
     let offers: Vec<_> = accept.offer_ids.into_iter().map(reference).collect();
     let first = offers.iter().find_map(|offer| state.offers.get(&offer.id?));
-    // none of a framework that is over meanwhile
+    // A framework that was removed in the meantime gets no operations.
     let known = state.frameworks.get(&framework);
     let terms =
         known.map(|known| ValidationContext::of(state, (known, rights), first.map(AsRef::as_ref)));

@@ -1,0 +1,83 @@
+//! The v0 (libprocess) front end of the scheduler service.
+//!
+//! A [`Connection`] receives messages and submits them as v1 calls. Each subscribed scheduler has a
+//! [`Session`], whose task forwards its events over a link to the scheduler's pid.
+
+mod authentication;
+mod calls;
+mod connection;
+mod session;
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use libprocess::{Dialer, Inbound, Origin, Pid, RejectionLog};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::service::master::Master;
+use authentication::Authenticator;
+use connection::Connection;
+use session::Session;
+
+/// The master's process id.
+const MASTER_ID: &str = "master";
+/// Maximum size of a message, the same as for a v1 request.
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// The texts of Mesos, which frameworks match on.
+const DISCONNECTED: &str = "Framework disconnected";
+const FAILED_OVER: &str = "Framework failed over";
+const REMOVED: &str = "Framework has been removed";
+
+/// The state that all v0 connections share.
+#[derive(Debug)]
+pub(crate) struct Frontend {
+    master: Arc<Master>,
+    dialer: Dialer,
+    log: RejectionLog,
+    authenticator: Authenticator,
+    sessions: Mutex<HashMap<Pid, Arc<Session>>>,
+}
+
+impl Frontend {
+    pub(crate) fn new(master: Arc<Master>, dialer: Dialer) -> Arc<Self> {
+        let (log, authenticator) = (RejectionLog::default(), Authenticator::default());
+        Arc::new(Self { master, dialer, log, authenticator, sessions: Mutex::default() })
+    }
+
+    /// Handles the messages of a connection, accepted on `local`, until it closes.
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        origin: Origin,
+        local: SocketAddr,
+    ) {
+        let is_receiver = |id: &str| id == MASTER_ID || id.starts_with(authentication::ID_PREFIX);
+        let mut inbound = Inbound::new(stream, origin.peer.ip(), is_receiver, MESSAGE_BYTES_MAX);
+        let Some(first) = inbound.next(&self.log).await else { return };
+        let Some(own_pid) = self.own_pid(&first.host, local) else { return };
+        let mut connection = Connection::new(self.clone(), origin, own_pid);
+        let mut next = Some(first);
+        while let Some(envelope) = next {
+            connection.receive(envelope).await;
+            next = inbound.next(&self.log).await;
+        }
+    }
+
+    /// Returns the pid that the client dialed. Drivers ignore messages from any other sender.
+    fn own_pid(&self, host_header: &str, local: SocketAddr) -> Option<Pid> {
+        let config = &self.master.config;
+        let ip = config.advertise_ip.unwrap_or(local.ip().to_canonical());
+        let address = SocketAddr::new(ip, config.advertise_port.unwrap_or(local.port()));
+        Pid::new(MASTER_ID, host_header).or_else(|_| Pid::new(MASTER_ID, address)).ok()
+    }
+
+    fn session(&self, pid: &Pid) -> Option<Arc<Session>> {
+        lock(&self.sessions).get(pid).cloned()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,142 @@
+//! Submits the calls of a subscribed scheduler to the leader.
+
+use std::sync::Arc;
+
+use protocol::v1::scheduler::Call;
+use protocol::v1::scheduler::call::Type;
+use statemachine::framework::Framework;
+use statemachine::{Command, Rejection, Reply, State};
+use tokio::sync::oneshot;
+
+use super::command::command;
+use super::subscribe::{read_update, record_pid};
+use super::{CallError, Client, ValidCall, metrics};
+use crate::leader::ReplyTo;
+use crate::service::caller;
+use crate::service::master::Master;
+
+/// A call in the leader's queue. It is executed even if this is dropped.
+#[derive(Debug)]
+pub(crate) struct Pending(oneshot::Receiver<Result<Reply, Rejection>>);
+
+impl Pending {
+    /// Waits until the call is committed or rejected.
+    pub(crate) async fn committed(self) -> Result<(), CallError> {
+        self.0.await.map_err(|_| CallError::LeadershipLost)??;
+        Ok(())
+    }
+}
+
+/// Queues any call other than SUBSCRIBE. Calls are executed in the order in which they are queued.
+///
+/// Returns `None` if there is nothing to wait for. That includes acknowledgements: an update is
+/// resent until its acknowledgement is durable.
+pub(crate) async fn submit(
+    master: &Master,
+    client: Client<'_>,
+    stream_id: Option<&[u8]>,
+    call: ValidCall,
+) -> Result<Option<Pending>, CallError> {
+    let (r#type, is_known) = (call.r#type, names_known_agent(master, &call.call));
+    let result = enqueue(master, client, stream_id, call).await;
+    if !matches!(result, Err(CallError::RateLimited { .. })) {
+        metrics::validity(&master.counters, r#type, result.is_ok() && is_known);
+    }
+    result
+}
+
+/// Checks the agent of an acknowledgement. One for an unknown agent is accepted and has no effect.
+fn names_known_agent(master: &Master, call: &Call) -> bool {
+    call.acknowledge.as_ref().is_none_or(|acknowledge| {
+        let known = master.committed.load();
+        let agent = known.state.parse_agent(&acknowledge.agent_id.value);
+        agent.is_some_and(|agent| known.state.agents.contains_key(&agent))
+    })
+}
+
+async fn enqueue(
+    master: &Master,
+    client: Client<'_>,
+    stream_id: Option<&[u8]>,
+    call: ValidCall,
+) -> Result<Option<Pending>, CallError> {
+    let identify = || {
+        let committed = master.committed.load();
+        let framework =
+            subscribed_framework(master, &committed.state, client, stream_id, call.framework_id());
+        let framework = framework.inspect_err(|_| master.counters.count("dropped_messages"));
+        framework.map(|framework| (committed, framework))
+    };
+    let (mut committed, mut framework) = identify()?;
+    if throttle(master, &framework).await? {
+        // The framework may have been removed or may have failed over during the wait.
+        (committed, framework) = identify()?;
+    }
+    let (r#type, bytes) = (call.r#type, call.bytes);
+    metrics::per_framework(&master.counters, framework.id, r#type, &call.call);
+    let Some(command) = to_command(master, &committed.state, &framework, client, call)? else {
+        return Ok(None);
+    };
+    let (reply_to, pending) =
+        if matches!(r#type, Type::Acknowledge | Type::AcknowledgeOperationStatus) {
+            (ReplyTo::Nobody, None)
+        } else {
+            let (sender, receiver) = oneshot::channel();
+            (ReplyTo::Caller(sender), Some(Pending(receiver)))
+        };
+    let caller = caller::scheduler(framework.description.principal.as_ref());
+    let submitted = master.inbox.submit(client.term, (command, bytes), caller, reply_to).await;
+    submitted.map(|()| pending).map_err(|_| CallError::LeadershipLost)
+}
+
+fn to_command(
+    master: &Master,
+    state: &State,
+    framework: &Framework,
+    client: Client<'_>,
+    ValidCall { r#type, mut call, .. }: ValidCall,
+) -> Result<Option<Command>, CallError> {
+    let rights = master.access.rights(framework.description.principal.as_ref());
+    if let (Type::UpdateFramework, Some(update)) = (r#type, &mut call.update_framework) {
+        client.apply_principal(&mut update.framework_info)?;
+        let mut update = read_update(framework.id, update).map_err(CallError::Invalid)?;
+        rights.check_roles(update.description.roles.iter()).map_err(CallError::Forbidden)?;
+        record_pid(&mut update.description, client);
+        return Ok(Some(update.into()));
+    }
+    command(state, (framework.id, &rights), r#type, call)
+}
+
+/// Waits for a rate-limit slot of the framework's principal, and returns whether it had to wait.
+async fn throttle(master: &Master, framework: &Framework) -> Result<bool, CallError> {
+    let principal = framework.description.principal.as_deref();
+    master.admission.admit(principal).await.map_err(|retry_after| {
+        let owner = principal.map_or("without a principal".into(), |name| format!("of '{name}'"));
+        CallError::RateLimited { owner, retry_after }
+    })
+}
+
+/// Finds the calling framework, and checks that the call belongs to its current subscription.
+fn subscribed_framework(
+    master: &Master,
+    state: &State,
+    client: Client<'_>,
+    stream_id: Option<&[u8]>,
+    wire_id: &str,
+) -> Result<Arc<Framework>, CallError> {
+    let framework = state.framework_by_wire_id(wire_id).ok_or(Rejection::FrameworkUnknown)?;
+    client.check_principal(framework.description.principal.as_deref().unwrap_or_default())?;
+    let current = framework.session().and_then(|session| master.streams.stream_id(session));
+    let current = current.ok_or(Rejection::FrameworkNotSubscribed)?;
+    match stream_id {
+        None => Err(CallError::WrongStream(
+            "All non-subscribe calls should include the 'Mesos-Stream-Id' header".to_owned(),
+        )),
+        Some(given) if given == current.as_bytes() => Ok(framework.clone()),
+        Some(given) => Err(CallError::WrongStream(format!(
+            "The stream ID '{}' included in this request didn't match the stream ID currently \
+             associated with framework ID {wire_id}",
+            given.escape_ascii()
+        ))),
+    }
+}
