@@ -46,5 +46,6 @@ mod successors;
 mod support;
 mod unprivileged;
 mod uris;
+mod v0_executors;
 mod volume_disks;
 mod xfs;

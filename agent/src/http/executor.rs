@@ -45,7 +45,7 @@ const PARTS_MAX: usize = 100;
 /// Updates that an executor may bring with it when it subscribes: all are taken in one turn.
 const UPDATES_MAX: usize = 20_000;
 /// They subscribe one after the other: each may bring much, and is told of all its tasks.
-static SUBSCRIPTIONS: Semaphore = Semaphore::const_new(1);
+pub(super) static SUBSCRIPTIONS: Semaphore = Semaphore::const_new(1);
 /// How long an executor may take to read the rest of a stream that is over.
 const LAST_WORDS: Duration = Duration::from_secs(5);
 /// Largest message to a framework, in bytes.
@@ -64,7 +64,7 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
     if posted.call.r#type == Some(call::Type::Heartbeat.into()) {
         return reply::accepted();
     }
-    let (mut call, events) = match validate(posted.call) {
+    let (call, events) = match validate(posted.call) {
         Ok(Some(call)) => call,
         Ok(None) => return reply::not_implemented(),
         Err(problem) => {
@@ -75,19 +75,27 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
     if matches!(asker, Caller::Executor(claims) if !is_its_own(api, &executor, claims)) {
         return reply::text(StatusCode::FORBIDDEN, "The token belongs to another executor");
     }
+    let subscribes = events.is_some();
+    let _turn = OptionFuture::from(subscribes.then(|| SUBSCRIPTIONS.acquire())).await;
+    match submit(api, call).await.await {
+        Ok(answer) => respond(api, executor, answer, events, posted.answer_as, leave),
+        _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down"),
+    }
+}
+
+/// Queues a call for the state machine. The response is cancelled if the agent shuts down.
+pub(super) async fn submit(
+    api: &Api,
+    mut call: ExecutorCall,
+) -> oneshot::Receiver<ExecutorResponse> {
     if let ExecutorRequest::Update(status) = &mut call.ask
         && let Some(said) = &mut status.container_status
     {
-        locate(api, &executor, said).await;
+        locate(api, &call.executor, said).await;
     }
-    let subscribes = events.is_some();
-    let _turn = OptionFuture::from(subscribes.then(|| SUBSCRIPTIONS.acquire())).await;
-    let (reply, answer) = oneshot::channel();
-    let sent = api.inputs.send(Input::Call { call: Box::new(call), reply }).await;
-    match (sent, answer.await) {
-        (Ok(()), Ok(answer)) => respond(api, executor, answer, events, posted.answer_as, leave),
-        _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down"),
-    }
+    let (reply, response) = oneshot::channel();
+    let _ = api.inputs.send(Input::Call { call: Box::new(call), reply }).await;
+    response
 }
 
 /// Adds where a container is that an executor has launched in its own and says that a task runs in (semantics 199).
@@ -161,10 +169,10 @@ fn respond(
 }
 
 /// A valid call and, for SUBSCRIBE, the receiving end of its event stream.
-type ValidCall = (ExecutorCall, Option<OutletReceiver<Event>>);
+pub(super) type ValidCall = (ExecutorCall, Option<OutletReceiver<Event>>);
 
 /// Checks the shape of a call (semantics 158); nothing for a type that no agent serves.
-fn validate(call: Call) -> Result<Option<ValidCall>, String> {
+pub(super) fn validate(call: Call) -> Result<Option<ValidCall>, String> {
     let executor =
         ExecutorKey { framework_id: call.framework_id.value, executor_id: call.executor_id.value };
     let missing = |name: &str| format!("Expecting '{name}' to be present");
@@ -200,7 +208,10 @@ fn validate(call: Call) -> Result<Option<ValidCall>, String> {
     Ok(Some((ExecutorCall { executor, ask }, None)))
 }
 
-fn validate_status(status: &v1::TaskStatus, executor: &ExecutorKey) -> Result<(), String> {
+pub(super) fn validate_status(
+    status: &v1::TaskStatus,
+    executor: &ExecutorKey,
+) -> Result<(), String> {
     use v1::TaskState::{TaskGoneByOperator, TaskStaging, TaskUnknown, TaskUnreachable};
     if !container_id::is_name(&status.task_id.value) {
         return Err("'task_id' is not a valid task ID".to_owned());

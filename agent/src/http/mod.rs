@@ -13,6 +13,7 @@ mod metrics;
 mod operator;
 mod reply;
 mod request;
+mod v0;
 mod view_filter;
 mod views;
 
@@ -34,6 +35,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use libprocess::{Origin, Protocol};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::TcpUserTimeout;
@@ -142,6 +144,7 @@ pub(crate) async fn serve(
     let files =
         getrlimit(Resource::RLIMIT_NOFILE).map_or(CONNECTIONS, |(soft, _)| soft as usize / 4);
     let seats = ConnectionLimiter::new(CONNECTIONS.min(files));
+    let v0 = v0::Frontend::start(Arc::clone(&api), tls.clone());
     loop {
         match accept(&port, socket.as_ref()).await {
             Ok(stream) => {
@@ -150,14 +153,15 @@ pub(crate) async fn serve(
                     Either::Right(_) => None,
                 };
                 let seat = seats.take(peer).await;
-                let (api, tls) = (Arc::clone(&api), tls.clone());
+                let (api, tls, v0) = (Arc::clone(&api), tls.clone(), v0.clone());
                 tokio::spawn(async move {
                     match stream {
-                        Either::Left(stream) => match accept_tls(tls.as_ref(), stream, &seat).await
-                        {
-                            Ok(stream) => serve_connection(stream, api, seat, false).await,
-                            Err(error) => tracing::debug!(%error, "cannot set up connection"),
-                        },
+                        Either::Left(stream) => {
+                            if let Err(error) = serve_tcp(stream, tls.as_ref(), api, v0, seat).await
+                            {
+                                tracing::debug!(%error, "cannot set up connection");
+                            }
+                        }
                         Either::Right(stream) => serve_connection(stream, api, seat, true).await,
                     }
                 });
@@ -168,6 +172,35 @@ pub(crate) async fn serve(
             }
         }
     }
+}
+
+/// Serves a connection as v0 or as HTTP, depending on its first bytes.
+async fn serve_tcp(
+    stream: TcpStream,
+    tls: Option<&Tls>,
+    api: Arc<Api>,
+    v0: Option<Arc<v0::Frontend>>,
+    seat: ConnectionSlot,
+) -> io::Result<()> {
+    let peer = stream.peer_addr()?;
+    let stream = accept_tls(tls, stream, &seat).await?;
+    let origin = Origin { peer, is_tls: matches!(stream, Either::Right(_)) };
+    let (protocol, stream) = tokio::select! {
+        biased;
+        sniffed = timeout(HEAD_TIMEOUT, libprocess::sniff(stream)) => sniffed??,
+        () = seat.asked_to_leave() => return Ok(()),
+    };
+    if let (Protocol::V0, Some(v0)) = (protocol, v0) {
+        let mut request = None;
+        let pin = || request.get_or_insert_with(|| seat.note_request()).keep();
+        tokio::select! {
+            () = Box::pin(v0.serve(stream, origin, pin)) => {}
+            () = seat.asked_to_leave() => {}
+        }
+    } else {
+        serve_connection(stream, api, seat, false).await;
+    }
+    Ok(())
 }
 
 /// Speaks TLS if there is any, unless others need the place meanwhile.

@@ -1,6 +1,7 @@
 //! Starts the agent, recovers its containers and runs it until shutdown.
 
 mod listen;
+mod native_library;
 mod work_dir;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -293,6 +294,7 @@ fn settings(config: &Config, address: SocketAddr, limited: Vec<&'static str>) ->
         shutdown_grace: config.executors.executor_shutdown_grace_period,
         recovery_timeout: config.executors.recovery_timeout,
         environment: config.executors.environment(),
+        host_environment: native_library::variables(),
         session_id: Uuid::new_v4().to_string(),
         tokens: None,
         uuids: Arc::new(RandomUuids),

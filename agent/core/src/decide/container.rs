@@ -80,6 +80,12 @@ impl Transition<'_> {
             shutdown_grace: self.shutdown_grace(executor),
             recovery_timeout: self.settings.recovery_timeout,
         });
+        let has_image = info.as_ref().is_some_and(|info| {
+            info.docker.is_some() || info.mesos.as_ref().is_some_and(|it| it.image.is_some())
+        });
+        if !has_image {
+            environment.extend(self.settings.host_environment.iter().cloned());
+        }
         environment.extend(self.settings.environment.iter().cloned());
         if task_key.is_none() {
             environment.extend(self.token(key, container_id));

@@ -70,6 +70,8 @@ pub struct Settings {
     pub recovery_timeout: Duration,
     /// Variables that all executors and tasks have.
     pub environment: Vec<(String, String)>,
+    /// Variables that name host paths, which containers with an image do not receive.
+    pub host_environment: Vec<(String, String)>,
     pub session_id: String,
     /// Resources of which containers get no more than they are to: tasks may have limits for these.
     pub limited: Vec<&'static str>,

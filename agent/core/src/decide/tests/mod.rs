@@ -185,6 +185,7 @@ pub(super) fn settings() -> Settings {
     let second = Duration::from_secs(1);
     Settings {
         environment: Vec::new(),
+        host_environment: Vec::new(),
         limited: vec!["mem"],
         work_dir: PathBuf::from("/w"),
         ip: "127.0.0.1".to_owned(),
