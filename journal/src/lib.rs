@@ -18,23 +18,23 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use raft::closed_entries::lend;
 pub use raft::leader_contact::Heard;
 pub use raft::leadership::Leadership;
 pub use raft::membership::ChangeError;
 pub use raft::network::{Invitation, MAX_FRAME_BYTES, invitation};
-pub use raft::propose::{MAX_PROPOSAL_BYTES, MAX_PROPOSALS_WAITING, Outcome};
+pub use raft::propose::{MAX_PROPOSALS_WAITING, Outcome};
 pub use raft::status::{MemberStatus, Status};
 pub use reader::{Bounds, Entries, Reader, Snapshot, Verified};
 pub use service::journal::Journal;
 pub use storage::identity::Identity;
-pub use storage::lend::lend;
 pub use storage::snapshot::SnapshotReader;
 pub use storage::store::{Disk, RealDisk};
 pub use types::chain::Hash;
 pub use types::config::{Config, Retention};
 pub use types::entry::{Entry, EntryError, Kind};
 pub use types::error::{OpenError, ReadError};
-pub use types::format::FORMAT;
+pub use types::format::{FORMAT, MAX_PROPOSAL_BYTES};
 pub use types::lease::Lease;
 pub use types::machine::{ApplyError, Committed, Machine, SnapshotSource};
 pub use types::member::Member;

@@ -8,12 +8,13 @@ use openraft::metrics::RaftMetrics;
 use openraft::{Instant as _, ReadPolicy, ServerState};
 use tokio::sync::watch;
 
+use crate::raft::Raft;
 use crate::raft::leader_contact::Heard;
 use crate::raft::role::Part;
 use crate::types::error::Report;
 use crate::types::gate::Gate;
 use crate::types::lease::Lease;
-use crate::types::raft::{Raft, TypeConfig};
+use crate::types::raft::TypeConfig;
 
 /// Who leads, as this node knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,9 +10,10 @@ use openraft::metrics::RaftMetrics;
 use openraft::raft::ClientWriteResponse;
 use openraft::{ChangeMembers, Instant as _, ReadPolicy};
 
+use crate::raft::Raft;
 use crate::raft::status::MemberStatus;
 use crate::types::member::Member;
-use crate::types::raft::{Raft, StoredMembership, TypeConfig};
+use crate::types::raft::{StoredMembership, TypeConfig};
 
 /// Why the quorum was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

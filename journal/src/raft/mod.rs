@@ -1,6 +1,7 @@
 //! Replication with openraft: peer messages, leadership, membership and proposals.
 
 pub(crate) mod applier;
+pub(crate) mod closed_entries;
 pub(crate) mod leader_contact;
 pub(crate) mod leadership;
 pub(crate) mod membership;
@@ -12,3 +13,5 @@ pub(crate) mod role;
 pub(crate) mod run;
 pub(crate) mod status;
 pub(crate) mod succession;
+
+pub(crate) type Raft = openraft::Raft<crate::types::raft::TypeConfig, replica::Replica>;

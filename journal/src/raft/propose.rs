@@ -10,9 +10,11 @@ use openraft::raft::ClientWriteResult;
 use openraft::{Instant as _, ServerState};
 use tokio::sync::{mpsc, watch};
 
+use crate::raft::Raft;
 use crate::raft::run::Run;
+use crate::types::format::MAX_PROPOSAL_BYTES;
 use crate::types::gate::{Gate, Sequence};
-use crate::types::raft::{Payload, Raft, Responding, TypeConfig};
+use crate::types::raft::{Payload, Responding, TypeConfig};
 
 /// What became of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,9 +36,6 @@ pub enum Outcome {
 
 /// Proposals beyond this, that are queued but not yet taken by the journal, are refused.
 pub const MAX_PROPOSALS_WAITING: usize = 4096;
-/// The largest payload.
-pub const MAX_PROPOSAL_BYTES: usize = 32 << 20;
-
 /// Queues proposals; clones share the queue.
 #[derive(Clone)]
 pub(crate) struct Proposals {

@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::raft::network::{Answer, Ask, Connection, Network};
-use crate::reader::copy_tail;
+
 use crate::storage::history::{self, Segment};
 use crate::storage::snapshot;
-use crate::storage::store::{Disk, Tail, TailState};
+use crate::storage::store::{Disk, SegmentRepair, Tail, TailState, copy_tail};
 use crate::types::chain::Hash;
 use crate::types::entry::{Entry, Kind};
 use crate::types::error::{OpenError, ReadError, Report};
 use crate::types::member::Member;
 use crate::types::raft::RaftMembership;
 use crate::types::subject::Subjects;
-use crate::types::transport::TransportError;
+use crate::types::transport::{BoxFuture, TransportError};
 
 /// How long a member that starts asks its peers until one has answered with what is needed: they may start, too.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
@@ -40,6 +40,16 @@ pub(crate) struct Mender {
     pub(crate) subjects: Subjects,
     /// How long peers are asked again and again.
     pub(crate) patience: Duration,
+}
+
+impl SegmentRepair for Mender {
+    fn subjects(&self) -> Subjects {
+        self.subjects
+    }
+
+    fn rebuild<'a>(&'a self, path: &'a Path) -> BoxFuture<'a, Result<Segment, OpenError>> {
+        Box::pin(self.segment(path))
+    }
 }
 
 impl Mender {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use openraft::storage::RaftLogReader;
 use tokio::sync::watch;
 
+use crate::raft::Raft;
 use crate::raft::applier::FoldedThread;
 use crate::raft::leader_contact::Heard;
 use crate::raft::network::{Network, Server, Split};
@@ -24,7 +25,6 @@ use crate::types::error::{OpenError, Report};
 use crate::types::fault::Fault;
 use crate::types::format::Mark;
 use crate::types::gate::Gate;
-use crate::types::raft::Raft;
 
 /// What all runs of one journal share.
 pub(crate) struct Core {
@@ -91,8 +91,8 @@ impl Core {
             let cache_bytes = self.config.cache_bytes;
             let (dir, disk, gate) = (self.dir(), &*self.disk, self.gate.clone());
             // whoever reads while the journal serves does not wait for peers that are away
-            let hasty = Some(Mender { patience: Duration::ZERO, ..mender.clone() });
-            let opened = LogStore::open(dir, cache_bytes, disk, (fault, gate), hasty, since);
+            let hasty = Box::new(Mender { patience: Duration::ZERO, ..mender.clone() });
+            let opened = LogStore::open(dir, cache_bytes, disk, (fault, gate), Some(hasty), since);
             match opened {
                 Err(OpenError::Damaged { path, what }) if seen.insert(path.clone()) => {
                     tracing::error!(path = %path.display(), what, "the journal is damaged");

@@ -1,46 +1,18 @@
 //! Copies what a live master writes to, between two of its writes.
 
-use std::fs::{self, File, TryLockError};
-use std::io::{ErrorKind, Read};
+use std::fs;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use super::MAX_TRIES;
-use crate::storage::store::{READERS, TAIL, Tail, TailState};
-use crate::types::error::OpenError;
+use crate::storage::store::{TAIL, TailState, copy_tail};
+
 use crate::types::raft::term_of;
 
-/// How long a reader waits for a pause between two writes of a live master, and in which steps.
-const PAUSE_POLLS: u32 = 1000;
-const PAUSE_POLL: Duration = Duration::from_millis(1);
 /// When a live master is looked at again, one after another: together longer than it takes to note what is committed.
 const NOTED_WITHIN_MS: [u64; 4] = [20, 80, 250, 500];
 /// A live master writes, or has noted all, within this time.
 const LATELY: Duration = Duration::from_secs(2);
-
-/// Copies the tail into memory, since a live master holds the file, and opening the file of a dead
-/// one would repair it in place.
-pub(crate) fn copy_tail(dir: &Path) -> Result<(Tail, TailState), OpenError> {
-    let path = dir.join(TAIL);
-    let mut copies = 0;
-    loop {
-        let bytes = {
-            let _pause = pause(dir)?;
-            match read_as_it_is(&path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {
-                    return Err(OpenError::TailLost(dir.to_path_buf()));
-                }
-                read => read.map_err(OpenError::io(&path))?,
-            }
-        };
-        copies += 1;
-        match Tail::open_copy(&path, &bytes) {
-            Err(OpenError::Damaged { .. }) if copies < MAX_TRIES => thread::sleep(PAUSE_POLL),
-            result => return result,
-        }
-    }
-}
 
 /// Waits until a live master has noted that the newest entry in a copy of its tail is committed, which it does with its next
 /// write, or soon after the last. Of one that is alone, or that has died, nobody knows.
@@ -68,37 +40,9 @@ fn is_written(dir: &Path) -> bool {
     modified.is_ok_and(|at| at.elapsed().map_or(true, |elapsed| elapsed < LATELY))
 }
 
-/// A file up to where it ends now. What a master writes meanwhile is not wanted.
-fn read_as_it_is(path: &Path) -> std::io::Result<Vec<u8>> {
-    let file = File::open(path)?;
-    let length = file.metadata()?.len();
-    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-    file.take(length).read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-/// Holds the lock that a live master takes around each write, and waits for a pause between two. From then on the
-/// master writes over nothing that is copied, but only for so long: the copy may be torn all the same, which its
-/// checksums tell.
-fn pause(dir: &Path) -> Result<Option<File>, OpenError> {
-    let path = dir.join(READERS);
-    let file = match File::open(&path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(OpenError::io(&path)(error)),
-    };
-    for _ in 0..PAUSE_POLLS {
-        match file.try_lock() {
-            Ok(()) => break,
-            Err(TryLockError::WouldBlock) => thread::sleep(PAUSE_POLL),
-            Err(TryLockError::Error(error)) => return Err(OpenError::io(&path)(error)),
-        }
-    }
-    Ok(Some(file))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
     use std::time::SystemTime;
 
     use super::*;

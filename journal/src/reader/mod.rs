@@ -1,7 +1,6 @@
 //! Reads a journal from its files: those of a stopped master, a copy of them, or those of a master
 //! that runs. Never writes.
 
-pub(crate) mod archive;
 mod closed;
 mod copy;
 mod entries;
@@ -17,6 +16,7 @@ use std::sync::OnceLock;
 use crate::storage::history::{self, Segment};
 use crate::storage::identity::Identity;
 use crate::storage::snapshot::{self, Named, SnapshotFile, SnapshotReader};
+use crate::storage::store::copy_tail;
 use crate::storage::store::{TAIL, Tail, TailState};
 use crate::types::chain::Hash;
 use crate::types::entry::Entry;
@@ -26,7 +26,7 @@ use crate::types::subject::{Subject, Subjects};
 
 use closed::Closed;
 use copy::confirm;
-pub(crate) use copy::copy_tail;
+
 pub use entries::Entries;
 pub use verify::Verified;
 

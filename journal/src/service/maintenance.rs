@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::raft::run::{Core, Run};
 use crate::raft::succession;
-use crate::reader::archive;
 use crate::service::scrub::{closed, mend_all, scrub};
+use crate::storage::archive;
 use crate::storage::history::{self, Segment, range_in_name};
 use crate::storage::snapshot;
 use crate::types::config::Retention;

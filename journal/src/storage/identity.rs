@@ -11,7 +11,8 @@ use std::sync::{PoisonError, RwLock};
 use serde::{Deserialize, Serialize};
 
 use crate::storage::store::{RealDisk, Tail};
-use crate::{FORMAT, OpenError};
+use crate::types::error::OpenError;
+use crate::types::format::FORMAT;
 
 /// Which member a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

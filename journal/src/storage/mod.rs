@@ -1,8 +1,8 @@
 //! Files on disk: the tail, closed segments, snapshots and the member identity.
 
+pub(crate) mod archive;
 pub(crate) mod corruption;
 pub(crate) mod history;
 pub(crate) mod identity;
-pub(crate) mod lend;
 pub(crate) mod snapshot;
 pub(crate) mod store;

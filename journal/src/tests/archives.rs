@@ -8,8 +8,8 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::files::{numbers, small};
-use crate::reader::archive;
-use crate::reader::copy_tail;
+use crate::storage::archive;
+use crate::storage::store::copy_tail;
 use crate::storage::store::{RealDisk, Tail};
 use crate::testing::{Quorum, damage, eventually, files};
 use crate::types::entry::{Entry, Kind};

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::files::{numbers, small};
-use crate::reader::copy_tail;
 use crate::storage::history;
 use crate::storage::history::{Segment, range_in_name};
 use crate::storage::store::TAIL;
+use crate::storage::store::copy_tail;
 use crate::testing::{Quorum, damage, eventually, files};
 use crate::{OpenError, Reader};
 

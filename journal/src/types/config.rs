@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::{OpenError, Subjects};
+use crate::types::error::OpenError;
+use crate::types::subject::Subjects;
 
 /// How a journal is opened.
 #[derive(Clone, Debug)]

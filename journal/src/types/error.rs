@@ -5,10 +5,8 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::storage::history::range_in_name;
-use crate::storage::snapshot::OtherFormat;
 use crate::types::entry::EntryError;
-use crate::types::format::PACKED_FORMAT;
+use crate::types::format::{OtherFormat, PACKED_FORMAT, range_in_name};
 
 /// Why a journal, or one of its files, could not be opened.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,8 @@
 //! The numbers that say which format a file has, and the small fixed records in the files. The
 //! whole of it is in `docs/JOURNAL_FORMAT.md`.
 
+use std::path::Path;
+
 use redb::TableDefinition;
 
 use crate::types::chain::Hash;
@@ -97,6 +99,21 @@ pub(crate) fn decode_log_id(bytes: &[u8]) -> Option<LogId> {
     let index = u64::from_le_bytes(index.try_into().ok()?);
     Some(log_id(u64::from_le_bytes(term.try_into().ok()?), index))
 }
+
+/// First and last index, from `history-<first>-<last>.redb`.
+pub(crate) fn range_in_name(path: &Path) -> Option<(u64, u64)> {
+    let name = path.file_name()?.to_str()?;
+    let (first, last) = name.strip_prefix("history-")?.strip_suffix(".redb")?.split_once('-')?;
+    Some((first.parse().ok()?, last.parse().ok()?))
+}
+
+/// A snapshot is whole, and of a format that this version does not read.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("it has journal format {0}, not {PACKED_FORMAT}")]
+pub(crate) struct OtherFormat(pub(crate) u32);
+
+/// The largest payload.
+pub const MAX_PROPOSAL_BYTES: usize = 32 << 20;
 
 #[cfg(test)]
 mod tests {

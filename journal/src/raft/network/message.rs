@@ -10,8 +10,9 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::storage::identity::Identity;
 use crate::types::raft::{TypeConfig, Vote};
-use crate::{Identity, TransportError};
+use crate::types::transport::TransportError;
 
 /// No message is longer than this; transports must carry so much in one piece. A single proposal
 /// must be smaller by some kilobytes.

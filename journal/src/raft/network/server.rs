@@ -14,15 +14,16 @@ use super::message::{
     Answer, AppendAnswer, Ask, Envelope, SnapshotAnswer, SnapshotStart, decode, encode,
 };
 use super::receive::receive;
+use crate::raft::Raft;
+use crate::raft::closed_entries::answer;
 use crate::raft::leader_contact::Heard;
 use crate::raft::replica::Replica;
 use crate::raft::succession::Line;
 use crate::storage::identity::{Identity, read};
-use crate::storage::lend::answer;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::store::Follow;
 use crate::types::chain::Hash;
-use crate::types::raft::{Raft, TypeConfig};
+use crate::types::raft::TypeConfig;
 use crate::types::transport::{Frames, TransportError};
 
 /// Answers peers as long as one run of openraft lasts.

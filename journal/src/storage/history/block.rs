@@ -8,10 +8,10 @@ use bytes::Bytes;
 use redb::{ReadTransaction, TableDefinition};
 use zstd::bulk::Decompressor;
 
-use crate::raft::propose::MAX_PROPOSAL_BYTES;
 use crate::types::chain::Hash;
 use crate::types::entry::{Entry, EntryError};
 use crate::types::error::{OpenError, ReadError};
+use crate::types::format::MAX_PROPOSAL_BYTES;
 
 /// Index of a block's first entry to the block.
 pub(super) const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");

@@ -32,3 +32,10 @@ fn with(dir: &Path, index: u64) -> Result<Vec<Segment>, OpenError> {
     });
     Ok(paths.iter().filter_map(|path| Segment::open(path).ok()).collect())
 }
+
+/// Reads the first entries of `range` for a peer. Entries in closed segments are always committed.
+pub(crate) fn read_batch(dir: &Path, range: Range<u64>) -> Result<Vec<Entry>, OpenError> {
+    const ENTRIES_MAX: u64 = 1024;
+    let range = range.start..range.end.min(range.start.saturating_add(ENTRIES_MAX));
+    if range.is_empty() { Ok(Vec::new()) } else { held(dir, range) }
+}

@@ -11,9 +11,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-pub(crate) use held::{hash_at, held};
+pub(crate) use held::{hash_at, held, read_batch};
 pub(crate) use joined::{gaps, joined, path, tells};
-pub(crate) use segment::{Segment, range_in_name};
+pub(crate) use segment::Segment;
+
+pub(crate) use crate::types::format::range_in_name;
 pub(crate) use subjects::index;
 
 use crate::storage::store::TAIL;

@@ -20,6 +20,7 @@ use crate::storage::store::{check_format, format_of, read_entries};
 use crate::types::chain::Hash;
 use crate::types::entry::{Entry, EntryError};
 use crate::types::error::{OpenError, ReadError};
+use crate::types::format::range_in_name;
 use crate::types::format::{FORMAT, META, Mark, PACKED_FORMAT, check, key};
 use crate::types::subject::{Subject, Subjects};
 
@@ -231,13 +232,6 @@ impl Segment {
         }
         Ok(())
     }
-}
-
-/// First and last index, from `history-<first>-<last>.redb`.
-pub(crate) fn range_in_name(path: &Path) -> Option<(u64, u64)> {
-    let name = path.file_name()?.to_str()?;
-    let (first, last) = name.strip_prefix("history-")?.strip_suffix(".redb")?.split_once('-')?;
-    Some((first.parse().ok()?, last.parse().ok()?))
 }
 
 fn begin_read(path: &Path) -> Result<ReadTransaction, OpenError> {

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use serde::{Deserialize, Serialize};
 
 use crate::types::chain::Hash;
+use crate::types::format::OtherFormat;
 use crate::types::format::{FORMAT, Mark, PACKED_FORMAT};
 use crate::types::raft::{LogId, RaftMembership, SnapshotMeta, StoredMembership};
 
@@ -12,11 +13,6 @@ use crate::types::raft::{LogId, RaftMembership, SnapshotMeta, StoredMembership};
 const MAGIC: [u8; 8] = *b"MSLTHSNP";
 /// No header is longer than this.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
-
-/// A snapshot is whole, and of a format that this version does not read.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("it has journal format {0}, not {PACKED_FORMAT}")]
-pub(crate) struct OtherFormat(pub(crate) u32);
 
 /// The position of a snapshot and the membership at it.
 #[derive(Clone, Debug, PartialEq, Eq)]

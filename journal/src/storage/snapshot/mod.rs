@@ -8,4 +8,4 @@ mod spare;
 pub(crate) use directory::{Named, Snapshots, named, newest_good};
 pub(crate) use file::SnapshotFile;
 pub use file::SnapshotReader;
-pub(crate) use header::{Header, OtherFormat};
+pub(crate) use header::Header;

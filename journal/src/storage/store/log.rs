@@ -13,15 +13,14 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::oneshot;
 
 use super::check::{check_fit, check_held, check_tail};
+use super::copy::copy_tail;
 use super::follow::WeakLog;
 use super::own::{check_member, check_newest};
 use super::queue::{Done, Operation, Queue};
 use super::state::State;
 use super::tail::{Disk, Tail, with_remedy};
 use super::writer::Writer;
-use crate::raft::repair::Mender;
-use crate::reader::copy_tail;
-use crate::storage::history::History;
+use crate::storage::history::{History, Segment};
 use crate::storage::identity::Identity;
 use crate::types::chain::Hash;
 use crate::types::entry::Entry;
@@ -31,10 +30,19 @@ use crate::types::format::Mark;
 use crate::types::gate::Gate;
 use crate::types::raft::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::types::subject::Subjects;
+use crate::types::transport::BoxFuture;
 
 /// How often, and how many times, it is looked whether the store is closed.
 const CLOSE_POLL: Duration = Duration::from_millis(5);
 const CLOSE_POLLS: u32 = 1000;
+
+/// Rebuilds lost or corrupt segments. The Raft layer implements it with entries from peers.
+pub(crate) trait SegmentRepair: Send + Sync {
+    /// Returns the rules by which segments are indexed.
+    fn subjects(&self) -> Subjects;
+    /// Writes the segment at `path` again.
+    fn rebuild<'a>(&'a self, path: &'a Path) -> BoxFuture<'a, Result<Segment, OpenError>>;
+}
 
 /// A handle on the log; clones share it. The writer ends when the last is gone.
 #[derive(Clone)]
@@ -45,7 +53,7 @@ pub(super) struct Shared {
     queue: Arc<Queue>,
     pub(super) tail: Tail,
     pub(super) history: Arc<History>,
-    pub(super) mender: Option<Mender>,
+    pub(super) mender: Option<Box<dyn SegmentRepair>>,
     /// Held by who mends a segment.
     pub(super) mending: tokio::sync::Mutex<()>,
     /// Held by who closes a segment.
@@ -75,7 +83,7 @@ impl LogStore {
         cache_bytes: usize,
         disk: &dyn Disk,
         (fault, gate): (Fault, Gate),
-        mender: Option<Mender>,
+        mender: Option<Box<dyn SegmentRepair>>,
         since: Option<Mark>,
     ) -> Result<Self, OpenError> {
         // before it is opened, which may change it
@@ -84,7 +92,7 @@ impl LogStore {
         let member = Identity::load(dir)?.unwrap_or_else(Identity::unknown);
         check_member(&tail, &tail_state, &member)?;
         check_newest(dir, &tail, &tail_state)?;
-        let subjects = mender.as_ref().map_or(Subjects::NONE, |it| it.subjects);
+        let subjects = mender.as_ref().map_or(Subjects::NONE, |it| it.subjects());
         let history = Arc::new(match since {
             None => History::open(dir, tail_state.purged, subjects)?,
             Some(_) => History::open_newest(dir, tail_state.base(), subjects)?,

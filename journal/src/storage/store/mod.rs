@@ -4,6 +4,7 @@
 mod cache;
 mod check;
 mod close;
+mod copy;
 mod follow;
 mod log;
 mod own;
@@ -16,9 +17,10 @@ mod writer;
 mod written;
 
 pub(crate) use check::{check_age, check_same, hash_in};
+pub(crate) use copy::copy_tail;
 pub(crate) use follow::{Follow, WeakLog};
-pub(crate) use log::LogStore;
+pub(crate) use log::{LogStore, SegmentRepair};
 pub(crate) use own::check_member;
 pub use tail::{Disk, RealDisk};
-pub(crate) use tail::{READERS, TAIL, Tail, TailState, check_format, format_of, read_entries};
+pub(crate) use tail::{TAIL, Tail, TailState, check_format, format_of, read_entries};
 pub(crate) use written::noted_beside;

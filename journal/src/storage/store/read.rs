@@ -10,8 +10,8 @@ use openraft::OptionalSend;
 use openraft::storage::RaftLogReader;
 
 use super::log::LogStore;
-use crate::storage::history::Segment;
-use crate::storage::lend::closed;
+use crate::storage::history::{Segment, read_batch};
+
 use crate::types::entry::Entry;
 use crate::types::error::{OpenError, ReadError, Report};
 use crate::types::raft::{RaftEntry, TypeConfig, Vote};
@@ -70,7 +70,7 @@ impl LogStore {
         if read.as_ref().is_ok_and(|entries| !entries.is_empty()) {
             return read;
         }
-        let held = closed(self.dir(), range.start..end)?;
+        let held = read_batch(self.dir(), range.start..end)?;
         if held.is_empty() { read } else { Ok(held) }
     }
 
@@ -160,7 +160,7 @@ impl LogStore {
             return Ok(false);
         }
         tracing::error!(error = %Report(&error), "a segment is damaged");
-        self.0.history.replace(&mender.segment(path).await?);
+        self.0.history.replace(&mender.rebuild(path).await?);
         Ok(true)
     }
 }

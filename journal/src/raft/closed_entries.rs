@@ -1,7 +1,6 @@
 //! Entries for peers from closed files alone. Several members may each lack what another has: if nobody gave out
 //! anything before its own journal is open, none of them could open it.
 
-use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -11,10 +10,8 @@ use crate::raft::network::{Answer, Ask, MAX_FRAME_BYTES, opened, to_bytes};
 use crate::storage::history;
 use crate::storage::identity::Identity;
 use crate::types::entry::Entry;
-use crate::types::error::{OpenError, Report};
+use crate::types::error::Report;
 
-/// How many entries are read at a time.
-const ENTRIES_MAX: u64 = 1024;
 /// Entries sent for a repair fill at most half a frame.
 const BYTES_MAX: usize = MAX_FRAME_BYTES / 2;
 
@@ -22,19 +19,10 @@ const BYTES_MAX: usize = MAX_FRAME_BYTES / 2;
 /// entries that are committed, and have those of the closed files. None if it asks for anything else. Reads files.
 pub fn lend(dir: &Path, identity: &Identity, request: &[u8]) -> Option<Bytes> {
     let Ok(Ask::Entries { start, end }) = opened(identity, request) else { return None };
-    Some(to_bytes(&match closed(dir, start..end) {
+    Some(to_bytes(&match history::read_batch(dir, start..end) {
         Ok(entries) => answer(entries),
         Err(error) => Answer::Refused(Report(&error).to_string()),
     }))
-}
-
-/// The first entries of `range` that closed files in `dir` have. What is in one is committed.
-pub(crate) fn closed(dir: &Path, range: Range<u64>) -> Result<Vec<Entry>, OpenError> {
-    let end = range.end.min(range.start.saturating_add(ENTRIES_MAX));
-    if range.start >= end {
-        return Ok(Vec::new());
-    }
-    history::held(dir, range.start..end)
 }
 
 /// As many entries as fit into a frame, and at least one.

@@ -1,0 +1,68 @@
+//! Copies the tail into memory while a running master may be writing to it.
+
+use std::fs::{File, TryLockError};
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use super::tail::{READERS, TAIL, Tail, TailState};
+use crate::types::error::OpenError;
+
+/// Attempts to obtain a copy that is not torn.
+const MAX_TRIES: u32 = 20;
+/// How long a reader waits for a pause between two writes of a live master, and in which steps.
+const PAUSE_POLLS: u32 = 1000;
+const PAUSE_POLL: Duration = Duration::from_millis(1);
+
+/// Copies the tail into memory, since a live master holds the file, and opening the file of a dead
+/// one would repair it in place.
+pub(crate) fn copy_tail(dir: &Path) -> Result<(Tail, TailState), OpenError> {
+    let path = dir.join(TAIL);
+    let mut copies = 0;
+    loop {
+        let bytes = {
+            let _pause = pause(dir)?;
+            match read_as_it_is(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    return Err(OpenError::TailLost(dir.to_path_buf()));
+                }
+                read => read.map_err(OpenError::io(&path))?,
+            }
+        };
+        copies += 1;
+        match Tail::open_copy(&path, &bytes) {
+            Err(OpenError::Damaged { .. }) if copies < MAX_TRIES => thread::sleep(PAUSE_POLL),
+            result => return result,
+        }
+    }
+}
+
+/// A file up to where it ends now. What a master writes meanwhile is not wanted.
+fn read_as_it_is(path: &Path) -> std::io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
+    file.take(length).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Holds the lock that a live master takes around each write, and waits for a pause between two. From then on the
+/// master writes over nothing that is copied, but only for so long: the copy may be torn all the same, which its
+/// checksums tell.
+fn pause(dir: &Path) -> Result<Option<File>, OpenError> {
+    let path = dir.join(READERS);
+    let file = match File::open(&path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(OpenError::io(&path)(error)),
+    };
+    for _ in 0..PAUSE_POLLS {
+        match file.try_lock() {
+            Ok(()) => break,
+            Err(TryLockError::WouldBlock) => thread::sleep(PAUSE_POLL),
+            Err(TryLockError::Error(error)) => return Err(OpenError::io(&path)(error)),
+        }
+    }
+    Ok(Some(file))
+}
