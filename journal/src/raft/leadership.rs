@@ -1,6 +1,6 @@
 //! Who leads, as this node knows it, told only when it can be acted upon.
 
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -9,11 +9,11 @@ use openraft::{Instant as _, ReadPolicy, ServerState};
 use tokio::sync::watch;
 
 use crate::raft::Raft;
-use crate::raft::leader_contact::Heard;
 use crate::raft::role::Part;
+use crate::raft::run::{Core, Run};
 use crate::types::error::Report;
-use crate::types::gate::Gate;
-use crate::types::lease::Lease;
+
+use crate::types::lease::{Lease, READ_LEASE};
 use crate::types::raft::TypeConfig;
 
 /// Who leads, as this node knows it.
@@ -44,22 +44,15 @@ pub(crate) enum Ended {
     TermOver,
 }
 
-/// Follows one run of openraft and tells of leadership until that run is over; `part` is the one that
-/// was told last.
-pub(crate) async fn watch(
-    raft: Raft,
-    limits: Limits,
-    told: Told,
-    gate: Gate,
-    part: &mut Part,
-) -> Ended {
-    let (mut metrics, mut closed) = (raft.metrics(), gate.watch());
+/// Publishes leadership changes until the Raft instance ends. `part` is the role that was logged last.
+pub(crate) async fn watch(core: &Core, run: &Run, told: &Told, part: &mut Part) -> Ended {
+    let (mut metrics, mut closed) = (run.raft.metrics(), core.gate.watch());
     loop {
         let now = metrics.borrow_watched().clone();
         if let Err(reason) = &now.running_state {
             return Ended::Failed(Report(reason).to_string());
         }
-        if now.state == ServerState::Leader && gate.is_closed(now.current_term) {
+        if now.state == ServerState::Leader && core.gate.is_closed(now.current_term) {
             return Ended::TermOver;
         }
         let part_now = part.next(now.id, &now.membership_config);
@@ -67,86 +60,117 @@ pub(crate) async fn watch(
             *part = part_now;
             part.tell(now.id);
         }
-        let seen = see(&raft, &now, limits, &told).await;
-        told.tell(seen);
-        // a leader that reaches nobody is not told so: it has to look
+        let observed = async {
+            if now.state == ServerState::Leader {
+                as_leader(core, run, &now, told).await
+            } else {
+                as_follower(core, run, &now).await
+            }
+        };
         tokio::select! {
-            () = tokio::time::sleep(limits.look_again) => {}
+            (leadership, reason) = observed => told.publish(leadership, reason),
+            _ = closed.changed() => continue,
+        }
+        // Silence does not change the metrics, so it has to be polled for.
+        tokio::select! {
+            () = tokio::time::sleep(Duration::from_millis(core.config.heartbeat_ms)) => {}
             _ = closed.changed() => {}
             changed = metrics.changed() => if changed.is_err() {
-                return Ended::Failed("openraft ended".into());
+                return Ended::Failed("openraft terminated".into());
             }
         }
     }
 }
 
-/// Where others learn who leads, and whether that still holds when they act upon it.
-#[derive(Clone)]
+/// Publishes the current leader and this node's lease.
 pub(crate) struct Told {
-    pub(crate) leadership: Arc<watch::Sender<Leadership>>,
+    pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) lease: Lease,
-    pub(crate) heard: Heard,
 }
 
 impl Told {
-    pub(crate) fn tell(&self, seen: Leadership) {
-        if !matches!(seen, Leadership::Leader { .. }) {
+    /// Publishes `leadership`, and logs `reason` if it changed.
+    pub(crate) fn publish(&self, leadership: Leadership, reason: &str) {
+        if !matches!(leadership, Leadership::Leader { .. }) {
             self.lease.end();
         }
-        self.leadership.send_if_modified(|current| {
-            let changed = *current != seen;
-            *current = seen;
-            changed
-        });
+        if *self.leadership.borrow() == leadership {
+            return;
+        }
+        match (self.leadership.send_replace(leadership.clone()), leadership) {
+            (_, Leadership::Leader { term }) => tracing::info!(term, reason, "gained leadership"),
+            (Leadership::Leader { term }, _) => tracing::info!(term, reason, "lost leadership"),
+            (_, Leadership::Follower { leader: (node, address) }) => {
+                tracing::info!(node, address, "following the leader")
+            }
+            _ => tracing::info!(reason, "no leader is known"),
+        }
     }
 }
 
-/// How patient the watch is.
-#[derive(Clone, Copy)]
-pub(crate) struct Limits {
-    pub(crate) look_again: Duration,
-    /// A leader that no quorum has answered for so long does not lead any more.
-    pub(crate) without_quorum: Duration,
-}
-
-async fn see(
-    raft: &Raft,
+async fn as_leader(
+    core: &Core,
+    run: &Run,
     now: &RaftMetrics<TypeConfig>,
-    limits: Limits,
     told: &Told,
-) -> Leadership {
-    if now.state == ServerState::Leader {
-        let leader = Leadership::Leader { term: now.current_term };
-        let known = *told.leadership.borrow() == leader;
-        // nobody else can lead where nobody else votes; and to ask oneself changes the metrics, upon
-        // which this looks again, and would ask again
-        let is_alone = now.membership_config.membership().voter_ids().all(|id| id == now.id);
-        let looked = Instant::now();
-        let age = now.last_quorum_acked.map(|at| at.elapsed()).filter(|_| known);
-        let recent = age.filter(|age| *age < limits.without_quorum);
-        let confirmed = match recent {
-            _ if known && is_alone => Some(looked),
-            Some(age) => looked.checked_sub(age),
-            None => confirm(raft, limits.without_quorum).await,
-        };
-        let Some(at) = confirmed else { return Leadership::Electing };
-        told.lease.renew(at, if is_alone { Duration::MAX } else { limits.without_quorum });
-        return leader;
+) -> (Leadership, &'static str) {
+    let membership = &now.membership_config;
+    if !membership.voter_ids().any(|id| id == now.id) && *membership.log_id() <= now.last_applied {
+        return (Leadership::Electing, "this member was removed from the quorum");
     }
+    let leader = Leadership::Leader { term: now.current_term };
+    let is_published = *told.leadership.borrow() == leader;
+    let is_alone = membership.voter_ids().all(|id| id == now.id);
+    let limit = core.config.quorum_timeout() + 6 * run.replica.store.commit_latency();
+    let checked = Instant::now();
+    let confirmed = match now.last_quorum_acked.map(|at| at.elapsed()) {
+        _ if is_published && is_alone => Some(checked),
+        Some(age) if is_published => checked.checked_sub(age).filter(|_| age < limit),
+        _ => confirm(&run.raft, limit).await,
+    };
+    let Some(at) = confirmed else {
+        return (Leadership::Electing, "no majority acknowledged a heartbeat in time");
+    };
+    told.lease.renew(at, if is_alone { Duration::MAX } else { limit });
+    (leader, "confirmed by a majority")
+}
+
+async fn as_follower(
+    core: &Core,
+    run: &Run,
+    now: &RaftMetrics<TypeConfig>,
+) -> (Leadership, &'static str) {
     let membership = now.membership_config.membership();
     let leader = now.current_leader.and_then(|id| Some((id, membership.get_node(&id)?)));
-    match leader {
-        // openraft goes on to name a leader that is gone until another is elected
-        Some((id, member)) if id != now.id && told.heard.any_lately() => {
-            Leadership::Follower { leader: (id, member.address.clone()) }
-        }
-        _ => Leadership::Electing,
+    let Some((id, member)) = leader.filter(|(id, _)| *id != now.id) else {
+        return (Leadership::Electing, "an election for a higher term has started");
+    };
+    // openraft keeps naming a dead leader until another is elected.
+    if core.heard.any_lately() || run.server.elections.has_leader().await {
+        (
+            Leadership::Follower { leader: (id, member.address.clone()) },
+            "another member was elected",
+        )
+    } else {
+        (Leadership::Electing, "the leader sends no heartbeats")
     }
 }
 
-/// When a quorum was asked that answered, everything up to our own term's first entry being applied.
+/// Waits for a majority's acknowledgement and for this term's first entry to be applied. Returns when it asked.
 async fn confirm(raft: &Raft, limit: Duration) -> Option<Instant> {
     let asked = Instant::now();
     let read = raft.ensure_linearizable(ReadPolicy::ReadIndex);
     matches!(tokio::time::timeout(limit, read).await, Ok(Ok(_))).then_some(asked)
+}
+
+/// Returns whether no other member can have been elected leader yet.
+pub(crate) fn holds_read_lease(core: &Core, raft: &Raft) -> bool {
+    let metrics = raft.metrics();
+    let now = metrics.borrow_watched();
+    let voters = || now.membership_config.voter_ids();
+    let is_fresh = now.last_quorum_acked.is_some_and(|at| at.elapsed() < READ_LEASE);
+    // A leader that removes itself transfers its leadership, too.
+    let is_leaving = core.transfer_term.load(Ordering::SeqCst) == now.current_term
+        || voters().all(|id| id != now.id);
+    now.state == ServerState::Leader && !is_leaving && (is_fresh || voters().count() == 1)
 }

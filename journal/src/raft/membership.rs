@@ -2,6 +2,7 @@
 //! through joint consensus.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -11,6 +12,7 @@ use openraft::raft::ClientWriteResponse;
 use openraft::{ChangeMembers, Instant as _, ReadPolicy};
 
 use crate::raft::Raft;
+use crate::raft::run::Core;
 use crate::raft::status::MemberStatus;
 use crate::types::member::Member;
 use crate::types::raft::{StoredMembership, TypeConfig};
@@ -42,7 +44,7 @@ fn name(leader: Option<&(u64, String)>) -> String {
 /// How long a change may wait for a new member to catch up, or for a majority.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a transfer of leadership may take.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a read may wait for a majority.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -132,7 +134,7 @@ async fn forget(raft: &Raft, node: u64) -> Change {
 }
 
 /// Hands leadership to `node`. To hand it to oneself would end the term for nothing.
-pub(crate) async fn transfer(raft: &Raft, node: u64) -> Change {
+pub(crate) async fn transfer(core: &Core, raft: &Raft, node: u64) -> Change {
     let (voters, _) = members(raft);
     if !raft.is_leader() {
         return Err(not_leader(raft));
@@ -143,10 +145,20 @@ pub(crate) async fn transfer(raft: &Raft, node: u64) -> Change {
     if raft.metrics().borrow_watched().id == node {
         return Ok(());
     }
+    // openraft rejects writes from here on, so an unreachable target would cause an outage.
+    if !matches!(tokio::time::timeout(READ_TIMEOUT, hear(raft, node)).await, Ok(Ok(()))) {
+        return Err(ChangeError::Invalid(format!("node {node} is unreachable")));
+    }
+    let term = raft.metrics().borrow_watched().current_term;
+    core.transfer_term.store(term, Ordering::SeqCst);
+    tracing::info!(term, to = node, "transferring leadership on request");
     let asked = raft.trigger().transfer_leader(node).await;
     asked.map_err(|error| ChangeError::Stopped(error.to_string()))?;
     let wait = raft.wait(Some(TRANSFER_TIMEOUT));
     let moved = wait.metrics(|metrics| metrics.current_leader == Some(node), "transfer").await;
+    if moved.is_err() {
+        core.gate.close(term);
+    }
     moved.map(drop).map_err(|_| ChangeError::TooLate("leadership did not move", TRANSFER_TIMEOUT))
 }
 

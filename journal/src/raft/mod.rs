@@ -2,6 +2,7 @@
 
 pub(crate) mod applier;
 pub(crate) mod closed_entries;
+pub(crate) mod election;
 pub(crate) mod leader_contact;
 pub(crate) mod leadership;
 pub(crate) mod membership;
@@ -12,6 +13,5 @@ pub(crate) mod replica;
 pub(crate) mod role;
 pub(crate) mod run;
 pub(crate) mod status;
-pub(crate) mod succession;
 
 pub(crate) type Raft = openraft::Raft<crate::types::raft::TypeConfig, replica::Replica>;

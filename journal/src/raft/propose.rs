@@ -50,15 +50,15 @@ struct Proposal {
 }
 
 impl Proposals {
-    /// A queue whose proposals go to whichever run of openraft is current. Voters keep to a leader for `loyalty` after
-    /// its last word.
+    /// A queue whose proposals go to whichever run of openraft is current. `lease` is the length of openraft's
+    /// own leader lease.
     pub(crate) fn start(
         current: watch::Receiver<Option<Run>>,
         gate: Gate,
-        loyalty: Duration,
+        lease: Duration,
     ) -> Self {
         let (queue, receiver) = mpsc::channel(MAX_PROPOSALS_WAITING);
-        tokio::spawn(forward(receiver, (current, loyalty), gate.clone()));
+        tokio::spawn(forward(receiver, (current, lease), gate.clone()));
         Self { queue, gate }
     }
 
@@ -79,7 +79,7 @@ impl Proposals {
 
 async fn forward(
     mut proposals: mpsc::Receiver<Proposal>,
-    (current, loyalty): (watch::Receiver<Option<Run>>, Duration),
+    (current, lease): (watch::Receiver<Option<Run>>, Duration),
     gate: Gate,
 ) {
     let mut sequence = Sequence::default();
@@ -89,7 +89,7 @@ async fn forward(
             done.call(Outcome::NotAppended);
             continue;
         };
-        hear(&raft, loyalty).await;
+        await_quorum(&raft, lease).await;
         let closing = gate.clone();
         let responder = Responding::new(move |result| {
             let outcome = outcome(&result);
@@ -106,17 +106,16 @@ async fn forward(
     }
 }
 
-/// Waits a moment if no quorum has answered lately. openraft refuses what is proposed once that lasts for as long as
-/// voters are loyal, and the term would be over for disks or processors that were slow for a moment.
-async fn hear(raft: &Raft, loyalty: Duration) {
-    let (until, mut metrics) = (Instant::now() + 2 * loyalty, raft.metrics());
-    let is_heard = |now: &RaftMetrics<TypeConfig>| {
-        let lately = now.last_quorum_acked.is_some_and(|at| at.elapsed() < loyalty / 4 * 3);
+/// Waits for an acknowledgement if openraft's lease is about to expire: it would reject the proposal, which ends the term.
+async fn await_quorum(raft: &Raft, lease: Duration) {
+    let (until, mut metrics) = (Instant::now() + lease / 4, raft.metrics());
+    let is_confirmed = |now: &RaftMetrics<TypeConfig>| {
+        let lately = now.last_quorum_acked.is_some_and(|at| at.elapsed() < lease / 4 * 3);
         lately
             || now.state != ServerState::Leader
             || now.membership_config.membership().voter_ids().count() < 2
     };
-    while !is_heard(&metrics.borrow_watched()) {
+    while !is_confirmed(&metrics.borrow_watched()) {
         let left = until.saturating_duration_since(Instant::now());
         let changed = tokio::time::timeout(left, metrics.changed()).await;
         if !matches!(changed, Ok(Ok(()))) {

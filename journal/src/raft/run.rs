@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 
 use crate::raft::Raft;
 use crate::raft::applier::FoldedThread;
+use crate::raft::election::Elections;
 use crate::raft::leader_contact::Heard;
 use crate::raft::network::{Network, Server, Split};
 use crate::raft::repair::{Mender, PATIENCE};
@@ -38,6 +40,8 @@ pub(crate) struct Core {
     pub(crate) snapshots: Snapshots,
     pub(crate) fault: Fault,
     pub(crate) gate: Gate,
+    /// The latest term in which this node began a leadership transfer. Voters do not honor the read lease then.
+    pub(crate) transfer_term: AtomicU64,
     pub(crate) heard: Heard,
 }
 
@@ -168,7 +172,7 @@ impl Core {
             identity,
             split: Split::default(),
             heard: self.heard.clone(),
-            hung_up: Arc::default(),
+            elections: Elections::new(&self.config),
         };
         Ok(Run { raft, replica, server })
     }

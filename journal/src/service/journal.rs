@@ -5,7 +5,9 @@ use std::fmt;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -14,9 +16,9 @@ use tokio::task::JoinHandle;
 
 use crate::raft::applier::FoldedThread;
 use crate::raft::leader_contact::Heard;
-use crate::raft::leadership::{Leadership, Told};
+use crate::raft::leadership::{Leadership, Told, holds_read_lease};
 use crate::raft::membership::{self, ChangeError};
-use crate::raft::network::{Answer, Network, Silent, SnapshotAnswer, to_bytes};
+use crate::raft::network::{Answer, Network, PeerHealth, SnapshotAnswer, to_bytes};
 use crate::raft::propose::{Done, Outcome, Proposals};
 use crate::raft::run::{Core, Run};
 use crate::raft::status::{MemberStatus, Status};
@@ -99,7 +101,7 @@ impl Journal {
             network: Network {
                 transport,
                 identity: identity.clone(),
-                silent: Silent::default(),
+                peers: PeerHealth::default(),
                 log: WeakLog::default(),
             },
             config,
@@ -110,6 +112,7 @@ impl Journal {
             applied: Arc::new(watch::Sender::new(0)),
             fault: Fault::default(),
             gate: Gate::new(),
+            transfer_term: AtomicU64::new(0),
             heard: Heard::default(),
         });
         let run = core.start(core.open_store().await?).await?;
@@ -124,11 +127,7 @@ impl Journal {
         let supervisor = tokio::spawn(supervise(
             core.clone(),
             current_sender,
-            Told {
-                leadership: Arc::new(leadership_sender),
-                lease: lease.clone(),
-                heard: core.heard.clone(),
-            },
+            Told { leadership: leadership_sender, lease: lease.clone() },
             closing,
         ));
         let closing = Closing {
@@ -136,7 +135,8 @@ impl Journal {
             supervisor: Mutex::new(Some(supervisor)),
             lock: Mutex::new(Some(lock)),
         };
-        let proposals = Proposals::start(current.clone(), core.gate.clone(), core.config.loyalty());
+        let proposals =
+            Proposals::start(current.clone(), core.gate.clone(), core.config.rpc_timeout());
         Self { core, current, leadership, lease, proposals, closing: Arc::new(closing) }
     }
 
@@ -207,6 +207,24 @@ impl Journal {
         membership::read_index(&self.run()?.raft).await
     }
 
+    /// Confirms that no other member had been elected leader when the call began, so that a read is not stale.
+    /// Returns at once while the read lease holds, and otherwise after a round trip to a majority.
+    ///
+    /// # Errors
+    /// As [`read_index`](Self::read_index).
+    pub async fn read_barrier(&self) -> Result<(), ChangeError> {
+        let raft = self.run()?.raft;
+        if holds_read_lease(&self.core, &raft) {
+            return Ok(());
+        }
+        membership::read_index(&raft).await.map(drop)
+    }
+
+    /// Returns for how long `node` has been unreachable. Only the leader is in constant contact with all members.
+    pub fn unreachable_for(&self, node: u64) -> Option<Duration> {
+        self.core.network.peers.unreachable_for(node, self.core.config.quorum_timeout())
+    }
+
     /// Adds a member while the journal serves: it follows until it has caught up, then it votes.
     ///
     /// # Errors
@@ -247,7 +265,7 @@ impl Journal {
     /// # Errors
     /// When this node does not lead, or `node` cannot take over.
     pub async fn transfer(&self, node: u64) -> Result<(), ChangeError> {
-        membership::transfer(&self.run()?.raft, node).await
+        membership::transfer(&self.core, &self.run()?.raft, node).await
     }
 
     /// Takes a snapshot of the state as it is now.

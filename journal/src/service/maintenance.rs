@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::raft::election;
 use crate::raft::run::{Core, Run};
-use crate::raft::succession;
 use crate::service::scrub::{closed, mend_all, scrub};
 use crate::storage::archive;
 use crate::storage::history::{self, Segment, range_in_name};
@@ -23,11 +23,7 @@ const SNAPSHOT_SHARE: u64 = 4;
 
 /// Looks after one run until it is aborted.
 pub(crate) async fn keep(core: Arc<Core>, run: Run) {
-    tokio::join!(
-        look_on(&core, &run),
-        scrub(&core, &run),
-        succession::keep(&run, core.config.loyalty())
-    );
+    tokio::join!(look_on(&core, &run), scrub(&core, &run), election::drive(&core, &run));
 }
 
 /// A failure is reported and tried again later: nothing is lost by being late here.

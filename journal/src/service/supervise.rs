@@ -10,7 +10,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
-use crate::raft::leadership::{self, Ended, Leadership, Limits, Told};
+use crate::raft::leadership::{self, Ended, Leadership, Told};
 use crate::raft::membership;
 use crate::raft::role::Part;
 use crate::raft::run::{Core, Run};
@@ -36,12 +36,7 @@ pub(crate) async fn supervise(
             return;
         };
         let upkeep = tokio::spawn(maintenance::keep(core.clone(), run.clone()));
-        let limits = Limits {
-            look_again: Duration::from_millis(core.config.heartbeat_ms),
-            without_quorum: 2 * core.config.loyalty(),
-        };
-        let watch =
-            leadership::watch(run.raft.clone(), limits, told.clone(), core.gate.clone(), &mut part);
+        let watch = leadership::watch(&core, &run, &told, &mut part);
         let ended = tokio::select! {
             ended = watch => Some(ended),
             _ = closing.wait_for(|closing| *closing) => None,
@@ -58,7 +53,11 @@ pub(crate) async fn supervise(
         core.heard
             .remember(membership::list(&run.raft.metrics().borrow_watched().membership_config));
         let text = reason.as_ref().map_or_else(|| "shut down".into(), ToString::to_string);
-        told.tell(if over { Leadership::Electing } else { Leadership::Stopped(text) });
+        if over {
+            told.publish(Leadership::Electing, "a proposal or leadership transfer failed");
+        } else {
+            told.publish(Leadership::Stopped(text.clone()), &text);
+        }
         current.send_replace(None);
         let unwritten = stop(run).await;
         let (whole, wait) = match reason {

@@ -13,10 +13,10 @@ pub struct Config {
     pub dir: PathBuf,
     /// This member's number in the quorum, from 1.
     pub node: u64,
-    /// How often a leader is heard from.
+    /// Interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// Followers keep to a leader for the second time after its last word, and stand for election after a random time
-    /// between the two more: at once if it hung up.
+    /// A follower starts an election once its leader has been silent for a random time in this range. A leader whose
+    /// process has exited is replaced sooner.
     pub election_ms: (u64, u64),
     /// When the oldest history may go.
     pub retention: Retention,
@@ -46,14 +46,13 @@ pub struct Retention {
 }
 
 impl Config {
-    /// The defaults: heartbeats every 40 ms, elections 200 ms after a leader that hung up and 320 to 400 ms after one that is
-    /// silent, all history kept.
+    /// Returns the defaults: a heartbeat every 40 ms and an election timeout of 1.5 to 2 s.
     pub fn new(dir: impl Into<PathBuf>, node: u64) -> Self {
         Self {
             dir: dir.into(),
             node,
             heartbeat_ms: 40,
-            election_ms: (120, 200),
+            election_ms: (1500, 2000),
             retention: Retention::default(),
             snapshot_bytes: 16 << 20,
             snapshot_entries: 100_000,
@@ -64,9 +63,14 @@ impl Config {
         }
     }
 
-    /// How long voters keep to a leader after its last word.
-    pub(crate) fn loyalty(&self) -> Duration {
-        Duration::from_millis(self.election_ms.1)
+    /// Returns how long a leader keeps serving without an acknowledgement from a majority.
+    pub(crate) fn quorum_timeout(&self) -> Duration {
+        Duration::from_millis(self.election_ms.1.saturating_mul(2))
+    }
+
+    /// Returns the deadline of heartbeat and vote requests.
+    pub(crate) fn rpc_timeout(&self) -> Duration {
+        Duration::from_millis(self.election_ms.1.saturating_mul(5))
     }
 
     /// openraft's own settings. Those that are not from `self` are explained in the decision on
@@ -75,11 +79,25 @@ impl Config {
         if self.node == 0 {
             return Err(OpenError::Settings("a node number is at least 1".into()));
         }
+        let (min, max) = self.election_ms;
+        if min >= max || max > ELECTION_MS_MAX {
+            return Err(OpenError::Settings(format!(
+                "the election timeout of {min} to {max} ms must be an ascending range below one day"
+            )));
+        }
+        if !(1..min).contains(&self.heartbeat_ms) {
+            let what = "the heartbeat interval must be positive and below the election timeout";
+            return Err(OpenError::Settings(what.into()));
+        }
+        // openraft uses its heartbeat interval and election timeout as request deadlines, and discards later responses.
+        // They serve only that purpose here: `raft::election` triggers heartbeats and elections.
+        let deadline = self.rpc_timeout().as_millis() as u64;
         let config = openraft::Config {
             cluster_name: "journal".into(),
-            heartbeat_interval: self.heartbeat_ms,
-            election_timeout_min: self.election_ms.0,
-            election_timeout_max: self.election_ms.1,
+            heartbeat_interval: deadline - 2,
+            election_timeout_min: deadline - 1,
+            election_timeout_max: deadline,
+            enable_elect: false,
             enable_leader_restore: Some(false),
             enable_pre_vote: Some(true),
             max_payload_entries: MAX_ENTRIES_PER_FRAME,
@@ -95,6 +113,7 @@ impl Config {
     }
 }
 
+const ELECTION_MS_MAX: u64 = 86_400_000;
 /// The most entries in one append to a peer.
 const MAX_ENTRIES_PER_FRAME: u64 = 1024;
 /// A snapshot that takes longer than this to reach a peer is started anew.
@@ -123,6 +142,6 @@ mod tests {
         };
         assert!(check(|config| config.node = 0).contains("at least 1"));
         assert!(check(|config| config.election_ms = (300, 150)).contains("election"));
-        assert!(check(|config| config.heartbeat_ms = 500).contains("heartbeat"));
+        assert!(check(|config| config.heartbeat_ms = 5000).contains("heartbeat"));
     }
 }

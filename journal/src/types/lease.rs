@@ -4,11 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Until when this node may take it that it still leads.
+/// After a message from its leader, and after its own start, a voter neither votes nor campaigns for this long.
+/// Every release uses this value, so it holds in a mixed quorum and is not configurable.
+pub(crate) const VOTE_GUARD: Duration = Duration::from_millis(200);
+/// How long after sending a message that a majority acknowledged a leader may serve reads without another round trip.
+/// The difference from [`VOTE_GUARD`] allows for clock drift.
+pub(crate) const READ_LEASE: Duration = Duration::from_millis(180);
+
+/// The time until which this node keeps acting as leader without another acknowledgement from a majority.
 ///
-/// That somebody told it so is not enough: a process that stood still, or a machine that slept, finds
-/// what it last knew and has yet to hear that others went on without it. So the last word of the
-/// quorum has an age, and the age is looked at when somebody asks. Clones share it.
+/// It is checked on use, because a process that was paused has not yet learned of its successor. A read must also
+/// wait for [`Journal::read_barrier`](crate::Journal::read_barrier). Clones share the lease.
 #[derive(Clone, Debug)]
 pub struct Lease {
     start: Instant,

@@ -35,6 +35,15 @@ pub struct JournalFlags {
     #[arg(long, alias = "journal_snapshot_entries", env = "MESOLITH_JOURNAL_SNAPSHOT_ENTRIES",
           default_value_t = 100_000, value_parser = at_least_one())]
     pub journal_snapshot_entries: u64,
+    /// Interval between the Raft leader's heartbeats. A duration, below the election timeout.
+    #[arg(long, alias = "raft_heartbeat_interval", env = "MESOLITH_RAFT_HEARTBEAT_INTERVAL",
+          value_name = "DURATION", default_value = "40ms", value_parser = duration_text::parse)]
+    pub raft_heartbeat_interval: Duration,
+    /// Minimum time without a heartbeat before a master starts an election. A leader whose process has exited is
+    /// replaced sooner.
+    #[arg(long, alias = "raft_election_timeout", env = "MESOLITH_RAFT_ELECTION_TIMEOUT",
+          value_name = "DURATION", default_value = "1500ms", value_parser = duration_text::parse)]
+    pub raft_election_timeout: Duration,
 }
 
 fn at_least_one() -> RangedU64ValueParser {
@@ -44,7 +53,10 @@ fn at_least_one() -> RangedU64ValueParser {
 impl JournalFlags {
     /// The settings of the journal in `dir` that belongs to `node`.
     pub(crate) fn settings(&self, dir: &Path, node: u64) -> journal::Config {
+        let election_ms = super::milliseconds(self.raft_election_timeout);
         journal::Config {
+            heartbeat_ms: super::milliseconds(self.raft_heartbeat_interval),
+            election_ms: (election_ms, election_ms.saturating_add(election_ms / 3)),
             retention: Retention {
                 max_age: self.journal_max_age,
                 max_bytes: self.journal_max_bytes,
@@ -61,6 +73,8 @@ impl JournalFlags {
     /// Name and value of each, as `/flags` shows them.
     pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
+            ("raft_heartbeat_interval", Some(duration_text::format(self.raft_heartbeat_interval))),
+            ("raft_election_timeout", Some(duration_text::format(self.raft_election_timeout))),
             ("journal_max_age", self.journal_max_age.map(duration_text::format)),
             ("journal_max_bytes", self.journal_max_bytes.map(|bytes| bytes.to_string())),
             (

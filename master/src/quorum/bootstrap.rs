@@ -18,7 +18,7 @@ use crate::config::{Config, QuorumError};
 use crate::quorum::rpc::Place;
 
 /// How long a founder may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before the founders are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// How often to say that some have not answered.

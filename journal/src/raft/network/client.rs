@@ -1,10 +1,9 @@
 //! The sending side: one handle per peer and kind of traffic.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::Duration;
+use std::sync::{Arc, RwLock};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -17,6 +16,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
+use super::health::PeerHealth;
 use super::message::{
     Answer, AppendAnswer, Ask, Envelope, SnapshotAnswer, SnapshotStart, decode, encode,
 };
@@ -36,8 +36,8 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) identity: Arc<RwLock<Identity>>,
-    /// Who did not answer last.
-    pub(crate) silent: Silent,
+
+    pub(crate) peers: PeerHealth,
     /// Our own log, once there is one: what is sent to peers says how it is chained.
     pub(crate) log: WeakLog,
 }
@@ -60,7 +60,7 @@ impl Network {
             node,
             incarnation: member.incarnation.as_str().into(),
         };
-        Connection { peer, address, log: self.log.clone(), silent: self.silent.clone() }
+        Connection { peer, address, log: self.log.clone(), peers: self.peers.clone() }
     }
 }
 
@@ -69,20 +69,7 @@ pub(crate) struct Connection {
     peer: Arc<dyn Peer>,
     address: Address,
     log: WeakLog,
-    silent: Silent,
-}
-
-/// Peers whose last question was not answered; a change is worth a line in the log. openraft makes
-/// connections anew all the time, so that it is not theirs to know. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Silent(Arc<Mutex<BTreeSet<u64>>>);
-
-impl Silent {
-    /// Takes note of an answer, or of none; says whether that is another than the last.
-    fn changes(&self, node: u64, answered: bool) -> bool {
-        let mut silent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if answered { silent.remove(&node) } else { silent.insert(node) }
-    }
+    peers: PeerHealth,
 }
 
 #[derive(Clone)]
@@ -105,29 +92,26 @@ impl Address {
 }
 
 impl Connection {
+    /// Sends one request and waits up to `limit` for the response.
     pub(crate) async fn ask(&self, ask: &Ask, limit: Duration) -> Result<Answer, TransportError> {
+        let answer = tokio::time::timeout(limit, self.exchange(ask)).await;
+        answer.unwrap_or_else(|_| Err(TransportError(format!("no response within {limit:?}"))))
+    }
+
+    /// Sends one request, without a timeout.
+    pub(crate) async fn exchange(&self, ask: &Ask) -> Result<Answer, TransportError> {
         let hash = match ask {
             Ask::Append(request) => self.log.hash_after(request),
             _ => None,
         };
         let request = self.address.seal(encode(ask)?.into(), hash)?;
-        let answer = tokio::time::timeout(limit, self.peer.ask(request)).await;
-        let answer =
-            answer.unwrap_or_else(|_| Err(TransportError(format!("no answer in {limit:?}"))));
-        self.note(&answer);
+        let (node, sent) = (self.address.node, Instant::now());
+        let answer = self.peer.ask(request).await;
+        self.peers.record(node, &answer);
+        if answer.is_ok() && matches!(ask, Ask::PreVote(_)) {
+            self.peers.record_round_trip(node, sent.elapsed());
+        }
         decode(&answer?)
-    }
-
-    fn note(&self, answer: &Result<Bytes, TransportError>) {
-        let node = self.address.node;
-        if !self.silent.changes(node, answer.is_ok()) {
-            return;
-        }
-        if let Err(error) = answer {
-            tracing::warn!(node, %error, "a peer is out of reach");
-        } else {
-            tracing::info!(node, "a peer answers again");
-        }
     }
 
     async fn call(&self, ask: Ask, option: &RPCOption) -> Rpc<Answer> {
@@ -178,12 +162,18 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let requests: Frames = Box::pin(input.map(move |request| {
                 address.seal(encode(&request)?.into(), log.hash_after(&request))
             }));
-            let answers = self.peer.append(requests).await.map_err(|error| rpc(&error))?;
-            let answers: BoxStream<'s, _> = Box::pin(answers.map(|answer| {
+            let (peers, node) = (&self.peers, self.address.node);
+            peers.expect_response(node);
+            let answers = self.peer.append(requests).await;
+            if answers.is_err() {
+                peers.record(node, &answers);
+            }
+            let answers = answers.map_err(|error| rpc(&error))?;
+            let answers: BoxStream<'s, _> = Box::pin(answers.map(move |answer| {
                 let answer = answer.and_then(|answer| decode::<AppendAnswer>(&answer));
-                answer
-                    .map_err(|error| rpc(&error))?
-                    .map_err(|refused| rpc(&TransportError(refused)))
+                let answer = answer.and_then(|answer| answer.map_err(TransportError));
+                peers.record(node, &answer);
+                answer.map_err(|error| rpc(&error))
             }));
             Ok(answers)
         })
@@ -296,24 +286,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_of_a_peer_is_told() {
-        let silent = Silent::default();
-        let told: Vec<bool> = [(2, true), (2, false), (3, false), (2, false), (2, true), (2, true)]
-            .into_iter()
-            .map(|(node, answered)| silent.clone().changes(node, answered))
-            .collect();
-        assert_eq!(told, [false, true, true, false, true, false]);
-    }
-
-    #[test]
     fn a_peer_is_not_tried_while_openraft_backs_off() {
         let down = Down::default();
         let (cluster_id, incarnation) = ("c".into(), "i".into());
         let identity = Identity { format: crate::FORMAT, node: 1, cluster_id, incarnation };
         let identity = Arc::new(RwLock::new(identity));
         let log = WeakLog::default();
-        let (transport, silent) = (Arc::new(down.clone()), Silent::default());
-        let network = Network { transport, identity, silent, log };
+        let (transport, peers) = (Arc::new(down.clone()), PeerHealth::default());
+        let network = Network { transport, identity, peers, log };
         let mut connection = network.connect(2, &Member::default());
         // openraft holds the first request back until the backoff is over
         let requests = stream::pending::<AppendEntriesRequest<TypeConfig>>();

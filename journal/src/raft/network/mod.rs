@@ -2,11 +2,13 @@
 //! [`Transport`](crate::Transport) as opaque bytes.
 
 mod client;
+mod health;
 mod message;
 mod receive;
 mod server;
 
-pub(crate) use client::{Connection, Network, Silent};
+pub(crate) use client::{Connection, Network};
+pub(crate) use health::PeerHealth;
 pub(crate) use message::{Answer, Ask, SnapshotAnswer};
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};
 #[cfg(test)]

@@ -8,7 +8,7 @@ use futures::stream;
 use openraft::alias::SnapshotOf;
 use openraft::raft::AppendEntriesRequest;
 use serde::de::DeserializeOwned;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 use super::message::{
     Answer, AppendAnswer, Ask, Envelope, SnapshotAnswer, SnapshotStart, decode, encode,
@@ -16,9 +16,9 @@ use super::message::{
 use super::receive::receive;
 use crate::raft::Raft;
 use crate::raft::closed_entries::answer;
+use crate::raft::election::Elections;
 use crate::raft::leader_contact::Heard;
 use crate::raft::replica::Replica;
-use crate::raft::succession::Line;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::store::Follow;
@@ -34,8 +34,7 @@ pub(crate) struct Server {
     pub(crate) identity: Arc<RwLock<Identity>>,
     pub(crate) split: Split,
     pub(crate) heard: Heard,
-    /// Told when a leader's stream of appends ends.
-    pub(crate) hung_up: Arc<Notify>,
+    pub(crate) elections: Elections,
 }
 
 /// Why a leader's entries were refused, when its journal is another; logged once in a run.
@@ -67,16 +66,15 @@ impl Server {
         let refused = |error: &dyn std::fmt::Display| TransportError(error.to_string());
         let Opened { message, hash } = open(&self.identity, request)?;
         match message {
-            Ask::Vote(request) => {
-                self.raft.vote(request).await.map(Answer::Vote).map_err(|error| refused(&error))
-            }
+            Ask::Vote(request) => self.elections.vote(&self.raft, request).await.map(Answer::Vote),
             Ask::PreVote(request) => {
-                self.raft.pre_vote(request).await.map(Answer::Vote).map_err(|error| refused(&error))
+                self.elections.pre_vote(&self.raft, request).await.map(Answer::Vote)
             }
             Ask::Append(request) => {
                 let mut follow = self.replica.store.downgrade().follow();
                 let request = fitting(request, hash, &mut follow, &self.split)?;
                 self.heard.note(&request.vote);
+                self.elections.leader_contact(request.vote).await;
                 let response = self.raft.append_entries(request).await;
                 response.map(Answer::Append).map_err(|error| refused(&error))
             }
@@ -102,26 +100,32 @@ impl Server {
         let (mut refuse, identity) = (Some(refuse), self.identity.clone());
         let (mut follow, split) = (self.replica.store.downgrade().follow(), self.split.clone());
         let heard = self.heard.clone();
-        let line = (requests, Line(self.hung_up.clone()));
-        let opened = stream::unfold(line, |mut line| async move {
-            line.0.next().await.map(|request| (request, line))
-        })
-        .map(move |request| -> Option<AppendEntriesRequest<TypeConfig>> {
-            let opened = request.and_then(|request| open(&identity, &request));
-            let opened = opened
-                .and_then(|Opened { message, hash }| fitting(message, hash, &mut follow, &split));
-            opened
-                .inspect(|append| heard.note(&append.vote))
-                .inspect_err(|error| {
-                    if let Some(refuse) = refuse.take() {
-                        // nobody listens any more when the peer hung up
-                        let _ = refuse.send(error.to_string());
-                    }
-                })
-                .ok()
-        })
-        .take_while(|request| std::future::ready(request.is_some()))
-        .filter_map(std::future::ready);
+        let elections = self.elections.clone();
+        let opened = requests
+            .map(move |request| -> Option<AppendEntriesRequest<TypeConfig>> {
+                let opened = request.and_then(|request| open(&identity, &request));
+                let opened = opened.and_then(|Opened { message, hash }| {
+                    fitting(message, hash, &mut follow, &split)
+                });
+                opened
+                    .inspect(|append| heard.note(&append.vote))
+                    .inspect_err(|error| {
+                        if let Some(refuse) = refuse.take() {
+                            // nobody listens any more when the peer hung up
+                            let _ = refuse.send(error.to_string());
+                        }
+                    })
+                    .ok()
+            })
+            .take_while(|request| std::future::ready(request.is_some()))
+            .filter_map(std::future::ready)
+            .then(move |append| {
+                let elections = elections.clone();
+                async move {
+                    elections.leader_contact(append.vote).await;
+                    append
+                }
+            });
         let answers = self.raft.stream_append(opened).map(|answer| {
             let answer: AppendAnswer = answer.map_err(|error| error.to_string());
             encode(&answer)
@@ -151,6 +155,7 @@ impl Server {
         self.replica.store.remember(file.header.mark);
         let snapshot =
             SnapshotOf::<TypeConfig, SnapshotFile> { meta: file.header.meta(), snapshot: file };
+        self.elections.leader_contact(vote).await;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(|error| TransportError(error.to_string()))
     }

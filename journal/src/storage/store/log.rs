@@ -131,6 +131,11 @@ impl LogStore {
         &self.0.history
     }
 
+    /// Returns how long a durable write currently takes.
+    pub(crate) fn commit_latency(&self) -> Duration {
+        self.0.queue.latency.estimate()
+    }
+
     /// Waits until everything queued so far is on disk.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         self.queue_and_wait(Operation::Barrier).await

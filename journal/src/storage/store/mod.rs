@@ -6,6 +6,7 @@ mod check;
 mod close;
 mod copy;
 mod follow;
+mod latency;
 mod log;
 mod own;
 mod queue;

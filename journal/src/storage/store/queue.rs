@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::latency::CommitLatency;
 use crate::types::format::Mark;
 use crate::types::raft::LogId;
 
@@ -52,6 +53,7 @@ const MAX_WAITING: usize = 65_536;
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
     changed: Condvar,
+    pub(super) latency: CommitLatency,
 }
 
 #[derive(Default)]

@@ -110,7 +110,7 @@ impl Writer {
             }
             meta.insert(key::WRITE, self.written.next().to_le_bytes().as_slice())?;
         }
-        transaction.commit()?;
+        self.queue.latency.measure(|| transaction.commit())?;
         // a commit mark alone may be lost: it is learnt anew
         if !group.is_empty() {
             self.written.note();

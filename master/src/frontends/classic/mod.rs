@@ -79,7 +79,7 @@ pub(crate) async fn answer(
             return resource_calls::answer_form(master, endpoint, parts, body).await;
         }
         Endpoint::Outcome => {
-            leader::readable(master, &parts.uri)?;
+            leader::readable(master, &parts.uri).await?;
             return outcome::answer(master, parts.uri.query().unwrap_or_default()).await;
         }
         _ => drop(read::seen(master, parts).await?),

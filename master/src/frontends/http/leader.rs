@@ -23,10 +23,10 @@ pub(crate) fn leading(master: &Master, uri: &Uri) -> Result<u64, ApiError> {
 
 /// Whether reads are answered here. A journal that has stopped (a full disk) takes no decisions,
 /// but where there is no other master nobody else takes any either, and what was decided can be read.
-pub(crate) fn readable(master: &Master, uri: &Uri) -> Result<(), ApiError> {
+pub(crate) async fn readable(master: &Master, uri: &Uri) -> Result<(), ApiError> {
     let is_alone = || master.journal.status().members.len() <= 1;
     match leading(master, uri) {
-        Ok(_) => Ok(()),
+        Ok(_) => master.journal.read_barrier().await.map_err(|_| unavailable(Standing::Electing)),
         Err(_) if matches!(master.stand.now(), Standing::Stopped(_)) && is_alone() => Ok(()),
         Err(refusal) => Err(refusal),
     }

@@ -127,7 +127,7 @@ fn mark(answer: &mut Response<Body>, index: u64) {
 /// Another master leads; or this one has not come as far as the request wants, in time.
 pub(crate) async fn seen(master: &Master, parts: &Parts) -> Result<Seen, ApiError> {
     let Some(min) = min_index(&parts.headers)? else {
-        leader::readable(master, &parts.uri)?;
+        leader::readable(master, &parts.uri).await?;
         return Ok(Seen::now(master));
     };
     reach(master, &parts.headers, min).await

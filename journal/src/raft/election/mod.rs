@@ -1,0 +1,113 @@
+//! Failure detection and elections. openraft counts the votes; this module decides when to ask for and grant them.
+//!
+//! A follower that misses heartbeats probes its leader. If the probe fails outright, an election starts as soon as the
+//! leader's read lease has expired. A leader that is only slow or paused gets the full election timeout.
+
+mod driver;
+mod timer;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use openraft::RaftState;
+use openraft::errors::Fatal;
+use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use tokio::sync::Mutex;
+
+pub(crate) use driver::drive;
+use timer::ElectionTimer;
+
+use crate::raft::Raft;
+use crate::types::config::Config;
+use crate::types::raft::{TypeConfig, Vote};
+use crate::types::transport::TransportError;
+
+/// The election timer of one member; clones share it.
+///
+/// The lock is held from the check of the timer until openraft has the vote request or campaign. Appends take it first,
+/// so none can be acknowledged, and extend the leader's read lease, between the two.
+#[derive(Clone)]
+pub(crate) struct Elections(Arc<Mutex<ElectionTimer>>);
+
+type VoteResult = Result<VoteResponse<TypeConfig>, TransportError>;
+
+impl Elections {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (min, max) = config.election_ms;
+        let timeout = (Duration::from_millis(min), Duration::from_millis(max));
+        Self(Arc::new(Mutex::new(ElectionTimer::new(timeout, rand::random(), Instant::now()))))
+    }
+
+    /// Records a leader's message. Must complete before openraft receives the message.
+    pub(crate) async fn leader_contact(&self, vote: Vote) {
+        self.0.lock().await.leader_contact(vote, Instant::now());
+    }
+
+    /// Returns whether a leader is known and presumed alive.
+    pub(crate) async fn has_leader(&self) -> bool {
+        let timer = self.0.lock().await;
+        timer.leader.is_some() && timer.supports_leader(Instant::now())
+    }
+
+    /// Handles a peer's vote request.
+    pub(crate) async fn vote(&self, raft: &Raft, request: VoteRequest<TypeConfig>) -> VoteResult {
+        let timer = self.0.lock().await;
+        if !request.leadership_transfer {
+            admit(&timer, raft).await?;
+        }
+        raft.vote(request).await.map_err(rejection)
+    }
+
+    /// Handles a peer's pre-vote request or probe.
+    pub(crate) async fn pre_vote(
+        &self,
+        raft: &Raft,
+        request: VoteRequest<TypeConfig>,
+    ) -> VoteResult {
+        if request.vote == probe().vote {
+            return raft.pre_vote(request).await.map_err(rejection);
+        }
+        let mut timer = self.0.lock().await;
+        admit(&timer, raft).await?;
+        let (candidate, its_log) = (request.vote.leader_id.voted_for, request.last_log_id);
+        let mut response = raft.pre_vote(request).await.map_err(rejection)?;
+        // On a slow network pre-votes cross. Granting both would split the vote, so the lower node ID wins a tie.
+        if timer.is_campaigning(Instant::now())
+            && *raft.node_id() < candidate
+            && its_log == response.last_log_id
+        {
+            response.vote_granted = false;
+        }
+        if response.vote_granted {
+            timer.defer(Instant::now());
+        }
+        Ok(response)
+    }
+}
+
+/// Builds a pre-vote for term 0. It has no effect, and a member of any release responds with its current vote.
+fn probe() -> VoteRequest<TypeConfig> {
+    VoteRequest::new(Vote::new(0, 0), None)
+}
+
+async fn admit(timer: &ElectionTimer, raft: &Raft) -> Result<(), TransportError> {
+    if timer.supports_leader(Instant::now()) {
+        return Err(rejection("the current leader is presumed alive"));
+    }
+    let vote = current_vote(raft).await.map_err(rejection)?;
+    release_leader(raft, vote).await.map_err(rejection)
+}
+
+async fn current_vote(raft: &Raft) -> Result<Vote, Fatal<TypeConfig>> {
+    raft.with_raft_state(|state: &RaftState<TypeConfig>| *state.vote_ref()).await
+}
+
+/// Disables openraft's own follower lease, which the timer replaces. Its only API for that is a leadership transfer;
+/// no member has node ID 0, so none starts an election because of it.
+async fn release_leader(raft: &Raft, vote: Vote) -> Result<(), Fatal<TypeConfig>> {
+    raft.handle_transfer_leader(TransferLeaderRequest::new(vote, 0, None)).await.map(drop)
+}
+
+fn rejection(cause: impl std::fmt::Display) -> TransportError {
+    TransportError(format!("cannot vote: {cause}"))
+}

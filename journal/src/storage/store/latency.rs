@@ -1,0 +1,49 @@
+//! Measures how long commits to the tail take, so that Raft timeouts can allow for a slow disk.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Commits that take longer are logged.
+const SLOW: Duration = Duration::from_millis(250);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Bounds how far one stall extends the timeouts.
+const ESTIMATE_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(super) struct CommitLatency(Mutex<Samples>);
+
+#[derive(Default)]
+struct Samples {
+    recent: Duration,
+    running_since: Option<Instant>,
+    warned_at: Option<Instant>,
+}
+
+impl CommitLatency {
+    /// Runs `commit` and records its duration.
+    pub(super) fn measure<T>(&self, commit: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
+        self.lock().running_since = Some(started);
+        let result = commit();
+        let (duration, mut samples) = (started.elapsed(), self.lock());
+        samples.running_since = None;
+        samples.recent = duration.max(samples.recent / 2);
+        if duration > SLOW && samples.warned_at.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
+            samples.warned_at = Some(started);
+            drop(samples);
+            tracing::warn!(?duration, "slow fsync on the journal's disk delays every write");
+        }
+        result
+    }
+
+    /// Returns the recent commit latency, including that of a commit in progress.
+    pub(super) fn estimate(&self) -> Duration {
+        let samples = self.lock();
+        let running = samples.running_since.map_or(Duration::ZERO, |at| at.elapsed());
+        samples.recent.max(running).min(ESTIMATE_MAX)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Samples> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
