@@ -26,6 +26,9 @@ pub use raft::network::{Invitation, MAX_FRAME_BYTES, invitation};
 pub use raft::propose::{MAX_PROPOSALS_WAITING, Outcome};
 pub use raft::status::{MemberStatus, Status};
 pub use reader::{Bounds, Entries, Reader, Snapshot, Verified};
+pub use service::backup::{
+    BackupError, BackupScope, BackupSource, Recovery, recover, restore, save_backup,
+};
 pub use service::journal::Journal;
 pub use storage::identity::Identity;
 pub use storage::snapshot::SnapshotReader;

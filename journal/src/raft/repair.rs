@@ -227,7 +227,11 @@ fn first_damaged(tail: &Tail, state: &TailState) -> Result<Option<(u64, Option<H
 }
 
 /// Who took part last, as far as the files tell: the tail, else a snapshot, else the history.
-fn members(dir: &Path, tail: &Tail, state: &TailState) -> Result<BTreeMap<u64, Member>, OpenError> {
+pub(crate) fn members(
+    dir: &Path,
+    tail: &Tail,
+    state: &TailState,
+) -> Result<BTreeMap<u64, Member>, OpenError> {
     if let Some((first, last)) = state.entries {
         let read = |index| tail.read(index..index + 1).unwrap_or_default();
         let newest = (first..=last.index).rev().flat_map(read).find_map(|entry| nodes(&entry));

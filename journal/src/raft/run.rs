@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogReader;
 use tokio::sync::watch;
 
@@ -15,7 +16,7 @@ use crate::raft::Raft;
 use crate::raft::applier::FoldedThread;
 use crate::raft::election::Elections;
 use crate::raft::leader_contact::Heard;
-use crate::raft::network::{Network, Server, Split};
+use crate::raft::network::{Connection, Network, Server, Split};
 use crate::raft::repair::{Mender, PATIENCE};
 use crate::raft::replica::Replica;
 use crate::storage::history::range_in_name;
@@ -56,6 +57,14 @@ pub(crate) struct Run {
 impl Core {
     pub(crate) fn dir(&self) -> &Path {
         &self.config.dir
+    }
+
+    /// Returns a connection to `node`, if that is another member of the quorum.
+    pub(crate) fn connect(&self, run: &Run, node: u64) -> Option<Connection> {
+        let membership = run.raft.metrics().borrow_watched().membership_config.clone();
+        let member =
+            membership.membership().get_node(&node).filter(|_| node != self.config.node)?;
+        Some(self.network.connect(node, member))
     }
 
     /// Opens the log. If it is damaged where it is older than the newest snapshot, and nobody has what is missing, it
@@ -173,6 +182,7 @@ impl Core {
             split: Split::default(),
             heard: self.heard.clone(),
             elections: Elections::new(&self.config),
+            auto_prune: self.network.auto_prune.clone(),
         };
         Ok(Run { raft, replica, server })
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::Path;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -22,11 +22,15 @@ use crate::raft::network::{Answer, Network, PeerHealth, SnapshotAnswer, to_bytes
 use crate::raft::propose::{Done, Outcome, Proposals};
 use crate::raft::run::{Core, Run};
 use crate::raft::status::{MemberStatus, Status};
+use crate::service::backup::{self, BackupScope, BackupSource};
 use crate::service::maintenance;
+use crate::service::readiness::ReadinessCheck;
+use crate::service::retention;
 use crate::service::scrub;
 use crate::service::supervise::supervise;
 use crate::storage::identity::{self, Identity};
 use crate::storage::snapshot::Snapshots;
+use crate::storage::space::{AUTO_PRUNE, mark_auto_prune};
 use crate::storage::store::{Disk, RealDisk, Tail, WeakLog};
 use crate::types::config::Config;
 use crate::types::error::OpenError;
@@ -45,6 +49,7 @@ pub struct Journal {
     leadership: watch::Receiver<Leadership>,
     lease: Lease,
     proposals: Proposals,
+    readiness: Arc<ReadinessCheck>,
     closing: Arc<Closing>,
 }
 
@@ -85,6 +90,7 @@ impl Journal {
         disk: Arc<dyn Disk>,
     ) -> Result<Self, OpenError> {
         let raft_config = Arc::new(config.to_raft()?);
+        backup::reject_backup(&config.dir)?;
         let identity = Identity::load_or_create(&config.dir)?;
         let lock = lock(&config.dir)?;
         if identity.node != 0 && identity.node != config.node {
@@ -103,6 +109,7 @@ impl Journal {
                 identity: identity.clone(),
                 peers: PeerHealth::default(),
                 log: WeakLog::default(),
+                auto_prune: Arc::new(config.dir.join(AUTO_PRUNE).exists().into()),
             },
             config,
             raft_config,
@@ -115,7 +122,7 @@ impl Journal {
             transfer_term: AtomicU64::new(0),
             heard: Heard::default(),
         });
-        let run = core.start(core.open_store().await?).await?;
+        let run = core.start(retention::open_store(&core).await?).await?;
         Ok(Self::supervised(core, run, lock))
     }
 
@@ -137,7 +144,15 @@ impl Journal {
         };
         let proposals =
             Proposals::start(current.clone(), core.gate.clone(), core.config.rpc_timeout());
-        Self { core, current, leadership, lease, proposals, closing: Arc::new(closing) }
+        Self {
+            core,
+            current,
+            leadership,
+            lease,
+            proposals,
+            readiness: Arc::default(),
+            closing: Arc::new(closing),
+        }
     }
 
     /// Forms the quorum with these founding members, this node among them, and waits until that is
@@ -161,6 +176,10 @@ impl Journal {
             let mut identity = identity.write().unwrap_or_else(PoisonError::into_inner);
             let joined = identity.join(self.core.dir(), self.core.config.node, cluster_id);
             joined.map_err(|error| ChangeError::Invalid(error.to_string()))?;
+        }
+        if self.status().last_index == 0 {
+            mark_auto_prune(self.core.dir()).map_err(invalid)?;
+            self.core.network.auto_prune.store(true, Ordering::Relaxed);
         }
         membership::form(&self.run()?.raft, members).await
     }
@@ -223,6 +242,31 @@ impl Journal {
     /// Returns for how long `node` has been unreachable. Only the leader is in constant contact with all members.
     pub fn unreachable_for(&self, node: u64) -> Option<Duration> {
         self.core.network.peers.unreachable_for(node, self.core.config.quorum_timeout())
+    }
+
+    /// Checks that this member is running and that its leader can commit.
+    ///
+    /// # Errors
+    /// The reason why not.
+    pub async fn ready(&self) -> Result<(), String> {
+        let run = self.run().map_err(|error| error.to_string())?;
+        let leadership = self.leadership.borrow().clone();
+        self.readiness.run(&self.core, &run, leadership).await
+    }
+
+    /// Starts a backup that contains everything this member had applied when it was called. It also works while the
+    /// journal is stopped, and needs no disk space.
+    ///
+    /// # Errors
+    /// When the files cannot be read.
+    pub async fn backup(&self, scope: BackupScope) -> Result<BackupSource, OpenError> {
+        if let Ok(run) = self.run() {
+            // If the disk is full, the backup contains what was written before.
+            let _ = run.replica.store.flush().await;
+        }
+        let dir = self.core.config.dir.clone();
+        let opened = tokio::task::spawn_blocking(move || BackupSource::open(&dir, scope)).await;
+        opened.map_err(io::Error::other).map_err(OpenError::io(self.core.dir()))?
     }
 
     /// Adds a member while the journal serves: it follows until it has caught up, then it votes.
@@ -407,7 +451,7 @@ fn invalid(error: impl fmt::Display) -> ChangeError {
     ChangeError::Invalid(error.to_string())
 }
 
-fn lock(dir: &Path) -> Result<File, OpenError> {
+pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
     let path = dir.join(LOCK);
     let file = File::create(&path).map_err(OpenError::io(&path))?;
     match file.try_lock() {

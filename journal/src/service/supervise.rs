@@ -15,6 +15,7 @@ use crate::raft::membership;
 use crate::raft::role::Part;
 use crate::raft::run::{Core, Run};
 use crate::service::maintenance;
+use crate::service::retention;
 use crate::storage::identity::rename_durably;
 use crate::storage::store::{LogStore, TAIL};
 use crate::types::error::{OpenError, Report};
@@ -35,7 +36,7 @@ pub(crate) async fn supervise(
         let Some(run) = current.borrow().clone() else {
             return;
         };
-        let upkeep = tokio::spawn(maintenance::keep(core.clone(), run.clone()));
+        let upkeep = tokio::spawn(maintenance::run_tasks(core.clone(), run.clone()));
         let watch = leadership::watch(&core, &run, &told, &mut part);
         let ended = tokio::select! {
             ended = watch => Some(ended),
@@ -121,7 +122,7 @@ async fn try_recover(
         rewrite(&core.dir().join(TAIL)).map_err(OpenError::io(core.dir()))?;
     }
     core.fault.clear();
-    let store = core.open_store().await?;
+    let store = retention::open_store(core).await?;
     let applied = core.folded.run(|folded| folded.applied).await;
     let applied = applied.map_err(OpenError::io(core.dir()))?.map_or(0, |applied| applied.index);
     let lost = unwritten.iter().filter(|(index, _)| *index <= applied);

@@ -35,7 +35,7 @@ struct Checked {
     check: String,
 }
 
-const FILE: &str = "identity";
+pub(crate) const FILE: &str = "identity";
 /// What a data directory may hold before its identity is written: the agent and the master keep
 /// nothing in it, but file systems do.
 const IGNORED: [&str; 1] = ["lost+found"];
@@ -125,7 +125,7 @@ impl Identity {
         blake3::hash(text.as_bytes()).to_hex().to_string()
     }
 
-    fn save(&self, dir: &Path) -> Result<(), OpenError> {
+    pub(crate) fn save(&self, dir: &Path) -> Result<(), OpenError> {
         let path = dir.join(FILE);
         let checked = Checked { identity: self.clone(), check: self.check() };
         let bytes = rmp_serde::to_vec_named(&checked).map_err(io::Error::other);
@@ -166,7 +166,7 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn random_hex() -> String {
+pub(crate) fn random_hex() -> String {
     rand::random::<[u8; 16]>().iter().fold(String::with_capacity(32), |mut hex, byte| {
         // writing to a String cannot fail
         let _ = write!(hex, "{byte:02x}");

@@ -5,4 +5,5 @@ pub(crate) mod corruption;
 pub(crate) mod history;
 pub(crate) mod identity;
 pub(crate) mod snapshot;
+pub(crate) mod space;
 pub(crate) mod store;

@@ -69,7 +69,6 @@ impl Quorum {
             .entry(node)
             .or_insert_with(|| tempfile::tempdir().expect("a temporary directory"));
         let mut config = Config::new(dir.path(), node);
-        // patient, so that a busy machine does not change leaders in the middle of a test
         config.election_ms = (500, 1000);
         (self.change)(&mut config);
         let counts = Counts::default();
@@ -93,6 +92,12 @@ impl Quorum {
         self.dirs.insert(node, dir);
         self.start(node).await.expect("a new journal opens");
         self.member(node)
+    }
+
+    /// Starts `node` on a directory that was prepared elsewhere.
+    pub async fn start_in(&mut self, node: u64, dir: tempfile::TempDir) -> Result<(), OpenError> {
+        self.dirs.insert(node, dir);
+        self.start(node).await
     }
 
     /// Stops `node`; its directory stays.

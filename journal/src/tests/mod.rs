@@ -1,6 +1,7 @@
 //! Stories of whole journals.
 
 mod archives;
+mod backup;
 mod cluster;
 mod crash;
 mod faults;
@@ -8,7 +9,9 @@ mod files;
 mod flips;
 mod hostile;
 mod losses;
+mod low_space;
 mod members;
 mod promises;
 mod repair;
 mod suite;
+mod timing;

@@ -20,6 +20,11 @@ pub struct Config {
     pub election_ms: (u64, u64),
     /// When the oldest history may go.
     pub retention: Retention,
+    /// Whether the oldest history is pruned when disk space is low. `None` enables it unless the cluster was created by a
+    /// release without this feature.
+    pub prune_on_low_space: Option<bool>,
+    /// Disk space is low below this many free bytes. `None` derives it from the size of the filesystem.
+    pub min_free_bytes: Option<u64>,
     /// A snapshot is taken after so many bytes of entries, and at least four times as many as the last one
     /// took itself; or after `snapshot_entries`.
     pub snapshot_bytes: u64,
@@ -54,6 +59,8 @@ impl Config {
             heartbeat_ms: 40,
             election_ms: (1500, 2000),
             retention: Retention::default(),
+            prune_on_low_space: None,
+            min_free_bytes: None,
             snapshot_bytes: 16 << 20,
             snapshot_entries: 100_000,
             segment_bytes: 16 << 20,

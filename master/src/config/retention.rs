@@ -1,4 +1,4 @@
-//! How long the journal's history is kept, and when its files are made.
+//! Journal flags: retention, segment and snapshot sizes, and Raft timing.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,41 +7,73 @@ use clap::builder::RangedU64ValueParser;
 use journal::Retention;
 use protocol::duration_text;
 
-/// The flags about the journal's files.
+/// The flags that configure the journal.
 #[derive(Clone, Debug, clap::Args)]
 pub struct JournalFlags {
-    /// Closed segments of the journal older than this are removed, once a snapshot is newer; none by
-    /// default.
-    #[arg(long, alias = "journal_max_age", env = "MESOLITH_JOURNAL_MAX_AGE",
+    /// Prune history segments older than this duration. No limit by default.
+    #[arg(long, help_heading = "Journal", alias = "journal_max_age",
+          env = "MESOLITH_JOURNAL_MAX_AGE",
           value_parser = duration_text::parse)]
     pub journal_max_age: Option<Duration>,
-    /// The oldest closed segments are removed while all of them have more bytes than this, once a
-    /// snapshot is newer; none by default.
-    #[arg(long, alias = "journal_max_bytes", env = "MESOLITH_JOURNAL_MAX_BYTES")]
+    /// Prune the oldest history segments while their total size exceeds this many bytes. No limit by default.
+    #[arg(
+        long,
+        help_heading = "Journal",
+        alias = "journal_max_bytes",
+        env = "MESOLITH_JOURNAL_MAX_BYTES"
+    )]
     pub journal_max_bytes: Option<u64>,
-    /// Closed segments are copied into this directory before they are removed, with the snapshots between
-    /// them; `mesolith replay --archive` reads them as one with the journal.
-    #[arg(long, alias = "journal_archive_dir", env = "MESOLITH_JOURNAL_ARCHIVE_DIR")]
+    /// Prune the oldest history when free disk space is below --journal-min-free-bytes. On by default, except in
+    /// clusters created by a release without this flag.
+    #[arg(
+        long,
+        help_heading = "Journal",
+        alias = "journal_prune_on_low_space",
+        env = "MESOLITH_JOURNAL_PRUNE_ON_LOW_SPACE",
+        value_name = "BOOL"
+    )]
+    pub journal_prune_on_low_space: Option<bool>,
+    /// Free disk space to maintain by pruning, in bytes. Default: the larger of 1 GiB and four snapshots, but at most a
+    /// quarter of the filesystem.
+    #[arg(
+        long,
+        help_heading = "Journal",
+        alias = "journal_min_free_bytes",
+        env = "MESOLITH_JOURNAL_MIN_FREE_BYTES"
+    )]
+    pub journal_min_free_bytes: Option<u64>,
+    /// Copy segments and snapshots to this directory before pruning them. Read it with `mesolith replay --archive`.
+    #[arg(
+        long,
+        help_heading = "Journal",
+        alias = "journal_archive_dir",
+        env = "MESOLITH_JOURNAL_ARCHIVE_DIR"
+    )]
     pub journal_archive_dir: Option<PathBuf>,
-    /// So many bytes of decided entries are closed into a segment.
-    #[arg(long, alias = "journal_segment_bytes", env = "MESOLITH_JOURNAL_SEGMENT_BYTES",
+    /// Close a history segment after this many bytes of committed entries.
+    #[arg(long, help_heading = "Journal", alias = "journal_segment_bytes",
+          env = "MESOLITH_JOURNAL_SEGMENT_BYTES",
           default_value_t = 16 << 20, value_parser = at_least_one())]
     pub journal_segment_bytes: u64,
-    /// A snapshot is taken after so many bytes of entries, and at least four times as many as the last one took.
-    #[arg(long, alias = "journal_snapshot_bytes", env = "MESOLITH_JOURNAL_SNAPSHOT_BYTES",
+    /// Take a snapshot after this many bytes of entries, or four times the size of the last snapshot if that is more.
+    #[arg(long, help_heading = "Journal", alias = "journal_snapshot_bytes",
+          env = "MESOLITH_JOURNAL_SNAPSHOT_BYTES",
           default_value_t = 16 << 20, value_parser = at_least_one())]
     pub journal_snapshot_bytes: u64,
-    /// A snapshot is taken after so many entries, however small.
-    #[arg(long, alias = "journal_snapshot_entries", env = "MESOLITH_JOURNAL_SNAPSHOT_ENTRIES",
+    /// Take a snapshot after this many entries at the latest.
+    #[arg(long, help_heading = "Journal", alias = "journal_snapshot_entries",
+          env = "MESOLITH_JOURNAL_SNAPSHOT_ENTRIES",
           default_value_t = 100_000, value_parser = at_least_one())]
     pub journal_snapshot_entries: u64,
     /// Interval between the Raft leader's heartbeats. A duration, below the election timeout.
-    #[arg(long, alias = "raft_heartbeat_interval", env = "MESOLITH_RAFT_HEARTBEAT_INTERVAL",
+    #[arg(long, help_heading = "Quorum", alias = "raft_heartbeat_interval",
+          env = "MESOLITH_RAFT_HEARTBEAT_INTERVAL",
           value_name = "DURATION", default_value = "40ms", value_parser = duration_text::parse)]
     pub raft_heartbeat_interval: Duration,
     /// Minimum time without a heartbeat before a master starts an election. A leader whose process has exited is
     /// replaced sooner.
-    #[arg(long, alias = "raft_election_timeout", env = "MESOLITH_RAFT_ELECTION_TIMEOUT",
+    #[arg(long, help_heading = "Quorum", alias = "raft_election_timeout",
+          env = "MESOLITH_RAFT_ELECTION_TIMEOUT",
           value_name = "DURATION", default_value = "1500ms", value_parser = duration_text::parse)]
     pub raft_election_timeout: Duration,
 }
@@ -61,6 +93,8 @@ impl JournalFlags {
                 max_age: self.journal_max_age,
                 max_bytes: self.journal_max_bytes,
             },
+            prune_on_low_space: self.journal_prune_on_low_space,
+            min_free_bytes: self.journal_min_free_bytes,
             archive_dir: self.journal_archive_dir.clone(),
             subjects: replay::SUBJECTS,
             segment_bytes: self.journal_segment_bytes,
@@ -73,6 +107,11 @@ impl JournalFlags {
     /// Name and value of each, as `/flags` shows them.
     pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
+            (
+                "journal_prune_on_low_space",
+                self.journal_prune_on_low_space.map(|it| it.to_string()),
+            ),
+            ("journal_min_free_bytes", self.journal_min_free_bytes.map(|it| it.to_string())),
             ("raft_heartbeat_interval", Some(duration_text::format(self.raft_heartbeat_interval))),
             ("raft_election_timeout", Some(duration_text::format(self.raft_election_timeout))),
             ("journal_max_age", self.journal_max_age.map(duration_text::format)),

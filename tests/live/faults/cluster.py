@@ -23,6 +23,8 @@ MASTER_FLAGS = [
     *("--agent-ping-timeout", "2secs", "--max-agent-ping-timeouts", "3"),
     # A short run is to have segments and snapshots too.
     *("--journal-segment-bytes", "100000", "--journal-snapshot-bytes", "100000"),
+    # The final check compares the complete history, also after a full disk.
+    "--journal-prune-on-low-space=false",
 ]
 
 

@@ -117,7 +117,7 @@ async fn probe_leader(core: &Core, run: &Run) {
         };
         let Some(leader) = leader.filter(|_| contact.elapsed() > overdue) else { continue };
         if peer.as_ref().is_none_or(|(vote, _)| *vote != leader) {
-            peer = connect(core, run, leader.leader_id.voted_for).map(|it| (leader, it));
+            peer = core.connect(run, leader.leader_id.voted_for).map(|it| (leader, it));
         }
         let Some((_, connection)) = &peer else { continue };
         let request = Ask::PreVote(probe());
@@ -129,10 +129,4 @@ async fn probe_leader(core: &Core, run: &Run) {
         let mut timer = timer.lock().await;
         timer.leader_gone |= is_gone && timer.contact == contact;
     }
-}
-
-fn connect(core: &Core, run: &Run, node: u64) -> Option<Connection> {
-    let membership = run.raft.metrics().borrow_watched().membership_config.clone();
-    let member = membership.membership().get_node(&node).filter(|_| node != core.config.node)?;
-    Some(core.network.connect(node, member))
 }

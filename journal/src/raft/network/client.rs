@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
@@ -40,6 +41,8 @@ pub(crate) struct Network {
     pub(crate) peers: PeerHealth,
     /// Our own log, once there is one: what is sent to peers says how it is chained.
     pub(crate) log: WeakLog,
+    /// Whether the cluster prunes on low disk space by default.
+    pub(crate) auto_prune: Arc<AtomicBool>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -59,6 +62,7 @@ impl Network {
             cluster_id: read(&self.identity).cluster_id.as_str().into(),
             node,
             incarnation: member.incarnation.as_str().into(),
+            auto_prune: self.auto_prune.clone(),
         };
         Connection { peer, address, log: self.log.clone(), peers: self.peers.clone() }
     }
@@ -77,6 +81,7 @@ struct Address {
     cluster_id: Arc<str>,
     node: u64,
     incarnation: Arc<str>,
+    auto_prune: Arc<AtomicBool>,
 }
 
 impl Address {
@@ -86,6 +91,7 @@ impl Address {
             node: self.node,
             incarnation: self.incarnation.to_string(),
             hash: hash.map(|hash| hash.0.to_vec()),
+            auto_prune: self.auto_prune.load(Ordering::Relaxed),
             body,
         })
     }
@@ -293,7 +299,7 @@ mod tests {
         let identity = Arc::new(RwLock::new(identity));
         let log = WeakLog::default();
         let (transport, peers) = (Arc::new(down.clone()), PeerHealth::default());
-        let network = Network { transport, identity, peers, log };
+        let network = Network { transport, identity, peers, log, auto_prune: Arc::default() };
         let mut connection = network.connect(2, &Member::default());
         // openraft holds the first request back until the backoff is over
         let requests = stream::pending::<AppendEntriesRequest<TypeConfig>>();

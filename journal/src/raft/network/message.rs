@@ -27,6 +27,9 @@ pub(crate) struct Envelope {
     /// With an append: the sender's hash chain at the last entry of it.
     #[serde(default, with = "serde_bytes", skip_serializing_if = "Option::is_none")]
     pub(crate) hash: Option<Vec<u8>>,
+    /// Whether the cluster prunes on low disk space by default. Members that join inherit it from their leader.
+    #[serde(default)]
+    pub(crate) auto_prune: bool,
     #[serde(with = "serde_bytes")]
     pub(crate) body: Vec<u8>,
 }
@@ -43,6 +46,8 @@ pub(crate) enum Ask {
         start: u64,
         end: u64,
     },
+    /// Asks the leader whether it can commit.
+    Ready,
 }
 
 /// Answers to [`Ask`].
@@ -52,6 +57,7 @@ pub(crate) enum Answer {
     Append(AppendEntriesResponse<TypeConfig>),
     Transfer(TransferLeaderResponse<TypeConfig>),
     Entries(Vec<(u64, serde_bytes::ByteBuf)>),
+    Ready(Result<(), String>),
     /// Nothing was done; the text says why.
     Refused(String),
 }
@@ -79,8 +85,11 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TransportEr
     rmp_serde::from_slice(bytes).map_err(|error| malformed(&error))
 }
 
+/// Prefix of the error with which every release rejects a request that it does not know.
+pub(crate) const MALFORMED: &str = "malformed message";
+
 fn malformed(error: &dyn std::fmt::Display) -> TransportError {
-    TransportError(format!("malformed message: {error}"))
+    TransportError(format!("{MALFORMED}: {error}"))
 }
 
 impl Envelope {
@@ -117,7 +126,7 @@ pub(crate) fn seal_append(
     body: Vec<u8>,
 ) -> Result<Bytes, TransportError> {
     let (cluster_id, incarnation) = (to.cluster_id.clone(), to.incarnation.clone());
-    encode(&Envelope { cluster_id, node: to.node, incarnation, hash, body })
+    encode(&Envelope { cluster_id, node: to.node, incarnation, hash, auto_prune: false, body })
 }
 
 /// What a first message from a leader tells a master that has no place in a quorum yet.
@@ -149,7 +158,14 @@ mod tests {
 
     fn envelope(cluster_id: &str, node: u64, incarnation: &str) -> Envelope {
         let (cluster_id, incarnation) = (cluster_id.to_string(), incarnation.to_string());
-        Envelope { cluster_id, node, incarnation, hash: None, body: b"body".to_vec() }
+        Envelope {
+            cluster_id,
+            node,
+            incarnation,
+            hash: None,
+            auto_prune: false,
+            body: b"body".to_vec(),
+        }
     }
 
     #[test]

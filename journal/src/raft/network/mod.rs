@@ -9,7 +9,7 @@ mod server;
 
 pub(crate) use client::{Connection, Network};
 pub(crate) use health::PeerHealth;
-pub(crate) use message::{Answer, Ask, SnapshotAnswer};
+pub(crate) use message::{Answer, Ask, MALFORMED, SnapshotAnswer};
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};
 #[cfg(test)]
 pub(crate) use message::{SnapshotStart, decode, encode, seal, seal_append};

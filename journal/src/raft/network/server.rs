@@ -1,5 +1,6 @@
 //! The receiving side: what a peer sent is opened, checked and given to openraft.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, RwLock};
 
 use bytes::Bytes;
@@ -18,9 +19,11 @@ use crate::raft::Raft;
 use crate::raft::closed_entries::answer;
 use crate::raft::election::Elections;
 use crate::raft::leader_contact::Heard;
+use crate::raft::membership;
 use crate::raft::replica::Replica;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
+use crate::storage::space::DiskSpace;
 use crate::storage::store::Follow;
 use crate::types::chain::Hash;
 use crate::types::raft::TypeConfig;
@@ -35,6 +38,7 @@ pub(crate) struct Server {
     pub(crate) split: Split,
     pub(crate) heard: Heard,
     pub(crate) elections: Elections,
+    pub(crate) auto_prune: Arc<AtomicBool>,
 }
 
 /// Why a leader's entries were refused, when its journal is another; logged once in a run.
@@ -64,7 +68,7 @@ impl Server {
 
     async fn try_ask(&self, request: &[u8]) -> Result<Answer, TransportError> {
         let refused = |error: &dyn std::fmt::Display| TransportError(error.to_string());
-        let Opened { message, hash } = open(&self.identity, request)?;
+        let Opened { message, hash, .. } = open(&self.identity, request)?;
         match message {
             Ask::Vote(request) => self.elections.vote(&self.raft, request).await.map(Answer::Vote),
             Ask::PreVote(request) => {
@@ -82,8 +86,17 @@ impl Server {
                 let response = self.raft.handle_transfer_leader(request).await;
                 response.map(Answer::Transfer).map_err(|error| refused(&error))
             }
+            Ask::Ready => Ok(Answer::Ready(self.can_commit().await)),
             Ask::Entries { start, end } => self.entries(start, end).await,
         }
+    }
+
+    /// Checks that this member leads, reaches a majority and has disk space.
+    pub(crate) async fn can_commit(&self) -> Result<(), String> {
+        if DiskSpace::of(self.replica.store.dir()).is_ok_and(DiskSpace::is_full) {
+            return Err("the leader's disk is full".into());
+        }
+        membership::read_index(&self.raft).await.map(drop).map_err(|error| error.to_string())
     }
 
     async fn entries(&self, start: u64, end: u64) -> Result<Answer, TransportError> {
@@ -100,11 +113,13 @@ impl Server {
         let (mut refuse, identity) = (Some(refuse), self.identity.clone());
         let (mut follow, split) = (self.replica.store.downgrade().follow(), self.split.clone());
         let heard = self.heard.clone();
+        let inherited = self.auto_prune.clone();
         let elections = self.elections.clone();
         let opened = requests
             .map(move |request| -> Option<AppendEntriesRequest<TypeConfig>> {
                 let opened = request.and_then(|request| open(&identity, &request));
-                let opened = opened.and_then(|Opened { message, hash }| {
+                let opened = opened.and_then(|Opened { message, hash, auto_prune }| {
+                    inherited.fetch_or(auto_prune, Ordering::Relaxed);
                     fitting(message, hash, &mut follow, &split)
                 });
                 opened
@@ -164,6 +179,7 @@ impl Server {
 /// A message, and where an append says that the chain is after it.
 struct Opened<T> {
     message: T,
+    auto_prune: bool,
     hash: Option<Hash>,
 }
 
@@ -174,7 +190,7 @@ fn open<T: DeserializeOwned>(
 ) -> Result<Opened<T>, TransportError> {
     let envelope = decode::<Envelope>(request)?.open(&read(identity))?;
     let hash = envelope.hash.and_then(|hash| hash.try_into().ok()).map(Hash);
-    Ok(Opened { message: decode(&envelope.body)?, hash })
+    Ok(Opened { message: decode(&envelope.body)?, hash, auto_prune: envelope.auto_prune })
 }
 
 /// The message in `request`, if it is for the member with this identity.

@@ -43,6 +43,11 @@ impl Snapshots {
         self.lock().clone()
     }
 
+    /// Returns the size of the newest snapshot, or 0.
+    pub(crate) fn newest_bytes(&self) -> u64 {
+        self.newest().and_then(|newest| newest.bytes().ok()).unwrap_or(0)
+    }
+
     /// Index of the oldest that is not before `index`.
     pub(crate) fn since(&self, index: u64) -> io::Result<Option<u64>> {
         let mut indexes = named(&self.dir)?.into_iter().map(|((index, _), _)| index);

@@ -18,6 +18,11 @@ const PAUSE_POLL: Duration = Duration::from_millis(1);
 /// Copies the tail into memory, since a live master holds the file, and opening the file of a dead
 /// one would repair it in place.
 pub(crate) fn copy_tail(dir: &Path) -> Result<(Tail, TailState), OpenError> {
+    copy_tail_bytes(dir).map(|(tail, state, _)| (tail, state))
+}
+
+/// Like [`copy_tail`], and also returns the bytes of the file.
+pub(crate) fn copy_tail_bytes(dir: &Path) -> Result<(Tail, TailState, Vec<u8>), OpenError> {
     let path = dir.join(TAIL);
     let mut copies = 0;
     loop {
@@ -33,7 +38,7 @@ pub(crate) fn copy_tail(dir: &Path) -> Result<(Tail, TailState), OpenError> {
         copies += 1;
         match Tail::open_copy(&path, &bytes) {
             Err(OpenError::Damaged { .. }) if copies < MAX_TRIES => thread::sleep(PAUSE_POLL),
-            result => return result,
+            result => return result.map(|(tail, state)| (tail, state, bytes)),
         }
     }
 }

@@ -18,7 +18,7 @@ mod writer;
 mod written;
 
 pub(crate) use check::{check_age, check_same, hash_in};
-pub(crate) use copy::copy_tail;
+pub(crate) use copy::{copy_tail, copy_tail_bytes};
 pub(crate) use follow::{Follow, WeakLog};
 pub(crate) use log::{LogStore, SegmentRepair};
 pub(crate) use own::check_member;

@@ -58,6 +58,8 @@ impl Change {
         command: impl Into<Command>,
     ) -> Result<Result<Reply, Rejection>, ApiError> {
         let mut command = command.into();
+        // A rejection or a no-op commits nothing, so a deposed leader could otherwise decide it on stale state.
+        leader::confirm(master).await?;
         if self.call.is_some() || self.seen.is_some() {
             let (call, seen) = (self.call.clone(), self.seen.clone());
             command = Guarded { call, seen, command: Box::new(command) }.into();

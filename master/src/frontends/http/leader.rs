@@ -26,10 +26,15 @@ pub(crate) fn leading(master: &Master, uri: &Uri) -> Result<u64, ApiError> {
 pub(crate) async fn readable(master: &Master, uri: &Uri) -> Result<(), ApiError> {
     let is_alone = || master.journal.status().members.len() <= 1;
     match leading(master, uri) {
-        Ok(_) => master.journal.read_barrier().await.map_err(|_| unavailable(Standing::Electing)),
+        Ok(_) => confirm(master).await,
         Err(_) if matches!(master.stand.now(), Standing::Stopped(_)) && is_alone() => Ok(()),
         Err(refusal) => Err(refusal),
     }
+}
+
+/// Fails unless this master is certain to have no successor.
+pub(crate) async fn confirm(master: &Master) -> Result<(), ApiError> {
+    master.journal.read_barrier().await.map_err(|_| unavailable(Standing::Electing))
 }
 
 /// Has the leader of `term` decide a command that came in so many bytes.

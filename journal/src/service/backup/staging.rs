@@ -1,0 +1,66 @@
+//! Fills a directory so that an interrupted attempt cannot be mistaken for a journal or a backup.
+
+use std::fs::{self, DirBuilder};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use super::BackupError;
+use crate::storage::identity::{self, private, sync_dir};
+use crate::types::error::OpenError;
+
+/// A subdirectory of the destination, which may be a mount point. It is deleted on drop.
+pub(super) struct StagingDir(PathBuf);
+
+impl StagingDir {
+    pub(super) fn create(destination: &Path) -> Result<Self, BackupError> {
+        let failed = || OpenError::io(destination);
+        DirBuilder::new().mode(0o700).recursive(true).create(destination).map_err(failed())?;
+        for file in fs::read_dir(destination).map_err(failed())? {
+            if file.map_err(failed())?.file_name() != "lost+found" {
+                return Err(BackupError::NotEmpty(destination.to_path_buf()));
+            }
+        }
+        let path = std::path::absolute(destination).map_err(failed())?.join("incomplete");
+        DirBuilder::new().mode(0o700).create(&path).map_err(failed())?;
+        Ok(Self(path))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Writes and syncs one file. `name` may come from the network and must be a plain file name.
+    pub(super) fn add(&self, name: &Path, content: &mut dyn Read) -> io::Result<()> {
+        if name.file_name() != Some(name.as_os_str()) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid file name"));
+        }
+        let mut file = private().create_new(true).open(self.0.join(name))?;
+        io::copy(content, &mut file)?;
+        file.sync_all()
+    }
+
+    /// Moves the files into the destination. The identity comes last, because no member starts without it.
+    pub(super) fn commit(self) -> Result<(), OpenError> {
+        let publish = || {
+            let files = fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()?;
+            for file in files.iter().filter(|file| file.file_name() != identity::FILE) {
+                fs::rename(file.path(), self.0.with_file_name(file.file_name()))?;
+            }
+            sync_dir(&self.0)?;
+            identity::rename_durably(
+                &self.0.join(identity::FILE),
+                &self.0.with_file_name(identity::FILE),
+            )?;
+            self.0.parent().map_or(Ok(()), sync_dir)
+        };
+        publish().map_err(OpenError::io(&self.0))
+    }
+}
+
+impl Drop for StagingDir {
+    fn drop(&mut self) {
+        // A leftover is reported as a non-empty destination by the next attempt.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

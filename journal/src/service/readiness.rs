@@ -1,0 +1,54 @@
+//! Checks whether the quorum can commit a proposal, as seen from one member.
+
+use std::time::{Duration, Instant};
+
+use tokio::sync::Mutex;
+
+use crate::raft::leadership::Leadership;
+use crate::raft::network::{Answer, Ask, MALFORMED};
+use crate::raft::run::{Core, Run};
+use crate::storage::space::DiskSpace;
+
+/// How long a result is reused, which bounds the traffic that checks cause between members.
+const MAX_AGE: Duration = Duration::from_millis(100);
+
+type Readiness = Result<(), String>;
+
+#[derive(Default)]
+pub(super) struct ReadinessCheck(Mutex<Option<(Instant, Readiness)>>);
+
+impl ReadinessCheck {
+    pub(super) async fn run(&self, core: &Core, run: &Run, leadership: Leadership) -> Readiness {
+        let mut latest = self.0.lock().await;
+        if let Some((_, result)) = latest.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+            return result.clone();
+        }
+        let limit = core.config.quorum_timeout();
+        let result = tokio::time::timeout(limit, check(core, run, leadership)).await;
+        let result =
+            result.unwrap_or_else(|_| Err(format!("no majority responded within {limit:?}")));
+        *latest = Some((Instant::now(), result.clone()));
+        result
+    }
+}
+
+async fn check(core: &Core, run: &Run, leadership: Leadership) -> Readiness {
+    if DiskSpace::of(core.dir()).is_ok_and(DiskSpace::is_full) {
+        return Err("the journal's disk is full".into());
+    }
+    let leader = match leadership {
+        Leadership::Leader { .. } => return run.server.can_commit().await,
+        Leadership::Follower { leader: (node, _) } => core.connect(run, node),
+        Leadership::Electing => None,
+        Leadership::Stopped(reason) => return Err(reason),
+    };
+    // Heartbeats alone prove nothing: a leader without a majority still sends them.
+    match leader.ok_or("no leader is elected")?.exchange(&Ask::Ready).await {
+        Ok(Answer::Ready(result)) => result,
+        // During a rolling upgrade the leader may not know the request.
+        Ok(Answer::Refused(cause)) if cause.starts_with(MALFORMED) => Ok(()),
+        Ok(Answer::Refused(cause)) => Err(format!("the leader is not ready: {cause}")),
+        Ok(_) => Err("the leader sent an unexpected response".into()),
+        Err(error) => Err(format!("cannot reach the leader: {error}")),
+    }
+}

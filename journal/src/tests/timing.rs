@@ -1,0 +1,64 @@
+//! Fast failover, the safety of reads across it, and readiness. `tests/live` covers real latency.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+
+use crate::testing::{Quorum, eventually};
+use crate::{Config, Journal, Leadership};
+
+/// Leaves the probe as the only way to start an election within a test.
+fn long_timeout(config: &mut Config) {
+    config.election_ms = (600_000, 800_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_exits_is_replaced_before_the_election_timeout() {
+    let mut quorum = Quorum::form(5, long_timeout).await;
+    for round in 0..2 {
+        quorum.commit([round]).await;
+        quorum.stop(quorum.leader().await.0).await;
+    }
+    quorum.commit([2]).await;
+    quorum.agree(0..3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_behind_a_rejecting_firewall_serves_no_read_once_it_has_a_successor() {
+    let quorum = Quorum::form(3, long_timeout).await;
+    quorum.commit([0]).await;
+    let (old, old_term) = quorum.leader().await;
+    let deposed = &quorum.nodes[&old].journal;
+    deposed.read_barrier().await.expect("it leads");
+    quorum.network.cut(old);
+    let leads = |it: &Journal| matches!(*it.leadership().borrow(), Leadership::Leader { term } if term > old_term);
+    let successor =
+        eventually("a successor", || quorum.nodes.values().find(|it| leads(&it.journal))).await;
+    assert!(deposed.lease().holds(), "it has not noticed");
+    assert_eq!(deposed.read_barrier().now_or_never(), None);
+    eventually("an unreachable peer", || successor.journal.unreachable_for(old)).await;
+    quorum.network.heal();
+    deposed.read_barrier().await.expect_err("it was deposed");
+    eventually("a reachable peer", || {
+        successor.journal.unreachable_for(old).is_none().then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_is_not_ready_while_its_leader_lacks_a_majority() {
+    let mut quorum = Quorum::form(5, long_timeout).await;
+    quorum.commit([0]).await;
+    let (leader, _) = quorum.leader().await;
+    let others: Vec<u64> = (1..=5).filter(|node| *node != leader).collect();
+    let follower = quorum.nodes[&others[0]].journal.clone();
+    let follows = || matches!(*follower.leadership().borrow(), Leadership::Follower { .. });
+    eventually("a follower", || follows().then_some(())).await;
+    assert_eq!(follower.ready().await, Ok(()));
+    for node in &others[1..] {
+        quorum.stop(*node).await;
+    }
+    // Outlast the cached result.
+    tokio::time::sleep(Duration::from_millis(150)).await;
+    assert!(follower.ready().await.expect_err("not ready").contains("no majority"));
+}
