@@ -92,10 +92,10 @@ class FragileCluster(Cluster):
         with open(self.member(name)["log"], "rb") as log:
             self.killed_nameless |= name in self.agents and b"registered with the leader" not in log.read()
 
-    def set_wrong(self, name, ahead_s=0, disk_fails=False):
+    def set_wrong(self, name, ahead_s=0, disk_fails=False, sync_ms=0):
         """Sets a master's clock and the state of its disk, as wrong.c reads them."""
         file = os.open(f"{self.path(name)}.wrong", os.O_CREAT | os.O_WRONLY)
-        os.write(file, struct.pack("qq", ahead_s, disk_fails))
+        os.write(file, struct.pack("qqq", ahead_s, disk_fails, sync_ms))
         os.close(file)
 
     @contextmanager

@@ -66,6 +66,7 @@ death = to_one(members, "kill -9 of", FragileCluster.kill, FragileCluster.start)
 pause = to_one(members, "SIGSTOP of", send(signal.SIGSTOP), send(signal.SIGCONT))
 full_disk = to_one(masters, "full disk of", fill, empty)
 failing_disk = to_one(masters, "EIO for every write of", wrong(disk_fails=True), wrong())
+slow_disk = to_one(masters, "500 ms for every fsync of", wrong(sync_ms=500), wrong())
 fast_clock = to_one(masters, f"clock {CLOCK_SECONDS} s fast at", wrong(ahead_s=CLOCK_SECONDS), wrong())
 slow_clock = to_one(masters, f"clock {CLOCK_SECONDS} s slow at", wrong(ahead_s=-CLOCK_SECONDS), wrong())
 
@@ -162,7 +163,7 @@ def replacement(cluster, dice):
 # How often each happens, as a multiple of the others.
 OFTEN = [
     *(death, death, death, pause, pause, partition, partition),
-    *(one_way_partition, flapping, bad_network, full_disk, failing_disk, fast_clock, slow_clock),
+    *(one_way_partition, flapping, bad_network, full_disk, failing_disk, slow_disk, fast_clock, slow_clock),
 ]
 # These need a quorum that serves: whatever else is wrong ends before.
 ALONE = [death_of_all_masters, damage, replacement]

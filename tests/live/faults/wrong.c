@@ -1,5 +1,5 @@
-// Loaded into a master before its C library, this lets its clock jump and its disk fail, as a file says that the
-// variable WRONG names: two 64-bit numbers, by how many seconds the clock is ahead and whether writes fail.
+// Preloaded into a master to inject clock and disk faults. The file named by the variable WRONG holds three 64-bit
+// numbers: the clock offset in seconds, whether writes fail, and the delay of each fsync in milliseconds.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -15,13 +15,18 @@ static volatile int64_t *wrong;
 __attribute__((constructor)) static void begin(void) {
   const char *path = getenv("WRONG");
   int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-  void *mapped = mmap(NULL, 16, PROT_READ, MAP_SHARED, file, 0);
+  void *mapped = mmap(NULL, 24, PROT_READ, MAP_SHARED, file, 0);
   wrong = mapped == MAP_FAILED ? NULL : mapped;
 }
 
 static int disk_fails(void) {
   if (wrong && wrong[1]) errno = EIO;
   return wrong && wrong[1];
+}
+
+static int sync_fails(void) {
+  if (wrong && wrong[2]) usleep(wrong[2] * 1000);
+  return disk_fails();
 }
 
 #define THEIRS(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
@@ -34,9 +39,9 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
   return failed;
 }
 
-int fsync(int file) { return disk_fails() ? -1 : THEIRS(fsync)(file); }
+int fsync(int file) { return sync_fails() ? -1 : THEIRS(fsync)(file); }
 
-int fdatasync(int file) { return disk_fails() ? -1 : THEIRS(fdatasync)(file); }
+int fdatasync(int file) { return sync_fails() ? -1 : THEIRS(fdatasync)(file); }
 
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t at) {
   return disk_fails() ? -1 : THEIRS(pwrite64)(file, bytes, count, at);

@@ -1,0 +1,199 @@
+"""Starts masters behind relays, with a preloaded library that delays fsync and, optionally, a small tmpfs each."""
+
+import ctypes
+import http.client
+import json
+import os
+import random
+import shutil
+import socket
+import struct
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from unittest import SkipTest
+
+from cluster import PR_SET_CHILD_SUBREAPER, Cluster
+from faults.cluster import WRONG, common_index, wait
+from faults.kinds import empty, fill
+
+from .relay import Relay
+
+
+class ConditionedCluster(Cluster):
+    """Members are named master-1, agent-1 and so on. `disk_bytes` enables `fill_disk` and requires root."""
+
+    def __init__(
+        self,
+        mesolith: str,
+        masters: int,
+        agents: int,
+        master_flags: Sequence[str] = (),
+        agent_flags: Sequence[str] = (),
+        disk_bytes: int | None = None,
+    ) -> None:
+        if not shutil.which("cc") or (disk_bytes and os.geteuid() != 0):
+            raise SkipTest("needs cc (Debian: gcc), and root to mount a tmpfs")
+        super().__init__(mesolith, masters, agents)
+        self.master_flags, self.agent_flags, self.disk_bytes = master_flags, agent_flags, disk_bytes
+        self.masters, self.agents, self.relays, self.ports = {}, {}, [], set()
+        self.cleanup = ExitStack()
+
+    def __enter__(self) -> "ConditionedCluster":
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        try:
+            self._create_members()
+            for name in self.masters | self.agents:
+                self.start(name)
+            self.wait_ready()
+        except BaseException as error:
+            self.__exit__(type(error))
+            raise
+        return self
+
+    def __exit__(self, error: type | None = None, *rest: object) -> None:
+        self.stop()
+        self.cleanup.close()
+        super().__exit__(error, *rest)
+
+    def _create_members(self) -> None:
+        subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", self.path("wrong.so"), WRONG, "-ldl"], check=True)
+        self.set_fsync_delay(0)
+        relay_ports = sorted(self.free_port() for _ in range(self.shape[0]))
+        quorum = ",".join(f"127.0.0.1:{port}" for port in relay_ports)
+        for number, port in enumerate(relay_ports, 1):
+            name = f"master-{number}"
+            member = self._member(name, "master", "--masters", quorum, "--advertise-port", str(port), *self.master_flags)
+            member["command"][:0] = ["env", f"LD_PRELOAD={self.path('wrong.so')}", f"WRONG={self.path('wrong')}"]
+            self.masters[name] = member | {"address": f"127.0.0.1:{port}"}
+            self.relays.append(self.cleanup.enter_context(closing(Relay(port, member["port"]))))
+            if self.disk_bytes:
+                os.mkdir(self.path(name))
+                subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self.disk_bytes}", "tmpfs", self.path(name)], check=True)
+                self.cleanup.callback(subprocess.run, ["umount", self.path(name)], check=True)
+        for number in range(1, self.shape[1] + 1):
+            self.agents[f"agent-{number}"] = self._member(f"agent-{number}", "agent", "--master", quorum, *self.agent_flags)
+
+    def _member(self, name: str, verb: str, *flags: str) -> dict:
+        port, work_dir = self.free_port(), self.path(name)
+        command = [self.mesolith, verb, "--ip", "127.0.0.1", "--port", str(port), "--work-dir", work_dir, *flags]
+        return {"command": command, "port": port, "address": f"127.0.0.1:{port}", "work_dir": work_dir, "log": f"{work_dir}.log"}
+
+    def free_port(self) -> int:
+        """Returns a port below the ephemeral range, so that it stays free while its member is down."""
+        while True:
+            port = random.randrange(12000, 20000)
+            with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+                if port not in self.ports:
+                    self.ports.add(port)
+                    return port
+
+    def path(self, name: str) -> str:
+        return os.path.join(self.directory, name)
+
+    def log(self, name: str) -> str:
+        return Path(self.member(name)["log"]).read_text(errors="replace")
+
+    def start(self, name: str) -> subprocess.Popen:
+        self.member(name)["process"] = super().start(name)
+        return self.member(name)["process"]
+
+    def kill(self, name: str) -> None:
+        self.member(name)["process"].kill()
+        self.member(name)["process"].wait()
+        self.member(name)["pid"] = None
+
+    def running_masters(self) -> list[str]:
+        return [name for name, member in self.masters.items() if member["pid"]]
+
+    def request(self, name: str, path: str, method: str = "GET", body: object = None) -> tuple[int, str]:
+        """Sends a request directly to one member. Returns the status (0 without a response) and the body."""
+        try:
+            with closing(http.client.HTTPConnection("127.0.0.1", self.member(name)["port"], timeout=20)) as connection:
+                connection.request(method, path, body and json.dumps(body), {"Content-Type": "application/json"})
+                response = connection.getresponse()
+                return response.status, response.read().decode(errors="replace")
+        except (OSError, http.client.HTTPException) as error:
+            return 0, str(error)
+
+    def cli(self, *arguments: str, check: bool = True) -> subprocess.CompletedProcess:
+        environment = os.environ | {"MESOLITH_MASTER": ",".join(self.masters[name]["address"] for name in self.masters)}
+        result = subprocess.run([self.mesolith, *arguments], capture_output=True, text=True, env=environment, check=False)
+        assert result.returncode == 0 or not check, f"{arguments}: {result.stderr}"
+        return result
+
+    def quorum(self, *arguments: str) -> dict:
+        """Retries `mesolith quorum` until it succeeds, and returns its output."""
+
+        def attempt() -> dict | None:
+            result = self.cli("quorum", "--json", *arguments, check=False)
+            return json.loads(result.stdout) if result.returncode == 0 else None
+
+        return wait(f"quorum {arguments}", attempt)
+
+    def leader(self) -> str | None:
+        return next((name for name in self.running_masters() if self.request(name, "/state-summary")[0] == 200), None)
+
+    def wait_leader(self) -> str:
+        return wait("a leader", self.leader)
+
+    def wait_ready(self) -> None:
+        wait("all masters to be ready", lambda: all(self.request(name, "/ready")[0] == 200 for name in self.running_masters()))
+
+    def wait_equal(self) -> int:
+        return wait("all masters to have the whole journal", lambda: common_index(self.quorum("show")))
+
+    def set_round_trip(self, milliseconds: float) -> None:
+        """Delays all traffic to the masters' advertised addresses: from peers, agents and clients."""
+        for relay in self.relays:
+            relay.round_trip_ms = milliseconds
+
+    def set_fsync_delay(self, milliseconds: int) -> None:
+        """Delays every fsync of every master."""
+        file = os.open(self.path("wrong"), os.O_CREAT | os.O_WRONLY)
+        os.write(file, struct.pack("qqq", 0, 0, milliseconds))
+        os.close(file)
+
+    def fill_disk(self, name: str) -> None:
+        assert os.path.ismount(self.path(name)), "fill_disk requires disk_bytes"
+        fill(self, name)
+
+    def free_disk(self, name: str) -> None:
+        empty(self, name)
+
+    def backup(self, *flags: str) -> str:
+        """Takes a backup from the leader and returns its directory."""
+        directory = tempfile.mkdtemp(prefix="backup-", dir=self.directory)
+        self.cli("backup", "create", directory, *flags)
+        return directory
+
+    def restore(self, backup: str, first: str = "master-1") -> None:
+        """Destroys all masters and rebuilds the quorum from a backup."""
+        self._destroy_masters(keep=None)
+        self.cli("backup", "restore", backup, "--work-dir", self.path(first), "--address", self.masters[first]["address"])
+        self._grow_from(first)
+
+    def recover(self, survivor: str) -> None:
+        """Destroys all other masters and rebuilds the quorum from the survivor."""
+        self._destroy_masters(keep=survivor)
+        self.cli("quorum", "recover", "--work-dir", self.path(survivor), "--address", self.masters[survivor]["address"])
+        self._grow_from(survivor)
+
+    def _destroy_masters(self, keep: str | None) -> None:
+        for name in self.masters:
+            self.kill(name)
+        for name in self.masters.keys() - {keep}:
+            for file in Path(self.path(name)).iterdir():
+                file.unlink()
+
+    def _grow_from(self, first: str) -> None:
+        self.start(first)
+        for name in sorted(self.masters.keys() - {first}):
+            member = self.masters[name]
+            if "--join" not in member["command"]:
+                member["command"].append("--join")
+            self.start(name)
+            self.quorum("add", member["address"])
+        self.wait_ready()
