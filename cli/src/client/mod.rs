@@ -1,6 +1,7 @@
 //! A small v1 client: what the verbs need of a cluster, over HTTP as any other client would.
 
 mod address;
+mod backup;
 mod containers;
 mod decisions;
 mod events;

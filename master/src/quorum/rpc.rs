@@ -220,6 +220,12 @@ async fn newcomer(
     let members = journal.status().members;
     // a master that was added halfway keeps the number it was given
     let known = members.iter().find(|member| member.incarnation == identity.incarnation);
+    if known.is_none() && identity.node_id != 0 {
+        let what = format!(
+            "the master at {address} has the journal of a former member; restart it with --join and an empty --work-dir"
+        );
+        return Err(Status::failed_precondition(what));
+    }
     let highest = members.iter().map(|member| member.node).max().unwrap_or(0);
     let next = known.map_or(highest + 1, |known| known.node);
     Ok((next, Member { address: address.to_owned(), incarnation: identity.incarnation }))
@@ -253,6 +259,11 @@ fn show(journal: &Journal) -> QuorumStatus {
                 voter: member.voter,
                 matched_index: member.matched.unwrap_or(0),
                 incarnation: member.incarnation,
+                unreachable_ms: member.matched.map(|_| {
+                    journal
+                        .unreachable_for(member.node)
+                        .map_or(0, |it| (it.as_millis() as u64).max(1))
+                }),
             })
             .collect(),
         node_id: status.node,

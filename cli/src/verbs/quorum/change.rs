@@ -1,4 +1,4 @@
-//! Changes of membership, and handing over leadership: asked of the leader.
+//! Sends membership changes and leadership transfers to the leader.
 
 use anyhow::Context;
 use protocol::quorum::ChangeRequest;
@@ -31,9 +31,9 @@ pub(super) async fn request(
     json: bool,
 ) -> anyhow::Result<()> {
     let status = show::best(masters).await?;
-    let leader = show::leader(&status).context("the quorum has no leader now")?;
+    let leader = show::leader(&status).context("the quorum has no leader")?;
     if change.kind() == Kind::Transfer && change.node_id == status.leader {
-        say(&format!("node {} leads already", change.node_id));
+        say(&format!("node {} is already the leader", change.node_id));
         return show::print(&status, json);
     }
     let reply = connect(&leader)
@@ -42,6 +42,6 @@ pub(super) async fn request(
         .await
         .map_err(|status| super::refusal(&status))?
         .into_inner();
-    let status = reply.status.context("the leader answers without a status")?;
+    let status = reply.status.context("the leader's response has no status")?;
     show::print(&show::led(status).await?, json)
 }

@@ -1,5 +1,6 @@
-//! `mesolith quorum`: who the masters are, and changes of that.
+//! `mesolith quorum`: shows and changes the membership of the Raft quorum.
 
+mod backup;
 mod change;
 mod show;
 
@@ -12,6 +13,8 @@ use protocol::quorum::quorum_client::QuorumClient;
 use protocol::rpc::{self, AuthInterceptor, Channel};
 use tonic::Code;
 use tonic::service::interceptor::InterceptedService;
+
+pub(super) use backup::Backup;
 
 use super::{Masters, block_on};
 use crate::client::{self, Address, Undecided};
@@ -26,10 +29,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 const EXAMPLES: &str = "\
 Examples:
   mesolith quorum show
-  mesolith quorum replace 2 10.0.0.9:5050   node 2 is lost; a master started with --join takes its place
-  mesolith quorum transfer 3                let node 3 lead, before work on the present leader";
+  mesolith quorum replace 2 10.0.0.9:5050   replace lost node 2 with a master started with --join
+  mesolith quorum transfer 3                make node 3 the leader, for example before maintenance";
 
-/// Look at the masters' quorum, or change it while it serves
+/// Show or change the masters' Raft quorum
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Quorum {
@@ -46,28 +49,32 @@ pub(crate) struct Quorum {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Show the members and how far each of them is; exits with 1 while there is no leader
+    /// Show the members, their reachability and replication progress; exit with 1 if there is no leader
     Show,
     /// Add a master that was started with --join
     Add {
-        /// Where it listens
+        /// Address of the new master, as host:port
         address: Address,
     },
     /// Remove a member
     Remove {
-        /// The member's number, as `show` prints it
+        /// Node ID, as printed by `show`
         node: u64,
     },
-    /// Let a master that was started with --join take a member's place
+    /// Replace a member with a master that was started with --join
     Replace {
-        /// The leaving member's number, as `show` prints it
+        /// Node ID of the member to replace
         node: u64,
-        /// Where the new one listens
+        /// Address of the new master, as host:port
         address: Address,
     },
-    /// Hand leadership over to a member
+    /// Force a stopped master into a new one-master quorum, after a majority was lost permanently
+    ///
+    /// Works offline, on the work directory. All other old masters must stay stopped.
+    Recover(backup::FirstMaster),
+    /// Transfer leadership to a member
     Transfer {
-        /// The member's number, as `show` prints it
+        /// Node ID, as printed by `show`
         node: u64,
     },
 }
@@ -78,22 +85,24 @@ impl Quorum {
         let json = self.json;
         let (doing, change) = match self.verb {
             Verb::Show => {
-                let led = block_on(show::show(masters, json)).context("showing the quorum")?;
+                let led = block_on(show::show(masters, json)).context("cannot show the quorum")?;
                 if led {
                     return Ok(ExitCode::SUCCESS);
                 }
                 say(
-                    "the quorum has no leader now: no majority of its members is there, or it elects",
+                    "the quorum has no leader: a majority is unreachable, or an election is in progress",
                 );
                 return Ok(exit::FAILED.into());
             }
-            Verb::Add { address } => (format!("adding {address}"), change::add(&address)),
-            Verb::Remove { node } => (format!("removing node {node}"), change::remove(node)),
-            Verb::Replace { node, address } => {
-                (format!("replacing node {node} by {address}"), change::replace(node, &address))
-            }
+            Verb::Recover(survivor) => return survivor.recover(json),
+            Verb::Add { address } => (format!("cannot add {address}"), change::add(&address)),
+            Verb::Remove { node } => (format!("cannot remove node {node}"), change::remove(node)),
+            Verb::Replace { node, address } => (
+                format!("cannot replace node {node} with {address}"),
+                change::replace(node, &address),
+            ),
             Verb::Transfer { node } => {
-                (format!("handing leadership to node {node}"), change::transfer(node))
+                (format!("cannot transfer leadership to node {node}"), change::transfer(node))
             }
         };
         block_on(change::request(masters, change, json)).context(doing)?;
@@ -105,16 +114,17 @@ async fn connect(address: &Address) -> anyhow::Result<QuorumClient<Channel>> {
     let endpoint = rpc::endpoint(address.as_str(), client::trust())?
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(ANSWER_TIMEOUT);
-    let channel = endpoint.connect().await.with_context(|| format!("connecting to {address}"))?;
+    let channel =
+        endpoint.connect().await.with_context(|| format!("cannot connect to {address}"))?;
     let signature = AuthInterceptor::of(client::credential());
     Ok(QuorumClient::new(InterceptedService::new(channel, signature)))
 }
 
-/// What a master says no with; its numbers mean nothing to people. What the connection breaks with is
-/// said by libraries, in words of theirs.
+/// Converts a gRPC status into an error, and marks those after which the outcome is unknown.
 fn refusal(status: &tonic::Status) -> anyhow::Error {
     if std::error::Error::source(status).is_some() {
-        let why = "the master was lost before it answered: it may be done, or not";
+        let why =
+            "the connection to the master was lost; the change may or may not have been committed";
         return Undecided(why.into()).into();
     }
     match status.code() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::quorum::{Member, QuorumStatus, ShowRequest};
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::connect;
 use crate::client::Address;
@@ -12,7 +12,9 @@ use crate::table::{self, Row};
 
 /// How long members may take to elect a leader after the one before was removed.
 const ELECTION_PATIENCE: Duration = Duration::from_secs(15);
-/// Pause between two looks.
+/// A master that hangs is skipped after this long.
+const SHOW_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between polls.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Serialize)]
@@ -23,6 +25,9 @@ struct MemberRow {
     leader: bool,
     /// How far the leader knows it to have the journal; unknown while there is no leader.
     matched_index: Option<u64>,
+    /// Whether it responds to the leader; unknown while there is no leader.
+    reachable: Option<bool>,
+    unreachable_seconds: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -38,7 +43,8 @@ struct StatusRow {
 }
 
 impl Row for MemberRow {
-    const HEADINGS: &'static [&'static str] = &["NODE", "ADDRESS", "VOTES", "LEADS", "INDEX"];
+    const HEADINGS: &'static [&'static str] =
+        &["NODE", "ADDRESS", "VOTES", "LEADS", "INDEX", "STATUS"];
 
     fn cells(&self) -> Vec<String> {
         let yes = |is: bool| if is { "yes" } else { "no" }.to_owned();
@@ -48,6 +54,11 @@ impl Row for MemberRow {
             yes(self.voter),
             yes(self.leader),
             self.matched_index.map_or_else(|| "-".into(), |index| index.to_string()),
+            match (self.reachable, self.unreachable_seconds) {
+                (_, Some(seconds)) => format!("unreachable for {seconds}s"),
+                (Some(_), None) => "reachable".into(),
+                (None, None) => "-".into(),
+            },
         ]
     }
 }
@@ -75,7 +86,7 @@ pub(super) async fn led(mut status: QuorumStatus) -> anyhow::Result<QuorumStatus
 /// The leader's view, if one of the masters leads to it, else the first that was given.
 pub(super) async fn best(masters: &[Address]) -> anyhow::Result<QuorumStatus> {
     let mut second_best = None;
-    let mut error = anyhow::anyhow!("no master is named");
+    let mut error = anyhow::anyhow!("no master address was given");
     for master in masters {
         match ask(master).await {
             Ok(status) if status.leader > 0 && status.leader == status.node_id => {
@@ -102,12 +113,11 @@ pub(super) fn leader(status: &QuorumStatus) -> Option<Address> {
 }
 
 async fn ask(master: &Address) -> anyhow::Result<QuorumStatus> {
-    Ok(connect(master)
-        .await?
-        .show(ShowRequest {})
-        .await
-        .map_err(|status| super::refusal(&status))?
-        .into_inner())
+    let mut client = connect(master).await?;
+    let response = timeout(SHOW_TIMEOUT, client.show(ShowRequest {})).await;
+    let response = response
+        .map_err(|_| anyhow::anyhow!("{master} did not respond within {SHOW_TIMEOUT:?}"))?;
+    Ok(response.map_err(|status| super::refusal(&status))?.into_inner())
 }
 
 pub(super) fn print(status: &QuorumStatus, json: bool) -> anyhow::Result<()> {
@@ -136,6 +146,8 @@ fn row(status: &QuorumStatus) -> StatusRow {
         voter: member.voter,
         leader: member.node_id == status.leader,
         matched_index: some(member.matched_index),
+        reachable: member.unreachable_ms.map(|ms| ms == 0),
+        unreachable_seconds: member.unreachable_ms.and_then(some).map(|ms| ms / 1000),
     };
     StatusRow {
         cluster_id: status.cluster_id.clone(),

@@ -1,6 +1,8 @@
 //! Endpoints that Mesos does not have.
 
+pub(crate) mod backup;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod held;
 pub(crate) mod prometheus;
+pub(crate) mod ready;

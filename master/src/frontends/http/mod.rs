@@ -29,6 +29,7 @@ use crate::frontends::extensions::events;
 use crate::frontends::extensions::explain;
 use crate::frontends::extensions::held;
 use crate::frontends::extensions::prometheus;
+use crate::frontends::extensions::{backup, ready};
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
 use crate::service::master::Master;
@@ -82,6 +83,8 @@ async fn dispatch(
         Route::Held => Box::pin(held::answer(master, parts, &body)).await,
         Route::Explain => explain::answer(master, parts).await,
         Route::Prometheus => prometheus::answer(master, parts).await,
+        Route::Ready => Box::pin(ready::answer(master)).await,
+        Route::Backup => Box::pin(backup::answer(master, parts)).await,
         Route::Events => events::answer(master, parts).await,
         Route::Files(endpoint) => files::answer(master, endpoint, parts).await,
         Route::Classic(endpoint) => Box::pin(classic::answer(master, endpoint, parts, &body)).await,

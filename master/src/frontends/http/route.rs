@@ -13,6 +13,8 @@ pub(crate) enum Route {
     Explain,
     Held,
     Events,
+    Ready,
+    Backup,
     Files(Files),
     Classic(Endpoint),
 }
@@ -55,7 +57,7 @@ pub(crate) enum Endpoint {
 }
 
 /// Known paths, without the `/master` that may stand before each.
-const ROUTES: [(&str, Route); 33] = [
+const ROUTES: [(&str, Route); 35] = [
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
@@ -63,6 +65,8 @@ const ROUTES: [(&str, Route); 33] = [
     ("explain", Route::Explain),
     ("held-agents", Route::Held),
     ("events", Route::Events),
+    ("ready", Route::Ready),
+    ("backup", Route::Backup),
     ("files/browse", Route::Files(Files::Browse)),
     ("files/read", Route::Files(Files::Read)),
     ("files/download", Route::Files(Files::Download)),
@@ -114,6 +118,8 @@ impl Route {
     pub(crate) fn realm(self, method: &Method) -> Option<Realm> {
         Some(match self {
             Self::Scheduler => Realm::Scheduler,
+            // The backup handler has stricter rules of its own.
+            Self::Ready | Self::Backup => return None,
             Self::Prometheus | Self::Explain | Self::Events | Self::Files(_) => Realm::ReadOnly,
             Self::Held if method == Method::GET => Realm::ReadOnly,
             Self::Operator | Self::Held => Realm::ReadWrite,

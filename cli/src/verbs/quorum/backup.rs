@@ -1,0 +1,135 @@
+//! `mesolith backup` and `mesolith quorum recover`: backups and disaster recovery.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use journal::{BackupScope, Recovery};
+use serde_json::json;
+
+use crate::client::{Address, Leader};
+use crate::plain::plain;
+use crate::say::say;
+use crate::table;
+use crate::verbs::{Masters, block_on};
+
+const EXAMPLES: &str = "\
+A backup contains secrets in plaintext. Every `mesolith replay` command can read it.
+
+Examples:
+  mesolith backup create /backups/monday
+  mesolith backup restore /backups/monday --work-dir /var/lib/mesolith --address 10.0.0.1:5050";
+
+/// Back up the masters' journal, or restore it
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Backup {
+    /// Copy only the current state: the newest snapshot and the entries after it
+    #[arg(long, global = true)]
+    without_history: bool,
+
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    json: bool,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Download a consistent backup from a running master and verify it
+    Create {
+        /// New or empty directory for the backup
+        dir: PathBuf,
+        /// Use the first reachable master, even without a leader; it may lack recent entries
+        #[arg(long)]
+        any_master: bool,
+        #[command(flatten)]
+        masters: Masters,
+    },
+    /// Create the work directory of a new one-master quorum from a backup; stop all old masters first
+    Restore {
+        /// A backup, or a copy of a master's work directory; it is not modified
+        backup: PathBuf,
+        #[command(flatten)]
+        target: FirstMaster,
+    },
+}
+
+/// The first master of a recovered quorum.
+#[derive(Debug, Args)]
+pub(super) struct FirstMaster {
+    /// Work directory of the new quorum's first master
+    #[arg(long, value_name = "DIR")]
+    work_dir: PathBuf,
+    /// Address at which the other masters will reach that master
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Address,
+}
+
+impl Backup {
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let scope =
+            if self.without_history { BackupScope::WithoutHistory } else { BackupScope::Full };
+        match self.verb {
+            Verb::Create { dir, any_master, masters } => {
+                let source =
+                    if any_master { Leader::any_of(masters.addresses()) } else { masters.leader() };
+                let bounds = block_on(source.backup(dir.clone(), scope))
+                    .context("cannot create the backup")?;
+                let committed = bounds.committed.unwrap_or(0);
+                let text = format!(
+                    "saved and verified the journal up to index {committed} in {}",
+                    dir.display()
+                );
+                print(
+                    self.json,
+                    &json!({"first_index": bounds.first, "committed_index": committed}),
+                    &text,
+                )
+            }
+            Verb::Restore { backup, target } => {
+                let recovery =
+                    journal::restore(&backup, &target.work_dir, target.address.as_str(), scope);
+                let recovery =
+                    recovery.with_context(|| format!("cannot restore {}", backup.display()))?;
+                target.report(&recovery, self.json)
+            }
+        }
+    }
+}
+
+impl FirstMaster {
+    pub(super) fn recover(&self, json: bool) -> anyhow::Result<ExitCode> {
+        let recovery = journal::recover(&self.work_dir, self.address.as_str());
+        self.report(&recovery.context("cannot recover the quorum")?, json)
+    }
+
+    fn report(&self, recovery: &Recovery, json: bool) -> anyhow::Result<ExitCode> {
+        let Recovery { identity, last_index, term } = recovery;
+        let (cluster, node, address) = (&identity.cluster_id, identity.node, &self.address);
+        let text = format!(
+            "node {node} at {address} is the only member of cluster {cluster}, with the journal up to index {last_index}"
+        );
+        let value =
+            json!({"cluster_id": cluster, "node": node, "last_index": last_index, "term": term});
+        let code = print(json, &value, &text)?;
+        say(&format!("next, start a master with --work-dir {}", self.work_dir.display()));
+        say(
+            "then start the others with --join and empty directories, and run `mesolith quorum add`",
+        );
+        Ok(code)
+    }
+}
+
+fn print(json: bool, value: &serde_json::Value, text: &str) -> anyhow::Result<ExitCode> {
+    if json {
+        table::print_object(value)?;
+    } else {
+        writeln!(std::io::stdout(), "{}", plain(text))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
