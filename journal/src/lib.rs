@@ -1,25 +1,26 @@
-//! A replicated, durable, hash-chained, ordered list of byte batches with snapshots, on openraft and
-//! redb. It knows nothing of what the bytes mean.
+//! A replicated, durable, hash-chained log of opaque byte batches with snapshots, built on openraft and redb.
 //!
-//! A [`Journal`] takes proposals from the leader, replicates them to the other members through a
-//! [`Transport`], and hands them, once committed, to the [`Machine`] on every member, in the same
-//! order. What is committed stays readable until the [`Retention`] policy lets it go. How it lies on
-//! disk is in `docs/JOURNAL_FORMAT.md`.
+//! A [`Journal`] replicates the leader's proposals through a [`Transport`] and applies them, once committed, to the
+//! [`Machine`] of every member in the same order. Entries stay readable until they are pruned.
+//!
+//! The layers, lowest first, are `types`, `storage`, `reader`, `raft` and `service`. The files are described in
+//! `docs/JOURNAL_FORMAT.md`.
 
+mod compat;
 mod raft;
+mod reader;
 mod service;
 mod storage;
 mod types;
-
-mod reader;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use raft::closed_entries::lend;
-pub use raft::leader_contact::Heard;
+pub use compat::*;
+pub use raft::closed_entries::serve_closed_entries;
+pub use raft::leader_contact::LeaderContact;
 pub use raft::leadership::Leadership;
 pub use raft::membership::ChangeError;
 pub use raft::network::{Invitation, MAX_FRAME_BYTES, invitation};

@@ -287,7 +287,7 @@ mod tests {
         name_cluster(&mut batches, "other");
         let (dir, archive) = lacking(&batches, 20..22);
         let error = Journal::open_with(dir.path(), &[archive]).expect_err("another's").to_string();
-        assert!(error.ends_with("are not of the same history"), "{error}");
+        assert!(error.ends_with("belong to different histories"), "{error}");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

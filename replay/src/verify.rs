@@ -251,7 +251,7 @@ mod tests {
         let path = dir.path().join(old.file_name());
         std::fs::copy(old.path(), &path).expect("copied");
         let journal = Journal::open(dir.path()).expect("a journal");
-        let expected = format!("{} is damaged: it is of cluster other", path.display());
+        let expected = format!("{} is corrupt: it is of cluster other", path.display());
         assert_eq!(verify(&journal).expect_err("another's").to_string(), expected);
         let index = journal.reader.snapshot_indexes().expect("readable")[0];
         assert_eq!(journal.base(index).expect_err("another's").to_string(), expected);
@@ -271,10 +271,13 @@ mod tests {
         std::fs::copy(&newer, &path).expect("copied");
         let error = |dir| verify(&Journal::open(dir).expect("a journal")).expect_err("another's");
         let alone = error(dir.path()).to_string();
-        assert!(alone.contains(&format!("no peer has sent {}", path.display())), "{alone}");
+        assert!(
+            alone.contains(&format!("the index of the local snapshot {}", path.display())),
+            "{alone}"
+        );
         // so that nobody knows whether it had peers
         std::fs::remove_file(dir.path().join(MARK)).expect("removed");
-        let expected = format!("{} is damaged: it is of cluster other", path.display());
+        let expected = format!("{} is corrupt: it is of cluster other", path.display());
         assert_eq!(error(dir.path()).to_string(), expected);
     }
 

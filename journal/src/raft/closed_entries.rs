@@ -1,12 +1,12 @@
-//! Entries for peers from closed files alone. Several members may each lack what another has: if nobody gave out
-//! anything before its own journal is open, none of them could open it.
+//! Serves entries from segments before the journal is open, so that members that each lack a segment can repair one
+//! another at startup.
 
 use std::path::Path;
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use crate::raft::network::{Answer, Ask, MAX_FRAME_BYTES, opened, to_bytes};
+use crate::raft::network::{MAX_FRAME_BYTES, PeerRequest, PeerResponse, opened, to_bytes};
 use crate::storage::history;
 use crate::storage::identity::Identity;
 use crate::types::entry::Entry;
@@ -17,21 +17,21 @@ const BYTES_MAX: usize = MAX_FRAME_BYTES / 2;
 
 /// Answers one request of a peer's [`Peer::ask`](crate::Peer::ask) while the journal in `dir` is not open: it may ask for
 /// entries that are committed, and have those of the closed files. None if it asks for anything else. Reads files.
-pub fn lend(dir: &Path, identity: &Identity, request: &[u8]) -> Option<Bytes> {
-    let Ok(Ask::Entries { start, end }) = opened(identity, request) else { return None };
+pub fn serve_closed_entries(dir: &Path, identity: &Identity, request: &[u8]) -> Option<Bytes> {
+    let Ok(PeerRequest::Entries { start, end }) = opened(identity, request) else { return None };
     Some(to_bytes(&match history::read_batch(dir, start..end) {
         Ok(entries) => answer(entries),
-        Err(error) => Answer::Refused(Report(&error).to_string()),
+        Err(error) => PeerResponse::Refused(Report(&error).to_string()),
     }))
 }
 
 /// As many entries as fit into a frame, and at least one.
-pub(crate) fn answer(entries: Vec<Entry>) -> Answer {
+pub(crate) fn answer(entries: Vec<Entry>) -> PeerResponse {
     let mut bytes = 0;
     let fit = entries.into_iter().take_while(|entry| {
         let first = bytes == 0;
         bytes += entry.payload.len();
         first || bytes <= BYTES_MAX
     });
-    Answer::Entries(fit.map(|entry| (entry.index, ByteBuf::from(entry.encode()))).collect())
+    PeerResponse::Entries(fit.map(|entry| (entry.index, ByteBuf::from(entry.encode()))).collect())
 }

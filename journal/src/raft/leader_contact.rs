@@ -1,12 +1,11 @@
-//! When a leader was last heard, and who it was: for a follower that would go on to believe in one that
-//! is gone, and for a journal that does not run and hears only from those who still talk to it.
+//! Tracks the last message from a leader, also while the journal is stopped, so that clients can be redirected.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use openraft::raft::AppendEntriesRequest;
 
-use crate::raft::network::{Ask, opened};
+use crate::raft::network::{PeerRequest, opened};
 use crate::raft::status::MemberStatus;
 use crate::storage::identity::Identity;
 use crate::types::raft::{TypeConfig, Vote};
@@ -17,16 +16,16 @@ const COUNTS_FOR: Duration = Duration::from_secs(2);
 /// The leader's last word. A member whose disk is full takes part in nothing, and the leader talks to it
 /// all the same; one that hears nobody follows nobody. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Heard(Arc<Mutex<Known>>);
+pub struct LeaderContact(Arc<Mutex<ContactState>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct ContactState {
     members: Vec<MemberStatus>,
     /// Term and number of the leader, and when it was heard.
     leader: Option<(u64, u64, Instant)>,
 }
 
-impl Heard {
+impl LeaderContact {
     /// Number and address of the leader, if one was heard lately.
     pub fn leader(&self) -> Option<(u64, String)> {
         let known = self.lock();
@@ -53,7 +52,7 @@ impl Heard {
 
     /// Takes note of a question that cannot be answered.
     pub(crate) fn ask(&self, identity: &Identity, request: &[u8]) {
-        if let Ok(Ask::Append(append)) = opened(identity, request) {
+        if let Ok(PeerRequest::Append(append)) = opened(identity, request) {
             self.note(&append.vote);
         }
     }
@@ -75,7 +74,7 @@ impl Heard {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, ContactState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -86,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_leader_of_the_newest_term_counts_once_it_is_elected() {
-        let heard = Heard::default();
+        let heard = LeaderContact::default();
         let member = |node: u64| MemberStatus {
             node,
             address: format!("m:{node}"),

@@ -1,4 +1,4 @@
-//! Who leads, as this node knows it, told only when it can be acted upon.
+//! Derives the current leader and this node's leases from openraft's metrics, and logs every change.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -9,8 +9,8 @@ use openraft::{Instant as _, ReadPolicy, ServerState};
 use tokio::sync::watch;
 
 use crate::raft::Raft;
-use crate::raft::role::Part;
-use crate::raft::run::{Core, Run};
+use crate::raft::role::MemberRole;
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::types::error::Report;
 
 use crate::types::lease::{Lease, READ_LEASE};
@@ -37,38 +37,43 @@ pub enum Leadership {
 }
 
 /// Why a run is over.
-pub(crate) enum Ended {
+pub(crate) enum ExitReason {
     /// openraft stopped; the text says why.
     Failed(String),
     /// It led in a term that takes no more proposals.
     TermOver,
 }
 
-/// Publishes leadership changes until the Raft instance ends. `part` is the role that was logged last.
-pub(crate) async fn watch(core: &Core, run: &Run, told: &Told, part: &mut Part) -> Ended {
+/// Publishes leadership changes until the Raft instance ends. `role` is the role that was logged last.
+pub(crate) async fn watch(
+    core: &JournalContext,
+    run: &RaftInstance,
+    publisher: &LeadershipPublisher,
+    role: &mut MemberRole,
+) -> ExitReason {
     let (mut metrics, mut closed) = (run.raft.metrics(), core.gate.watch());
     loop {
         let now = metrics.borrow_watched().clone();
         if let Err(reason) = &now.running_state {
-            return Ended::Failed(Report(reason).to_string());
+            return ExitReason::Failed(Report(reason).to_string());
         }
         if now.state == ServerState::Leader && core.gate.is_closed(now.current_term) {
-            return Ended::TermOver;
+            return ExitReason::TermOver;
         }
-        let part_now = part.next(now.id, &now.membership_config);
-        if part_now != *part {
-            *part = part_now;
-            part.tell(now.id);
+        let current_role = role.next(now.id, &now.membership_config);
+        if current_role != *role {
+            *role = current_role;
+            role.log(now.id);
         }
         let observed = async {
             if now.state == ServerState::Leader {
-                as_leader(core, run, &now, told).await
+                as_leader(core, run, &now, publisher).await
             } else {
                 as_follower(core, run, &now).await
             }
         };
         tokio::select! {
-            (leadership, reason) = observed => told.publish(leadership, reason),
+            (leadership, reason) = observed => publisher.publish(leadership, reason),
             _ = closed.changed() => continue,
         }
         // Silence does not change the metrics, so it has to be polled for.
@@ -76,19 +81,19 @@ pub(crate) async fn watch(core: &Core, run: &Run, told: &Told, part: &mut Part) 
             () = tokio::time::sleep(Duration::from_millis(core.config.heartbeat_ms)) => {}
             _ = closed.changed() => {}
             changed = metrics.changed() => if changed.is_err() {
-                return Ended::Failed("openraft terminated".into());
+                return ExitReason::Failed("openraft terminated".into());
             }
         }
     }
 }
 
 /// Publishes the current leader and this node's lease.
-pub(crate) struct Told {
+pub(crate) struct LeadershipPublisher {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) lease: Lease,
 }
 
-impl Told {
+impl LeadershipPublisher {
     /// Publishes `leadership`, and logs `reason` if it changed.
     pub(crate) fn publish(&self, leadership: Leadership, reason: &str) {
         if !matches!(leadership, Leadership::Leader { .. }) {
@@ -101,7 +106,7 @@ impl Told {
             (_, Leadership::Leader { term }) => tracing::info!(term, reason, "gained leadership"),
             (Leadership::Leader { term }, _) => tracing::info!(term, reason, "lost leadership"),
             (_, Leadership::Follower { leader: (node, address) }) => {
-                tracing::info!(node, address, "following the leader")
+                tracing::info!(node, address, "following the leader");
             }
             _ => tracing::info!(reason, "no leader is known"),
         }
@@ -109,17 +114,17 @@ impl Told {
 }
 
 async fn as_leader(
-    core: &Core,
-    run: &Run,
+    core: &JournalContext,
+    run: &RaftInstance,
     now: &RaftMetrics<TypeConfig>,
-    told: &Told,
+    publisher: &LeadershipPublisher,
 ) -> (Leadership, &'static str) {
     let membership = &now.membership_config;
     if !membership.voter_ids().any(|id| id == now.id) && *membership.log_id() <= now.last_applied {
         return (Leadership::Electing, "this member was removed from the quorum");
     }
     let leader = Leadership::Leader { term: now.current_term };
-    let is_published = *told.leadership.borrow() == leader;
+    let is_published = *publisher.leadership.borrow() == leader;
     let is_alone = membership.voter_ids().all(|id| id == now.id);
     let limit = core.config.quorum_timeout() + 6 * run.replica.store.commit_latency();
     let checked = Instant::now();
@@ -131,13 +136,13 @@ async fn as_leader(
     let Some(at) = confirmed else {
         return (Leadership::Electing, "no majority acknowledged a heartbeat in time");
     };
-    told.lease.renew(at, if is_alone { Duration::MAX } else { limit });
+    publisher.lease.renew(at, if is_alone { Duration::MAX } else { limit });
     (leader, "confirmed by a majority")
 }
 
 async fn as_follower(
-    core: &Core,
-    run: &Run,
+    core: &JournalContext,
+    run: &RaftInstance,
     now: &RaftMetrics<TypeConfig>,
 ) -> (Leadership, &'static str) {
     let membership = now.membership_config.membership();
@@ -164,7 +169,7 @@ async fn confirm(raft: &Raft, limit: Duration) -> Option<Instant> {
 }
 
 /// Returns whether no other member can have been elected leader yet.
-pub(crate) fn holds_read_lease(core: &Core, raft: &Raft) -> bool {
+pub(crate) fn holds_read_lease(core: &JournalContext, raft: &Raft) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     let voters = || now.membership_config.voter_ids();

@@ -1,5 +1,4 @@
-//! Who takes part: formed once, then changed by commands while the journal serves. openraft passes
-//! through joint consensus.
+//! Forms the quorum, changes its membership through joint consensus and transfers leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -12,7 +11,7 @@ use openraft::raft::ClientWriteResponse;
 use openraft::{ChangeMembers, Instant as _, ReadPolicy};
 
 use crate::raft::Raft;
-use crate::raft::run::Core;
+use crate::raft::run::JournalContext;
 use crate::raft::status::MemberStatus;
 use crate::types::member::Member;
 use crate::types::raft::{StoredMembership, TypeConfig};
@@ -21,10 +20,10 @@ use crate::types::raft::{StoredMembership, TypeConfig};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Only the leader changes the quorum.
-    #[error("this node does not lead; the leader is {}", name(.0.as_ref()))]
+    #[error("this node is not the leader; the leader is {}", name(.0.as_ref()))]
     NotLeader(Option<(u64, String)>),
     /// It led when it was asked, and no more when the change was made: the next leader may have it.
-    #[error("this node does not lead any more: it may be done, or not")]
+    #[error("this node lost leadership; the change may or may not have been committed")]
     Deposed,
     /// The request makes no sense for the quorum as it is.
     #[error("{0}")]
@@ -38,7 +37,7 @@ pub enum ChangeError {
 }
 
 fn name(leader: Option<&(u64, String)>) -> String {
-    leader.map_or("not known".into(), |(node, address)| format!("node {node} at {address}"))
+    leader.map_or("unknown".into(), |(node, address)| format!("node {node} at {address}"))
 }
 
 /// How long a change may wait for a new member to catch up, or for a majority.
@@ -69,7 +68,7 @@ pub(crate) async fn form(raft: &Raft, members: BTreeMap<u64, Member>) -> Change 
 pub(crate) async fn read_index(raft: &Raft) -> Result<u64, ChangeError> {
     let read = raft.ensure_linearizable(ReadPolicy::ReadIndex);
     let read = tokio::time::timeout(READ_TIMEOUT, read).await;
-    match read.map_err(|_| ChangeError::TooLate("no majority answered", READ_TIMEOUT))? {
+    match read.map_err(|_| ChangeError::TooLate("no majority responded", READ_TIMEOUT))? {
         Ok(read) => Ok(read.log_id().index),
         Err(RaftError::APIError(_)) => Err(not_leader(raft)),
         Err(RaftError::Fatal(error)) => Err(ChangeError::Stopped(error.to_string())),
@@ -116,7 +115,7 @@ pub(crate) async fn replace(raft: &Raft, old: u64, new: u64, member: Member) -> 
         return forget(raft, old).await;
     }
     if !is_in {
-        return Err(ChangeError::Invalid(format!("node {old} is no voter")));
+        return Err(ChangeError::Invalid(format!("node {old} is not a voter")));
     }
     learn(raft, new, member).await?;
     voters.insert(new);
@@ -134,19 +133,20 @@ async fn forget(raft: &Raft, node: u64) -> Change {
 }
 
 /// Hands leadership to `node`. To hand it to oneself would end the term for nothing.
-pub(crate) async fn transfer(core: &Core, raft: &Raft, node: u64) -> Change {
+pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> Change {
     let (voters, _) = members(raft);
     if !raft.is_leader() {
         return Err(not_leader(raft));
     }
     if !voters.contains(&node) {
-        return Err(ChangeError::Invalid(format!("node {node} is no voter")));
+        return Err(ChangeError::Invalid(format!("node {node} is not a voter")));
     }
     if raft.metrics().borrow_watched().id == node {
         return Ok(());
     }
     // openraft rejects writes from here on, so an unreachable target would cause an outage.
-    if !matches!(tokio::time::timeout(READ_TIMEOUT, hear(raft, node)).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(READ_TIMEOUT, await_heartbeat(raft, node)).await, Ok(Ok(())))
+    {
         return Err(ChangeError::Invalid(format!("node {node} is unreachable")));
     }
     let term = raft.metrics().borrow_watched().current_term;
@@ -159,7 +159,9 @@ pub(crate) async fn transfer(core: &Core, raft: &Raft, node: u64) -> Change {
     if moved.is_err() {
         core.gate.close(term);
     }
-    moved.map(drop).map_err(|_| ChangeError::TooLate("leadership did not move", TRANSFER_TIMEOUT))
+    moved
+        .map(drop)
+        .map_err(|_| ChangeError::TooLate("leadership was not transferred", TRANSFER_TIMEOUT))
 }
 
 async fn learn(raft: &Raft, node: u64, member: Member) -> Change {
@@ -174,13 +176,13 @@ async fn learn(raft: &Raft, node: u64, member: Member) -> Change {
     let added = tokio::time::timeout(CHANGE_TIMEOUT, raft.add_learner(node, member, true)).await;
     let late = ChangeError::TooLate("the new member did not catch up", CHANGE_TIMEOUT);
     answer(added.map_err(|_| late)?)?;
-    hear(raft, node).await
+    await_heartbeat(raft, node).await
 }
 
 /// Waits until a learner has answered a heartbeat sent from now on. As soon as it votes its word
 /// counts for the lease, and openraft refuses all proposals while a quorum's last word is old: a lone
 /// leader, which needed nobody's word before, would be out of its term at once.
-async fn hear(raft: &Raft, node: u64) -> Change {
+async fn await_heartbeat(raft: &Raft, node: u64) -> Change {
     let asked = Instant::now();
     let triggered = raft.trigger().heartbeat().await;
     triggered.map_err(|error| ChangeError::Stopped(error.to_string()))?;
@@ -190,22 +192,22 @@ async fn hear(raft: &Raft, node: u64) -> Change {
         answered.is_some_and(|at| at.elapsed() <= asked.elapsed())
     };
     let wait = raft.wait(Some(CHANGE_TIMEOUT));
-    let heard = wait.metrics(heard, "an answer of the learner").await;
-    let late = ChangeError::TooLate("the new member did not answer", CHANGE_TIMEOUT);
+    let heard = wait.metrics(heard, "a heartbeat response").await;
+    let late = ChangeError::TooLate("the new member did not respond", CHANGE_TIMEOUT);
     heard.map(drop).map_err(|_| late)
 }
 
 async fn change(raft: &Raft, members: ChangeMembers<u64, Member>) -> Change {
     let changed = raft.change_membership(members, false);
     let changed = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
-    let late = ChangeError::TooLate("no majority agreed to the change", CHANGE_TIMEOUT);
+    let late = ChangeError::TooLate("no majority committed the change", CHANGE_TIMEOUT);
     answer(changed.map_err(|_| late)?)
 }
 
-type Written =
+type WriteResult =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-fn answer(written: Written) -> Change {
+fn answer(written: WriteResult) -> Change {
     match written {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {

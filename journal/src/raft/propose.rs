@@ -1,4 +1,4 @@
-//! Proposals on their way into the journal: queued in order, many in flight, each answered once.
+//! Queues and pipelines proposals, and reports the outcome of each exactly once.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use openraft::{Instant as _, ServerState};
 use tokio::sync::{mpsc, watch};
 
 use crate::raft::Raft;
-use crate::raft::run::Run;
+use crate::raft::run::RaftInstance;
 use crate::types::format::MAX_PROPOSAL_BYTES;
-use crate::types::gate::{Gate, Sequence};
-use crate::types::raft::{Payload, Responding, TypeConfig};
+use crate::types::gate::{Sequence, TermGate};
+use crate::types::raft::{CallbackResponder, Payload, TypeConfig};
 
 /// What became of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,21 +40,21 @@ pub const MAX_PROPOSALS_WAITING: usize = 4096;
 #[derive(Clone)]
 pub(crate) struct Proposals {
     queue: mpsc::Sender<Proposal>,
-    gate: Gate,
+    gate: TermGate,
 }
 
 struct Proposal {
     term: u64,
     payload: Bytes,
-    done: Done,
+    done: Completion,
 }
 
 impl Proposals {
     /// A queue whose proposals go to whichever run of openraft is current. `lease` is the length of openraft's
     /// own leader lease.
     pub(crate) fn start(
-        current: watch::Receiver<Option<Run>>,
-        gate: Gate,
+        current: watch::Receiver<Option<RaftInstance>>,
+        gate: TermGate,
         lease: Duration,
     ) -> Self {
         let (queue, receiver) = mpsc::channel(MAX_PROPOSALS_WAITING);
@@ -62,7 +62,7 @@ impl Proposals {
         Self { queue, gate }
     }
 
-    pub(crate) fn push(&self, term: u64, payload: Bytes, done: Done) {
+    pub(crate) fn push(&self, term: u64, payload: Bytes, done: Completion) {
         let proposal = Proposal { term, payload, done };
         let refused = if proposal.payload.len() > MAX_PROPOSAL_BYTES {
             proposal
@@ -79,8 +79,8 @@ impl Proposals {
 
 async fn forward(
     mut proposals: mpsc::Receiver<Proposal>,
-    (current, lease): (watch::Receiver<Option<Run>>, Duration),
-    gate: Gate,
+    (current, lease): (watch::Receiver<Option<RaftInstance>>, Duration),
+    gate: TermGate,
 ) {
     let mut sequence = Sequence::default();
     while let Some(Proposal { term, payload, done }) = proposals.recv().await {
@@ -91,7 +91,7 @@ async fn forward(
         };
         await_quorum(&raft, lease).await;
         let closing = gate.clone();
-        let responder = Responding::new(move |result| {
+        let responder = CallbackResponder::new(move |result| {
             let outcome = outcome(&result);
             if matches!(result, Err(ClientWriteError::ForwardToLeader(refusal)) if leads(&refusal))
             {
@@ -139,9 +139,9 @@ fn outcome(result: &ClientWriteResult<TypeConfig>) -> Outcome {
 }
 
 /// Called exactly once, also when it is dropped.
-pub(crate) struct Done(Option<Box<dyn FnOnce(Outcome) + Send>>);
+pub(crate) struct Completion(Option<Box<dyn FnOnce(Outcome) + Send>>);
 
-impl Done {
+impl Completion {
     pub(crate) fn new(done: impl FnOnce(Outcome) + Send + 'static) -> Self {
         Self(Some(Box::new(done)))
     }
@@ -153,7 +153,7 @@ impl Done {
     }
 }
 
-impl Drop for Done {
+impl Drop for Completion {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
             done(Outcome::Unknown);
@@ -169,9 +169,9 @@ mod tests {
 
     #[test]
     fn every_proposal_is_answered_once() {
-        let check = |act: fn(Done), expected| {
+        let check = |act: fn(Completion), expected| {
             let (sender, receiver) = mpsc::channel();
-            act(Done::new(move |outcome| {
+            act(Completion::new(move |outcome| {
                 sender.send(outcome).expect("listening");
             }));
             assert_eq!(receiver.iter().collect::<Vec<_>>(), [expected]);

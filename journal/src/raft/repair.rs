@@ -1,5 +1,4 @@
-//! Damaged entries are fetched from peers: only committed ones, and only if they fit the chain on
-//! both sides. What is needed for it is found in the files, so that it works before a journal is
+//! Replaces corrupt or missing entries with committed, chain-verified entries from peers. Works before the journal is
 //! open.
 
 use std::collections::BTreeMap;
@@ -7,7 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::raft::network::{Answer, Ask, Connection, Network};
+use crate::raft::network::{Connection, Network, PeerRequest, PeerResponse};
 
 use crate::storage::history::{self, Segment};
 use crate::storage::snapshot;
@@ -21,7 +20,7 @@ use crate::types::subject::Subjects;
 use crate::types::transport::{BoxFuture, TransportError};
 
 /// How long a member that starts asks its peers until one has answered with what is needed: they may start, too.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long one peer may take for one answer.
@@ -33,16 +32,16 @@ const MAX_TAIL_ENTRIES: usize = 1000;
 
 /// Mends the files of one journal.
 #[derive(Clone)]
-pub(crate) struct Mender {
+pub(crate) struct Repairer {
     pub(crate) dir: PathBuf,
     pub(crate) node: u64,
     pub(crate) network: Network,
     pub(crate) subjects: Subjects,
     /// How long peers are asked again and again.
-    pub(crate) patience: Duration,
+    pub(crate) retry_timeout: Duration,
 }
 
-impl SegmentRepair for Mender {
+impl SegmentRepair for Repairer {
     fn subjects(&self) -> Subjects {
         self.subjects
     }
@@ -52,11 +51,11 @@ impl SegmentRepair for Mender {
     }
 }
 
-impl Mender {
+impl Repairer {
     /// Writes the segment at `path` anew.
     pub(crate) async fn segment(&self, path: &Path) -> Result<Segment, OpenError> {
         let (first, last) = history::range_in_name(path)
-            .ok_or_else(|| OpenError::damaged(path, "its name has no range of indexes"))?;
+            .ok_or_else(|| OpenError::damaged(path, "the file name has no index range"))?;
         self.written(path, first, last).await
     }
 
@@ -83,7 +82,7 @@ impl Mender {
             entries.extend(self.fetch(&peers, path, hash, next..=last).await?);
         }
         let segment = Segment::create(&self.dir, base, &entries, self.subjects)?;
-        tracing::warn!(path = %path.display(), "wrote a segment anew");
+        tracing::warn!(path = %path.display(), "rebuilt a segment");
         Ok(segment)
     }
 
@@ -101,9 +100,9 @@ impl Mender {
             for entry in self.fetch(&peers, path, base, index..=index).await? {
                 tail.replace(&entry)?;
             }
-            tracing::warn!(index, path = %path.display(), "mended an entry with that of a peer");
+            tracing::warn!(index, path = %path.display(), "repaired an entry from a peer");
         }
-        Err(OpenError::damaged(tail.path(), "too many of its entries are damaged"))
+        Err(OpenError::damaged(tail.path(), "too many entries are corrupt"))
     }
 
     /// The hash that entry `first`, the first in a file, is chained to.
@@ -113,7 +112,7 @@ impl Mender {
         if let Some(mark) = marks.find(|mark| mark.index == before) {
             return Ok(mark.hash);
         }
-        let what = || format!("and so is what lies before entry {first}");
+        let what = || format!("the entries before index {first} are unreadable as well");
         history::hash_at(&self.dir, before)?.ok_or_else(|| OpenError::damaged(path, what()))
     }
 
@@ -156,7 +155,7 @@ impl Mender {
         base: Hash,
         range: RangeInclusive<u64>,
     ) -> Result<Vec<Entry>, OpenError> {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.retry_timeout;
         loop {
             let mut refusal = "no other member is known".to_string();
             for peer in peers {
@@ -167,7 +166,8 @@ impl Mender {
             }
             if peers.is_empty() || Instant::now() >= deadline {
                 let (first, last) = range.into_inner();
-                let what = format!("no peer gives entries {first} to {last}: {refusal}");
+                let what =
+                    format!("cannot fetch entries {first} to {last} from any peer: {refusal}");
                 return Err(OpenError::damaged(path, what));
             }
             tokio::time::sleep(PAUSE).await;
@@ -183,21 +183,23 @@ async fn fetch_from(
     let (mut next, last) = range.into_inner();
     let (mut entries, mut hash) = (Vec::new(), base);
     while next <= last {
-        let ask = Ask::Entries { start: next, end: last + 1 };
+        let ask = PeerRequest::Entries { start: next, end: last + 1 };
         let records = match peer.ask(&ask, ASK_TIMEOUT).await? {
-            Answer::Entries(records) => records,
-            Answer::Refused(why) => return Err(TransportError(why)),
-            _ => return Err(TransportError("the answer is of another kind".into())),
+            PeerResponse::Entries(records) => records,
+            PeerResponse::Refused(why) => return Err(TransportError(why)),
+            _ => return Err(TransportError("unexpected response type".into())),
         };
         if records.is_empty() {
-            return Err(TransportError(format!("it has no committed entry {next}")));
+            return Err(TransportError(format!("the peer has no committed entry {next}")));
         }
         for (index, record) in records {
             let entry = Entry::decode(index, &record.into_vec().into());
             let entry = entry.and_then(|entry| entry.check(&hash).map(|()| entry));
             let entry = entry.map_err(|error| TransportError(error.to_string()))?;
             if index != next || index > last {
-                return Err(TransportError(format!("it sent entry {index} for entry {next}")));
+                return Err(TransportError(format!(
+                    "the peer sent entry {index} instead of entry {next}"
+                )));
             }
             (hash, next) = (entry.hash, next + 1);
             entries.push(entry);

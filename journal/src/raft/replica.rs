@@ -1,5 +1,4 @@
-//! openraft's state machine: hands committed entries to the [`Machine`](crate::Machine) on a thread
-//! of its own, and keeps the position and the membership beside it.
+//! Implements openraft's state machine on top of the [`Machine`](crate::Machine) thread.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 
-use crate::raft::applier::{Folded, FoldedThread};
+use crate::raft::applier::{AppliedState, Applier};
 use crate::storage::snapshot::{Header, SnapshotFile, Snapshots};
 use crate::storage::store::LogStore;
 use crate::types::error::Report;
@@ -17,7 +16,7 @@ use crate::types::fault::Fault;
 use crate::types::format::Mark;
 use crate::types::machine::{ApplyError, Committed, SnapshotSource};
 use crate::types::raft::{
-    Applied, LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, term_of,
+    ApplyResponse, LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, term_of,
 };
 
 /// How many entries go to the machine's thread at a time.
@@ -29,7 +28,7 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>
 /// so that the state need not be rebuilt when the journal recovers in place.
 #[derive(Clone)]
 pub(crate) struct Replica {
-    pub(crate) folded: FoldedThread,
+    pub(crate) applier: Applier,
     pub(crate) applied: Arc<watch::Sender<u64>>,
     pub(crate) snapshots: Snapshots,
     pub(crate) store: LogStore,
@@ -44,7 +43,7 @@ impl Replica {
     pub(crate) async fn take_snapshot(&self) -> io::Result<()> {
         let building = self.snapshots.building.acquire().await;
         let _one = building.map_err(io::Error::other)?;
-        let (source, applied, membership) = self.folded.run(freeze).await?;
+        let (source, applied, membership) = self.applier.run(freeze).await?;
         let Some(applied) = applied else {
             return Ok(());
         };
@@ -53,7 +52,7 @@ impl Replica {
             return Ok(());
         }
         let mark = self.store.mark(applied.index)?.ok_or_else(|| {
-            io::Error::other(format!("the hash at entry {} is not known", applied.index))
+            io::Error::other(format!("the hash at entry {} is unknown", applied.index))
         })?;
         let snapshots = self.snapshots.clone();
         let header = Header { mark, packed: true, membership };
@@ -82,7 +81,7 @@ impl Replica {
                 Ok(false) => break,
                 // the snapshot may be what mends it
                 Err(error) => {
-                    tracing::error!(%error, "the newest entries are lost to the archive");
+                    tracing::error!(%error, "cannot archive the entries that a snapshot replaces");
                     break;
                 }
             }
@@ -92,15 +91,15 @@ impl Replica {
     async fn apply_some(&self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let answer = |(entry, responder): EntryResponder<TypeConfig>| {
             let blank = matches!(entry.payload, EntryPayload::Blank);
-            (entry, responder.map(|responder| (responder, Applied { blank })))
+            (entry, responder.map(|responder| (responder, ApplyResponse { blank })))
         };
         let (entries, answers): (Vec<_>, Vec<_>) = entries.into_iter().map(answer).unzip();
-        let apply = move |folded: &mut Folded| {
-            let result = entries.into_iter().try_for_each(|entry| apply(folded, entry));
-            folded.machine.publish();
-            (folded.applied, result)
+        let apply = move |applier: &mut AppliedState| {
+            let result = entries.into_iter().try_for_each(|entry| apply(applier, entry));
+            applier.machine.publish();
+            (applier.applied, result)
         };
-        let (applied, result) = self.folded.run(apply).await.inspect_err(|error| {
+        let (applied, result) = self.applier.run(apply).await.inspect_err(|error| {
             self.fault.report_machine(*self.applied.borrow() + 1, error);
         })?;
         self.applied.send_replace(applied.map_or(0, |applied| applied.index));
@@ -115,43 +114,43 @@ impl Replica {
     }
 }
 
-type Frozen = (Box<dyn SnapshotSource>, Option<LogId>, StoredMembership);
+type CapturedState = (Box<dyn SnapshotSource>, Option<LogId>, StoredMembership);
 
-fn freeze(folded: &mut Folded) -> Frozen {
-    (folded.machine.snapshot(), folded.applied, folded.membership.clone())
+fn freeze(applier: &mut AppliedState) -> CapturedState {
+    (applier.machine.snapshot(), applier.applied, applier.membership.clone())
 }
 
-fn apply(folded: &mut Folded, entry: RaftEntry) -> Result<(), (u64, ApplyError)> {
+fn apply(applier: &mut AppliedState, entry: RaftEntry) -> Result<(), (u64, ApplyError)> {
     let log_id = entry.log_id;
     match entry.payload {
         EntryPayload::Blank => {}
         EntryPayload::Normal(payload) => {
             let (index, term) = (log_id.index, term_of(&log_id));
             let committed = Committed { index, term, payload: payload.bytes };
-            folded.machine.apply(&committed).map_err(|error| (index, error))?;
+            applier.machine.apply(&committed).map_err(|error| (index, error))?;
         }
         EntryPayload::Membership(membership) => {
-            folded.membership = StoredMembership::new(Some(log_id), membership);
+            applier.membership = StoredMembership::new(Some(log_id), membership);
         }
     }
-    folded.applied = Some(log_id);
+    applier.applied = Some(log_id);
     Ok(())
 }
 
-fn restore(folded: &mut Folded, snapshot: &SnapshotFile) -> Result<(), ApplyError> {
+fn restore(applier: &mut AppliedState, snapshot: &SnapshotFile) -> Result<(), ApplyError> {
     let mut content = snapshot.content().map_err(|error| ApplyError(error.to_string()))?;
-    folded.machine.restore(&mut content)?;
-    folded.applied = Some(snapshot.header.mark.log_id());
-    folded.membership = snapshot.header.membership.clone();
+    applier.machine.restore(&mut content)?;
+    applier.applied = Some(snapshot.header.mark.log_id());
+    applier.membership = snapshot.header.membership.clone();
     Ok(())
 }
 
 impl RaftStateMachine<TypeConfig> for Replica {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Announce;
+    type SnapshotBuilder = ExistingSnapshot;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        self.folded.run(|folded| (folded.applied, folded.membership.clone())).await
+        self.applier.run(|applier| (applier.applied, applier.membership.clone())).await
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
@@ -167,13 +166,13 @@ impl RaftStateMachine<TypeConfig> for Replica {
 
     /// Forced, when openraft found entries purged and no snapshot: then building fails, and the
     /// journal is not opened on half a state.
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Announce> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<ExistingSnapshot> {
         let newest = self.snapshots.newest();
-        (force || newest.is_some()).then_some(Announce(newest))
+        (force || newest.is_some()).then_some(ExistingSnapshot(newest))
     }
 
-    async fn get_snapshot_builder(&mut self) -> Announce {
-        Announce(self.snapshots.newest())
+    async fn get_snapshot_builder(&mut self) -> ExistingSnapshot {
+        ExistingSnapshot(self.snapshots.newest())
     }
 
     async fn install_snapshot(
@@ -185,7 +184,7 @@ impl RaftStateMachine<TypeConfig> for Replica {
         self.store.remember(snapshot.header.mark);
         self.close_replaced(snapshot.header.mark).await;
         let restoring = snapshot.clone();
-        let restored = self.folded.run(move |folded| restore(folded, &restoring)).await?;
+        let restored = self.applier.run(move |applier| restore(applier, &restoring)).await?;
         restored.map_err(|error| {
             self.fault.report_machine(index, &Report(&error));
             io::Error::other(error)
@@ -203,13 +202,13 @@ impl RaftStateMachine<TypeConfig> for Replica {
 }
 
 /// Tells openraft of the newest snapshot, which is written already.
-pub(crate) struct Announce(pub(crate) Option<SnapshotFile>);
+pub(crate) struct ExistingSnapshot(pub(crate) Option<SnapshotFile>);
 
-impl RaftSnapshotBuilder<TypeConfig> for Announce {
+impl RaftSnapshotBuilder<TypeConfig> for ExistingSnapshot {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let missing = "the oldest entries are gone, and no good snapshot holds what they did";
+        let missing = "no intact snapshot covers the pruned entries";
         self.0.clone().map(announce).ok_or_else(|| io::Error::other(missing))
     }
 }

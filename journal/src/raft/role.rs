@@ -1,10 +1,10 @@
-//! What part this member has in the quorum; told when it changes.
+//! Tracks and logs whether this member is a voter, a learner or removed.
 
 use crate::types::raft::StoredMembership;
 
 /// What part a member has in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum MemberRole {
     /// There is no quorum yet, as far as it knows.
     Unknown,
     /// It follows, and votes when it has caught up.
@@ -15,7 +15,7 @@ pub(crate) enum Part {
     Removed,
 }
 
-impl Part {
+impl MemberRole {
     /// The part of `node`.
     fn of(node: u64, membership: &StoredMembership) -> Self {
         let membership = membership.membership();
@@ -39,14 +39,14 @@ impl Part {
     }
 
     /// Says what has become of `node`.
-    pub(crate) fn tell(self, node: u64) {
+    pub(crate) fn log(self, node: u64) {
         match self {
             Self::Unknown => {}
-            Self::Learner => tracing::info!(node, "this member follows the quorum, without a vote"),
-            Self::Voter => tracing::info!(node, "as far as it has heard, this member votes"),
+            Self::Learner => tracing::info!(node, "this member is a non-voting learner"),
+            Self::Voter => tracing::info!(node, "this member is a voter"),
             Self::Removed => tracing::warn!(
                 node,
-                "this member was removed from the quorum: stop it; its directory is not used again"
+                "this member was removed from the quorum; stop it and do not reuse its work directory"
             ),
         }
     }
@@ -60,28 +60,28 @@ mod tests {
     use crate::types::member::Member;
     use crate::types::raft::RaftMembership;
 
-    fn check(node: u64, configs: &[&[u64]], expected: Part) {
+    fn check(node: u64, configs: &[&[u64]], expected: MemberRole) {
         let configs = configs.iter().map(|config| config.iter().copied().collect::<BTreeSet<_>>());
         let nodes: BTreeMap<_, _> = (1..=4).map(|node| (node, Member::default())).collect();
         let membership = RaftMembership::new(configs.collect(), nodes).expect("valid");
         let membership = StoredMembership::new(None, membership);
-        assert_eq!(Part::Voter.next(node, &membership), expected, "{node} in {membership}");
+        assert_eq!(MemberRole::Voter.next(node, &membership), expected, "{node} in {membership}");
     }
 
     #[test]
     fn a_member_is_what_the_newest_configuration_makes_it() {
-        check(1, &[&[1, 2, 3]], Part::Voter);
-        check(4, &[&[1, 2, 3]], Part::Learner);
-        check(9, &[&[1, 2, 3]], Part::Removed);
-        check(3, &[&[1, 2, 3], &[1, 2]], Part::Removed);
-        check(4, &[&[1, 2], &[1, 2, 4]], Part::Voter);
-        assert_eq!(Part::Voter.next(1, &StoredMembership::default()), Part::Unknown);
+        check(1, &[&[1, 2, 3]], MemberRole::Voter);
+        check(4, &[&[1, 2, 3]], MemberRole::Learner);
+        check(9, &[&[1, 2, 3]], MemberRole::Removed);
+        check(3, &[&[1, 2, 3], &[1, 2]], MemberRole::Removed);
+        check(4, &[&[1, 2], &[1, 2, 4]], MemberRole::Voter);
+        assert_eq!(MemberRole::Voter.next(1, &StoredMembership::default()), MemberRole::Unknown);
         let before = RaftMembership::new(
             vec![BTreeSet::from([1])],
             BTreeMap::from([(1, Member::default())]),
         );
         let before = StoredMembership::new(None, before.expect("valid"));
-        assert_eq!(Part::Unknown.next(4, &before), Part::Unknown, "it is yet to come");
-        assert_eq!(Part::Learner.next(4, &before), Part::Removed);
+        assert_eq!(MemberRole::Unknown.next(4, &before), MemberRole::Unknown, "it is yet to come");
+        assert_eq!(MemberRole::Learner.next(4, &before), MemberRole::Removed);
     }
 }

@@ -1,5 +1,5 @@
-//! One run of openraft over the files of a journal. A journal that recovers from a full disk ends
-//! one run and starts another; the machine lives on.
+//! Starts an openraft instance on the journal's files. Recovery from a disk error starts a new instance with the same
+//! state machine.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,11 +13,11 @@ use openraft::storage::RaftLogReader;
 use tokio::sync::watch;
 
 use crate::raft::Raft;
-use crate::raft::applier::FoldedThread;
+use crate::raft::applier::Applier;
 use crate::raft::election::Elections;
-use crate::raft::leader_contact::Heard;
-use crate::raft::network::{Connection, Network, Server, Split};
-use crate::raft::repair::{Mender, PATIENCE};
+use crate::raft::leader_contact::LeaderContact;
+use crate::raft::network::{Connection, Divergence, Network, Server};
+use crate::raft::repair::{RETRY_TIMEOUT, Repairer};
 use crate::raft::replica::Replica;
 use crate::storage::history::range_in_name;
 use crate::storage::identity::Identity;
@@ -27,40 +27,40 @@ use crate::types::config::Config;
 use crate::types::error::{OpenError, Report};
 use crate::types::fault::Fault;
 use crate::types::format::Mark;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 
 /// What all runs of one journal share.
-pub(crate) struct Core {
+pub(crate) struct JournalContext {
     pub(crate) config: Config,
     pub(crate) raft_config: Arc<openraft::Config>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) network: Network,
     pub(crate) identity: Arc<RwLock<Identity>>,
-    pub(crate) folded: FoldedThread,
+    pub(crate) applier: Applier,
     pub(crate) applied: Arc<watch::Sender<u64>>,
     pub(crate) snapshots: Snapshots,
     pub(crate) fault: Fault,
-    pub(crate) gate: Gate,
+    pub(crate) gate: TermGate,
     /// The latest term in which this node began a leadership transfer. Voters do not honor the read lease then.
     pub(crate) transfer_term: AtomicU64,
-    pub(crate) heard: Heard,
+    pub(crate) heard: LeaderContact,
 }
 
 /// One run.
 #[derive(Clone)]
-pub(crate) struct Run {
+pub(crate) struct RaftInstance {
     pub(crate) raft: Raft,
     pub(crate) replica: Replica,
     pub(crate) server: Server,
 }
 
-impl Core {
+impl JournalContext {
     pub(crate) fn dir(&self) -> &Path {
         &self.config.dir
     }
 
     /// Returns a connection to `node`, if that is another member of the quorum.
-    pub(crate) fn connect(&self, run: &Run, node: u64) -> Option<Connection> {
+    pub(crate) fn connect(&self, run: &RaftInstance, node: u64) -> Option<Connection> {
         let membership = run.raft.metrics().borrow_watched().membership_config.clone();
         let member =
             membership.membership().get_node(&node).filter(|_| node != self.config.node)?;
@@ -91,7 +91,7 @@ impl Core {
         tracing::error!(
             error = %Report(&error),
             since = since.index,
-            "a part of the history is lost: the journal goes on from its newest snapshot, and keeps what is left"
+            "part of the history is lost; continuing from the newest snapshot and keeping the remaining files"
         );
         Ok(store)
     }
@@ -100,24 +100,24 @@ impl Core {
     async fn open_since(&self, since: Option<Mark>) -> Result<LogStore, OpenError> {
         let mut seen = BTreeSet::new();
         loop {
-            let (fault, mender) = (self.fault.clone(), self.mender());
+            let (fault, repairer) = (self.fault.clone(), self.repairer());
             let cache_bytes = self.config.cache_bytes;
             let (dir, disk, gate) = (self.dir(), &*self.disk, self.gate.clone());
             // whoever reads while the journal serves does not wait for peers that are away
-            let hasty = Box::new(Mender { patience: Duration::ZERO, ..mender.clone() });
+            let hasty = Box::new(Repairer { retry_timeout: Duration::ZERO, ..repairer.clone() });
             let opened = LogStore::open(dir, cache_bytes, disk, (fault, gate), Some(hasty), since);
             match opened {
                 Err(OpenError::Damaged { path, what }) if seen.insert(path.clone()) => {
-                    tracing::error!(path = %path.display(), what, "the journal is damaged");
+                    tracing::error!(path = %path.display(), what, "the journal is corrupt; repairing it from peers");
                     if range_in_name(&path).is_some() {
-                        mender.segment(&path).await?;
+                        repairer.segment(&path).await?;
                     } else {
-                        mender.tail(&*self.disk).await?;
+                        repairer.tail(&*self.disk).await?;
                     }
                 }
                 Err(OpenError::Lost(path)) if seen.insert(path.clone()) => {
-                    tracing::error!(path = %path.display(), "a part of the journal is missing");
-                    mender.missing(&path).await?;
+                    tracing::error!(path = %path.display(), "a segment is missing; fetching it from peers");
+                    repairer.missing(&path).await?;
                 }
                 Ok(store) => return self.check_snapshot(&store).map(|()| store),
                 Err(error) => return Err(error),
@@ -137,29 +137,29 @@ impl Core {
                 Err(OpenError::Apart { one, other: self.dir().join(TAIL) })
             }
             _ if is_newer && !header.is_of_several(self.config.node) => {
-                let what = format!("it is older than {}, which no peer has sent", one.display());
+                let what = format!("it is older than the local snapshot {}", one.display());
                 Err(OpenError::damaged(&self.dir().join(TAIL), what))
             }
             _ if store.first() > header.mark.index + 1 => {
-                let what = format!("entries up to {} are gone, and", store.first() - 1);
-                let what = format!("{what} no good snapshot holds what they did");
+                let what = format!("entries up to {} were pruned, and", store.first() - 1);
+                let what = format!("{what} no intact snapshot covers them");
                 Err(OpenError::damaged(&self.dir().join(TAIL), what))
             }
             _ => Ok(()),
         }
     }
 
-    fn mender(&self) -> Mender {
+    fn repairer(&self) -> Repairer {
         let (dir, network) = (self.config.dir.clone(), self.network.clone());
         let (node, subjects) = (self.config.node, self.config.subjects);
-        Mender { dir, node, network, subjects, patience: PATIENCE }
+        Repairer { dir, node, network, subjects, retry_timeout: RETRY_TIMEOUT }
     }
 
     /// Starts openraft on an open log: the newest snapshot is restored and the entries after it are
     /// applied, unless the machine is that far already.
-    pub(crate) async fn start(&self, store: LogStore) -> Result<Run, OpenError> {
+    pub(crate) async fn start(&self, store: LogStore) -> Result<RaftInstance, OpenError> {
         let replica = Replica {
-            folded: self.folded.clone(),
+            applier: self.applier.clone(),
             applied: self.applied.clone(),
             snapshots: self.snapshots.clone(),
             store: store.clone(),
@@ -179,12 +179,12 @@ impl Core {
             raft: raft.clone(),
             replica: replica.clone(),
             identity,
-            split: Split::default(),
+            split: Divergence::default(),
             heard: self.heard.clone(),
             elections: Elections::new(&self.config),
             auto_prune: self.network.auto_prune.clone(),
         };
-        Ok(Run { raft, replica, server })
+        Ok(RaftInstance { raft, replica, server })
     }
 }
 

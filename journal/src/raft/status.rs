@@ -1,10 +1,10 @@
-//! How a journal is doing, for operators and views.
+//! The status of a journal and its members, for operators.
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::membership;
-use crate::raft::run::Run;
+use crate::raft::run::RaftInstance;
 use crate::types::chain::Hash;
 
 /// How a journal is doing, as one node sees it.
@@ -56,7 +56,7 @@ pub struct MemberStatus {
 
 impl Status {
     /// Takes over what a run knows.
-    pub(crate) fn fill(&mut self, run: &Run) {
+    pub(crate) fn fill(&mut self, run: &RaftInstance) {
         let metrics = run.raft.metrics();
         let metrics = metrics.borrow_watched();
         let store = &run.replica.store;

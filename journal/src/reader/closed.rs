@@ -1,4 +1,4 @@
-//! Closed segments of a journal or an archive, as far as they can be opened.
+//! Finds and opens the segments of a journal or an archive.
 
 use std::path::{Path, PathBuf};
 
@@ -10,12 +10,12 @@ const OPEN_MAX: usize = 500;
 
 /// Segments, and where those lie that are too damaged to be opened: others may hold the same entries.
 #[derive(Debug, Default)]
-pub(super) struct Closed {
+pub(super) struct SegmentSet {
     pub(super) segments: Vec<Segment>,
     pub(super) damaged: Vec<PathBuf>,
 }
 
-impl Closed {
+impl SegmentSet {
     /// Those in `dir`, oldest first. Writes nothing.
     pub(super) fn find(dir: &Path) -> Result<Self, OpenError> {
         Self::open(&history::paths(dir)?, 0)

@@ -1,4 +1,4 @@
-//! Copies what a live master writes to, between two of its writes.
+//! Updates the commit position of a tail that was copied from a running master.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Goes through a journal's entries, each checked against the chain.
+//! Iterates over entries and verifies their hash chain.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -53,7 +53,7 @@ impl<'a> Entries<'a> {
                 return self.read_more();
             }
             Err(ReadError::File(OpenError::Damaged { path, what })) => {
-                let what = format!("entry {} cannot be read: {what}", self.next);
+                let what = format!("cannot read entry {}: {what}", self.next);
                 return Err(OpenError::Damaged { path, what }.into());
             }
             read => read?,

@@ -1,12 +1,12 @@
-//! A journal and archives as one history. What archives hold was committed; the newest entries of a member may not be,
-//! and others may have taken their places.
+//! Combines a journal and archives into one history. Archived entries are committed and override uncommitted entries of
+//! the tail.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use super::{Closed, Find, Reader, copy_tail};
+use super::{Find, Reader, SegmentSet, copy_tail};
 use crate::storage::history::{self, Segment};
 use crate::storage::identity::Identity;
 use crate::storage::snapshot::{self, SnapshotFile};
@@ -36,7 +36,14 @@ impl Reader {
         let with_tail = || {
             let identity = Identity::load(dir)?.unwrap_or_else(Identity::unknown);
             let (tail, state) = copy_tail(dir)?;
-            Self::join(dir, archives, identity, (Some(tail), state), Closed::find(dir)?, damaged)
+            Self::join(
+                dir,
+                archives,
+                identity,
+                (Some(tail), state),
+                SegmentSet::find(dir)?,
+                damaged,
+            )
         };
         let places = [&[dir.to_path_buf()], archives].concat();
         let closed = |_: OpenError| Self::open_closed(dir, &places, damaged);
@@ -56,7 +63,8 @@ impl Reader {
         damaged: &[PathBuf],
     ) -> Result<Self, OpenError> {
         let identity = Identity::load(dir)?.unwrap_or_else(Identity::unknown);
-        let closed = places.first().map_or_else(|| Ok(Closed::default()), |it| Closed::find(it))?;
+        let closed =
+            places.first().map_or_else(|| Ok(SegmentSet::default()), |it| SegmentSet::find(it))?;
         let newest = match (closed.segments.last(), closed.damaged.last()) {
             (Some(newest), _) => newest.last,
             (None, Some(damaged)) => Segment::open(damaged)?.last,
@@ -64,7 +72,7 @@ impl Reader {
         };
         // as if its member had let go of everything
         let state = TailState { purged: Some(newest), ..TailState::default() };
-        Self::join(dir, places, identity, (None, state), Closed::default(), damaged)
+        Self::join(dir, places, identity, (None, state), SegmentSet::default(), damaged)
     }
 
     pub(super) fn open_once(
@@ -142,10 +150,10 @@ impl Reader {
         archives: &[PathBuf],
         identity: Identity,
         (tail, state): (Option<Tail>, TailState),
-        own: Closed,
+        own: SegmentSet,
         left_out: &[PathBuf],
     ) -> Result<Self, OpenError> {
-        let Closed { segments: own, mut damaged } = own.without(left_out);
+        let SegmentSet { segments: own, mut damaged } = own.without(left_out);
         if let Some(tail) = &tail {
             check_same(tail, &state, &own)?;
         }
@@ -155,7 +163,7 @@ impl Reader {
         let own_start = state.purged.map_or((0, Hash::START), |it| (it.index + 1, it.hash));
         let closed = own.last().map_or(own_start.0, |it| it.last.index + 1);
         let committed = state.committed.map_or(closed, |id| closed.max(id.index + 1));
-        let mut others = Closed::archived(archives)?.without(left_out);
+        let mut others = SegmentSet::archived(archives)?.without(left_out);
         damaged.append(&mut others.damaged);
         let mut copies = [left, others.segments].concat();
         // the tail goes on there: behind what is lost, too

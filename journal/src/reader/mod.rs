@@ -1,5 +1,4 @@
-//! Reads a journal from its files: those of a stopped master, a copy of them, or those of a master
-//! that runs. Never writes.
+//! Read-only access to the journal of a running or stopped master, a backup or an archive.
 
 mod closed;
 mod copy;
@@ -24,7 +23,7 @@ use crate::types::error::{OpenError, ReadError};
 use crate::types::format::Mark;
 use crate::types::subject::{Subject, Subjects};
 
-use closed::Closed;
+use closed::SegmentSet;
 use copy::confirm;
 
 pub use entries::Entries;
@@ -94,7 +93,7 @@ impl Snapshot {
 const MAX_TRIES: u32 = 20;
 
 /// How segments are found and opened.
-type Find = fn(&Path) -> Result<Closed, OpenError>;
+type Find = fn(&Path) -> Result<SegmentSet, OpenError>;
 
 impl Reader {
     /// Opens the journal in `dir`.
@@ -102,7 +101,7 @@ impl Reader {
     /// # Errors
     /// When there is none, it is of another format, or a file is damaged: the file is named.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        Self::open_again(dir, &[], Closed::find, 0)
+        Self::open_again(dir, &[], SegmentSet::find, 0)
     }
 
     /// The same for a master that goes on without a part of its past: if something is missing before the entry `first`, the
@@ -111,7 +110,7 @@ impl Reader {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_since(dir: &Path, first: u64) -> Result<Self, OpenError> {
-        Self::open_again(dir, &[], Closed::find, first)
+        Self::open_again(dir, &[], SegmentSet::find, first)
     }
 
     /// The same, and keeps files open, up to some hundred: what a live master lets go of meanwhile is read all the same.
@@ -119,7 +118,7 @@ impl Reader {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_held(dir: &Path) -> Result<Self, OpenError> {
-        Self::open_again(dir, &[], Closed::find_indexed, 0)
+        Self::open_again(dir, &[], SegmentSet::find_indexed, 0)
     }
 
     /// Opens the journal in `dir` with what it and other members have let go into `archives`, as one. `dir` may be an
@@ -128,7 +127,7 @@ impl Reader {
     /// # Errors
     /// As [`open`](Self::open), and when an archive is of another history.
     pub fn open_with(dir: &Path, archives: &[PathBuf]) -> Result<Self, OpenError> {
-        match Self::open_again(dir, archives, Closed::find_indexed, 0) {
+        match Self::open_again(dir, archives, SegmentSet::find_indexed, 0) {
             Err(OpenError::Missing(missing)) if missing == dir => {
                 Self::open_closed(dir, &[&[missing], archives].concat(), &[])?.whole()
             }
@@ -211,7 +210,7 @@ impl Reader {
             match segment.about(subject, subjects.rules) {
                 Ok(some) => found.extend(some.unwrap_or_default()),
                 Err(error @ OpenError::Damaged { .. }) => {
-                    tracing::warn!(%error, "its entries are read instead");
+                    tracing::warn!(%error, "cannot use a segment's index; scanning its entries instead");
                     let entries = segment.read(0..u64::MAX)?;
                     found.extend(
                         history::index(&entries, subjects).remove(&subject).unwrap_or_default(),
@@ -284,7 +283,9 @@ impl Reader {
                 Ok(file) => return Snapshot::of(file).map(Some),
                 // its master has removed it meanwhile
                 Err(_) if !named.1.exists() => {}
-                Err(error) => tracing::warn!(%error, "an older state is read instead"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read a snapshot; using an older one instead");
+                }
             }
         }
         Ok(None)

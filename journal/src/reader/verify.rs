@@ -1,4 +1,4 @@
-//! Whether all files of a journal are as they were written.
+//! Verifies the integrity of all files of a journal.
 
 use std::ops::RangeBounds;
 use std::path::Path;
@@ -86,8 +86,10 @@ impl Reader {
             && let Ok(snapshot) = SnapshotFile::open(&path)
             && !snapshot.header.is_of_several(self.identity.node)
         {
-            let what =
-                format!("it ends before entry {index}, and no peer has sent {}", path.display());
+            let what = format!(
+                "it ends before entry {index}, the index of the local snapshot {}",
+                path.display()
+            );
             return Err(OpenError::damaged(tail.path(), what).into());
         }
         let entries = state.entries.map(|(first, last)| tail.read(first..last.index + 1));
@@ -136,15 +138,15 @@ impl Reader {
     /// When an entry's term is less than `before`, that of the entry before, or not the one that was committed.
     pub fn verify_term(&self, index: u64, term: u64, before: u64) -> Result<(), ReadError> {
         if term < before {
-            let what = format!("entry {index} is of term {term}, and the one before of {before}");
+            let what =
+                format!("entry {index} has term {term}, but the previous entry has term {before}");
             return Err(OpenError::damaged(&self.path_of(index), what).into());
         }
         let committed = self.state.committed.filter(|committed| committed.index == index);
         match committed.map(|committed| term_of(&committed)) {
             Some(committed) if committed != term => {
-                let what = format!(
-                    "entry {index} is of term {term}, and what was committed there of {committed}"
-                );
+                let what =
+                    format!("entry {index} has term {term}, but was committed in term {committed}");
                 Err(OpenError::damaged(&self.path_of(index), what).into())
             }
             _ => Ok(()),
@@ -160,8 +162,8 @@ impl Reader {
             return Ok(());
         };
         let what = match end.checked_sub(1) {
-            Some(last) => format!("it ends at entry {last}, and entry {committed} was committed"),
-            None => format!("it holds no entry, and entry {committed} was committed"),
+            Some(last) => format!("it ends at entry {last}, but entry {committed} was committed"),
+            None => format!("it has no entries, but entry {committed} was committed"),
         };
         Err(OpenError::damaged(&self.path_of(end), what).into())
     }
@@ -179,7 +181,7 @@ impl Reader {
         if fits {
             return Ok(());
         }
-        let what = format!("it does not fit the chain at entry {}", mark.index);
+        let what = format!("it does not match the hash chain at entry {}", mark.index);
         Err(OpenError::damaged(path, what))
     }
 }

@@ -1,4 +1,4 @@
-//! The journal as its users see it.
+//! The public handle of an open journal.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,13 +14,13 @@ use futures::{StreamExt, stream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::raft::applier::FoldedThread;
-use crate::raft::leader_contact::Heard;
-use crate::raft::leadership::{Leadership, Told, holds_read_lease};
+use crate::raft::applier::Applier;
+use crate::raft::leader_contact::LeaderContact;
+use crate::raft::leadership::{Leadership, LeadershipPublisher, holds_read_lease};
 use crate::raft::membership::{self, ChangeError};
-use crate::raft::network::{Answer, Network, PeerHealth, SnapshotAnswer, to_bytes};
-use crate::raft::propose::{Done, Outcome, Proposals};
-use crate::raft::run::{Core, Run};
+use crate::raft::network::{Network, PeerHealth, PeerResponse, SnapshotResult, to_bytes};
+use crate::raft::propose::{Completion, Outcome, Proposals};
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::raft::status::{MemberStatus, Status};
 use crate::service::backup::{self, BackupScope, BackupSource};
 use crate::service::maintenance;
@@ -35,7 +35,7 @@ use crate::storage::store::{Disk, RealDisk, Tail, WeakLog};
 use crate::types::config::Config;
 use crate::types::error::OpenError;
 use crate::types::fault::Fault;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 use crate::types::lease::Lease;
 use crate::types::machine::Machine;
 use crate::types::member::Member;
@@ -44,17 +44,17 @@ use crate::types::transport::{Frames, Transport};
 /// An open journal. Clones share it; [`shutdown`](Self::shutdown) ends it for all.
 #[derive(Clone)]
 pub struct Journal {
-    core: Arc<Core>,
-    current: watch::Receiver<Option<Run>>,
+    core: Arc<JournalContext>,
+    current: watch::Receiver<Option<RaftInstance>>,
     leadership: watch::Receiver<Leadership>,
     lease: Lease,
     proposals: Proposals,
     readiness: Arc<ReadinessCheck>,
-    closing: Arc<Closing>,
+    closing: Arc<ShutdownHandles>,
 }
 
 /// What is let go of when the journal is shut down.
-struct Closing {
+struct ShutdownHandles {
     signal: watch::Sender<bool>,
     supervisor: Mutex<Option<JoinHandle<()>>>,
     lock: Mutex<Option<File>>,
@@ -101,8 +101,8 @@ impl Journal {
             Tail::make(&config.dir, &*disk)?;
         }
         let identity = Arc::new(RwLock::new(identity));
-        let folded = FoldedThread::spawn(machine).map_err(OpenError::io(&config.dir))?;
-        let core = Arc::new(Core {
+        let applier = Applier::spawn(machine).map_err(OpenError::io(&config.dir))?;
+        let core = Arc::new(JournalContext {
             snapshots: Snapshots::open(&config.dir)?,
             network: Network {
                 transport,
@@ -115,18 +115,18 @@ impl Journal {
             raft_config,
             disk,
             identity,
-            folded,
+            applier,
             applied: Arc::new(watch::Sender::new(0)),
             fault: Fault::default(),
-            gate: Gate::new(),
+            gate: TermGate::new(),
             transfer_term: AtomicU64::new(0),
-            heard: Heard::default(),
+            heard: LeaderContact::default(),
         });
         let run = core.start(retention::open_store(&core).await?).await?;
         Ok(Self::supervised(core, run, lock))
     }
 
-    fn supervised(core: Arc<Core>, run: Run, lock: File) -> Self {
+    fn supervised(core: Arc<JournalContext>, run: RaftInstance, lock: File) -> Self {
         let (current_sender, current) = watch::channel(Some(run));
         let (leadership_sender, leadership) = watch::channel(Leadership::Electing);
         let lease = Lease::new();
@@ -134,10 +134,10 @@ impl Journal {
         let supervisor = tokio::spawn(supervise(
             core.clone(),
             current_sender,
-            Told { leadership: leadership_sender, lease: lease.clone() },
+            LeadershipPublisher { leadership: leadership_sender, lease: lease.clone() },
             closing,
         ));
-        let closing = Closing {
+        let closing = ShutdownHandles {
             signal,
             supervisor: Mutex::new(Some(supervisor)),
             lock: Mutex::new(Some(lock)),
@@ -168,7 +168,7 @@ impl Journal {
         cluster_id: &str,
     ) -> Result<(), ChangeError> {
         if cluster_id.is_empty() || !members.contains_key(&self.core.config.node) {
-            let what = "a quorum needs a name, and the one who forms it";
+            let what = "a new quorum needs a cluster ID and must include this node";
             return Err(ChangeError::Invalid(what.into()));
         }
         {
@@ -188,7 +188,7 @@ impl Journal {
     /// `done` is called exactly once for each, in no particular order and on any thread, so it must
     /// be quick. Only the leader of `term` appends.
     pub fn propose(&self, term: u64, payload: Bytes, done: impl FnOnce(Outcome) + Send + 'static) {
-        self.proposals.push(term, payload, Done::new(done));
+        self.proposals.push(term, payload, Completion::new(done));
     }
 
     /// Who leads, now and from now on.
@@ -203,7 +203,7 @@ impl Journal {
     }
 
     /// Who leads, as far as it is heard of while the journal does not run.
-    pub fn heard(&self) -> Heard {
+    pub fn heard(&self) -> LeaderContact {
         self.core.heard.clone()
     }
 
@@ -346,7 +346,7 @@ impl Journal {
         let run = self.run()?;
         let mut paths = scrub::closed(&run).map_err(invalid)?;
         paths.retain(|path| damaged == Some(path) || !path.exists());
-        scrub::mend_all(&run, paths).await;
+        scrub::repair_all(&run, paths).await;
         Ok(())
     }
 
@@ -356,7 +356,7 @@ impl Journal {
             Ok(run) => run.server.ask(&request).await,
             Err(error) => {
                 self.core.heard.ask(&self.identity(), &request);
-                Answer::Refused(error.to_string())
+                PeerResponse::Refused(error.to_string())
             }
         })
     }
@@ -381,7 +381,7 @@ impl Journal {
 
     /// Takes a peer's [`Peer::snapshot`](crate::Peer::snapshot).
     pub async fn handle_snapshot(&self, frames: Frames) -> Bytes {
-        let answer: SnapshotAnswer = match self.run() {
+        let answer: SnapshotResult = match self.run() {
             Ok(run) => run.server.snapshot(frames).await,
             Err(error) => Err(error.to_string()),
         };
@@ -425,17 +425,17 @@ impl Journal {
         if let Some(supervisor) = supervisor
             && let Err(error) = supervisor.await
         {
-            tracing::error!(%error, "the journal did not end cleanly");
+            tracing::error!(%error, "the journal did not shut down cleanly");
         }
         if let Ok(mut lock) = self.closing.lock.lock() {
             lock.take();
         }
     }
 
-    fn run(&self) -> Result<Run, ChangeError> {
+    fn run(&self) -> Result<RaftInstance, ChangeError> {
         let stopped = || match &*self.leadership.borrow() {
             Leadership::Stopped(reason) => ChangeError::Stopped(reason.clone()),
-            _ => ChangeError::Stopped("it starts anew".into()),
+            _ => ChangeError::Stopped("restart in progress".into()),
         };
         self.current.borrow().clone().ok_or_else(stopped)
     }

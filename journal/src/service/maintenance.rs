@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::raft::election;
-use crate::raft::run::{Core, Run};
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::service::retention::{Pruner, prunes_on_low_space, shortfall};
 use crate::service::scrub::scrub;
 use crate::storage::space::{DiskSpace, allocate_reserve, mark_auto_prune};
@@ -19,7 +19,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 const SNAPSHOT_RATIO: u64 = 4;
 
 /// Runs the background tasks of one Raft instance until it is aborted.
-pub(crate) async fn run_tasks(core: Arc<Core>, run: Run) {
+pub(crate) async fn run_tasks(core: Arc<JournalContext>, run: RaftInstance) {
     // Elections get a task of their own, so that file operations here cannot delay a heartbeat.
     let mut elections = tokio::task::JoinSet::new();
     let (election_core, election_run) = (core.clone(), run.clone());
@@ -27,7 +27,7 @@ pub(crate) async fn run_tasks(core: Arc<Core>, run: Run) {
     tokio::join!(maintain(&core, &run), scrub(&core, &run));
 }
 
-async fn maintain(core: &Core, run: &Run) {
+async fn maintain(core: &JournalContext, run: &RaftInstance) {
     let mut snapshot_at = run.replica.store.appended_bytes();
     let (mut pruner, mut warned_at) = (Pruner::default(), None);
     loop {
@@ -49,7 +49,11 @@ async fn maintain(core: &Core, run: &Run) {
     }
 }
 
-fn check_space(core: &Core, run: &Run, warned_at: &mut Option<Instant>) -> io::Result<()> {
+fn check_space(
+    core: &JournalContext,
+    run: &RaftInstance,
+    warned_at: &mut Option<Instant>,
+) -> io::Result<()> {
     let space = DiskSpace::of(core.dir())?;
     let min_free_bytes = space.low_mark(&core.config, core.snapshots.newest_bytes());
     if space.free < space.warning_mark(min_free_bytes)
@@ -75,7 +79,7 @@ fn check_space(core: &Core, run: &Run, warned_at: &mut Option<Instant>) -> io::R
     Ok(())
 }
 
-async fn close_segments(core: &Core, run: &Run) -> io::Result<()> {
+async fn close_segments(core: &JournalContext, run: &RaftInstance) -> io::Result<()> {
     let (store, applied) = (&run.replica.store, *core.applied.borrow());
     let limit = core.config.segment_bytes;
     while store.tail_bytes() >= limit && store.close(applied, limit, limit / 2).await? {}
@@ -83,7 +87,11 @@ async fn close_segments(core: &Core, run: &Run) -> io::Result<()> {
 }
 
 /// `snapshot_at` is the number of bytes that had been appended at the last snapshot.
-async fn snapshot_if_due(core: &Core, run: &Run, snapshot_at: &mut u64) -> io::Result<()> {
+async fn snapshot_if_due(
+    core: &JournalContext,
+    run: &RaftInstance,
+    snapshot_at: &mut u64,
+) -> io::Result<()> {
     let (store, applied) = (&run.replica.store, *core.applied.borrow());
     let newest = core.snapshots.newest().map_or(0, |newest| newest.header.mark.index);
     let appended = store.appended_bytes();
@@ -104,6 +112,6 @@ async fn snapshot_if_due(core: &Core, run: &Run, snapshot_at: &mut u64) -> io::R
 }
 
 /// Registers the newest snapshot with openraft.
-pub(crate) async fn announce(run: &Run) -> io::Result<()> {
+pub(crate) async fn announce(run: &RaftInstance) -> io::Result<()> {
     run.raft.trigger().snapshot().await.map_err(io::Error::other)
 }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use crate::raft::leadership::Leadership;
-use crate::raft::network::{Answer, Ask, MALFORMED};
-use crate::raft::run::{Core, Run};
+use crate::raft::network::{MALFORMED, PeerRequest, PeerResponse};
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::storage::space::DiskSpace;
 
 /// How long a result is reused, which bounds the traffic that checks cause between members.
@@ -18,7 +18,12 @@ type Readiness = Result<(), String>;
 pub(super) struct ReadinessCheck(Mutex<Option<(Instant, Readiness)>>);
 
 impl ReadinessCheck {
-    pub(super) async fn run(&self, core: &Core, run: &Run, leadership: Leadership) -> Readiness {
+    pub(super) async fn run(
+        &self,
+        core: &JournalContext,
+        run: &RaftInstance,
+        leadership: Leadership,
+    ) -> Readiness {
         let mut latest = self.0.lock().await;
         if let Some((_, result)) = latest.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
             return result.clone();
@@ -32,7 +37,7 @@ impl ReadinessCheck {
     }
 }
 
-async fn check(core: &Core, run: &Run, leadership: Leadership) -> Readiness {
+async fn check(core: &JournalContext, run: &RaftInstance, leadership: Leadership) -> Readiness {
     if DiskSpace::of(core.dir()).is_ok_and(DiskSpace::is_full) {
         return Err("the journal's disk is full".into());
     }
@@ -43,11 +48,11 @@ async fn check(core: &Core, run: &Run, leadership: Leadership) -> Readiness {
         Leadership::Stopped(reason) => return Err(reason),
     };
     // Heartbeats alone prove nothing: a leader without a majority still sends them.
-    match leader.ok_or("no leader is elected")?.exchange(&Ask::Ready).await {
-        Ok(Answer::Ready(result)) => result,
+    match leader.ok_or("no leader is elected")?.exchange(&PeerRequest::Ready).await {
+        Ok(PeerResponse::Ready(result)) => result,
         // During a rolling upgrade the leader may not know the request.
-        Ok(Answer::Refused(cause)) if cause.starts_with(MALFORMED) => Ok(()),
-        Ok(Answer::Refused(cause)) => Err(format!("the leader is not ready: {cause}")),
+        Ok(PeerResponse::Refused(cause)) if cause.starts_with(MALFORMED) => Ok(()),
+        Ok(PeerResponse::Refused(cause)) => Err(format!("the leader is not ready: {cause}")),
         Ok(_) => Err("the leader sent an unexpected response".into()),
         Err(error) => Err(format!("cannot reach the leader: {error}")),
     }

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use openraft::storage::RaftLogStorage;
 
-use crate::raft::run::{Core, Run};
-use crate::service::scrub::{closed, mend_all};
+use crate::raft::run::{JournalContext, RaftInstance};
+use crate::service::scrub::{closed, repair_all};
 use crate::storage::history::{self, Segment, range_in_name};
 use crate::storage::space::{DiskSpace, allocated_bytes, release_reserve};
 use crate::storage::store::LogStore;
@@ -29,7 +29,11 @@ pub(super) struct Pruner {
 }
 
 impl Pruner {
-    pub(super) async fn prune(&mut self, core: &Core, run: &Run) -> io::Result<()> {
+    pub(super) async fn prune(
+        &mut self,
+        core: &JournalContext,
+        run: &RaftInstance,
+    ) -> io::Result<()> {
         let store = &run.replica.store;
         let segments = store.history().segments();
         let segments: Vec<&Segment> = segments.iter().map(AsRef::as_ref).collect();
@@ -39,7 +43,7 @@ impl Pruner {
                 // Repair now: peers may be about to prune the same entries.
                 let mut paths = closed(run).map_err(io::Error::other)?;
                 paths.retain(|path| range_in_name(path).is_some_and(|(_, last)| last <= index));
-                mend_all(run, paths).await;
+                repair_all(run, paths).await;
             }
             // Archive first, so that readers always find the entries in one of the two places.
             archive_up_to(core, index, &mut self.corrupt).await?;
@@ -61,7 +65,7 @@ impl Pruner {
     }
 
     /// Returns the index up to which history is to be pruned.
-    fn select(&mut self, core: &Core, segments: &[&Segment]) -> io::Result<Option<u64>> {
+    fn select(&mut self, core: &JournalContext, segments: &[&Segment]) -> io::Result<Option<u64>> {
         let Some(snapshot) = core.snapshots.newest() else { return Ok(None) };
         let snapshot = snapshot.header.mark.index;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -92,7 +96,7 @@ impl Pruner {
     }
 
     /// Releases the reserve if the disk is nearly full and there is history to prune. Returns the last entry to prune.
-    fn prepare_full_disk(&mut self, core: &Core) -> io::Result<Option<u64>> {
+    fn prepare_full_disk(&mut self, core: &JournalContext) -> io::Result<Option<u64>> {
         let space = DiskSpace::of(core.dir())?;
         if space.free >= space.reserve_bytes(&core.config) {
             return Ok(None);
@@ -110,7 +114,7 @@ impl Pruner {
     /// Prunes a log that openraft is not using.
     async fn prune_stopped(
         &mut self,
-        core: &Core,
+        core: &JournalContext,
         store: &mut LogStore,
         index: u64,
     ) -> io::Result<()> {
@@ -123,7 +127,7 @@ impl Pruner {
 }
 
 /// Opens the log. On a full disk it applies retention first, before Raft can use up the space of the reserve.
-pub(super) async fn open_store(core: &Core) -> Result<LogStore, OpenError> {
+pub(super) async fn open_store(core: &JournalContext) -> Result<LogStore, OpenError> {
     let mut pruner = Pruner::default();
     let expired = pruner.prepare_full_disk(core).map_err(OpenError::io(core.dir()))?;
     let mut store = core.open_store().await?;
@@ -135,12 +139,12 @@ pub(super) async fn open_store(core: &Core) -> Result<LogStore, OpenError> {
     Ok(store)
 }
 
-pub(super) fn prunes_on_low_space(core: &Core) -> bool {
+pub(super) fn prunes_on_low_space(core: &JournalContext) -> bool {
     core.config.prune_on_low_space.unwrap_or(core.network.auto_prune.load(Ordering::Relaxed))
 }
 
 /// Returns how many bytes pruning has to free.
-pub(super) fn shortfall(core: &Core) -> io::Result<u64> {
+pub(super) fn shortfall(core: &JournalContext) -> io::Result<u64> {
     if !prunes_on_low_space(core) {
         return Ok(0);
     }
@@ -150,7 +154,7 @@ pub(super) fn shortfall(core: &Core) -> io::Result<u64> {
 
 /// Copies what is about to go, if the operator wants that, and gives those of its segments that may be removed.
 async fn archive_up_to(
-    core: &Core,
+    core: &JournalContext,
     index: u64,
     reported: &mut BTreeSet<PathBuf>,
 ) -> io::Result<Vec<PathBuf>> {
@@ -173,7 +177,7 @@ async fn archive_up_to(
         tokio::task::spawn_blocking(copy).await.map_err(io::Error::other)??;
     for (path, error) in damaged {
         if reported.insert(path) {
-            tracing::error!(%error, "a damaged segment is not archived, and stays where it is");
+            tracing::error!(%error, "cannot archive a corrupt segment; keeping it in place");
         }
     }
     Ok(segments)
@@ -182,7 +186,7 @@ async fn archive_up_to(
 /// Removes the files of what the journal has let go of: by its own policy, or since others had let go of what followed and
 /// it went on from their snapshot.
 async fn delete_pruned(
-    core: &Core,
+    core: &JournalContext,
     first: u64,
     reported: &mut BTreeSet<PathBuf>,
 ) -> io::Result<()> {
@@ -190,19 +194,14 @@ async fn delete_pruned(
     let left = archive_up_to(core, last, reported).await?;
     if !left.is_empty() {
         let archive = core.config.archive_dir.as_ref().map(tracing::field::debug);
-        tracing::info!(
-            first,
-            segments = left.len(),
-            archive,
-            "the journal begins later from now on"
-        );
+        tracing::info!(first, segments = left.len(), archive, "pruned the oldest history");
     }
     left.iter().try_for_each(std::fs::remove_file)
 }
 
 /// Keeps old snapshots as far as they are worth it, beside a history that begins with the first of these entries, lacks
 /// nothing from the second on, and is closed up to `closed`.
-async fn thin_snapshots(core: &Core, begin: (u64, u64), closed: u64) -> io::Result<()> {
+async fn thin_snapshots(core: &JournalContext, begin: (u64, u64), closed: u64) -> io::Result<()> {
     let (snapshots, dir) = (core.snapshots.clone(), core.config.dir.clone());
     let thin = move || {
         // the files: the log may do without the oldest

@@ -1,12 +1,11 @@
-//! The history is read again and again, so that what is damaged is found while a peer still has it, and not
-//! only when it is needed.
+//! Periodically verifies segments and snapshots, to repair corruption while peers still have the data.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::raft::run::{Core, Run};
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::storage::history::{self, range_in_name};
 use crate::types::error::{OpenError, Report};
 
@@ -16,24 +15,24 @@ const PAUSE_SHARE: u32 = 20;
 const ROUND_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Reads all closed files, one after another, until it is aborted.
-pub(crate) async fn scrub(core: &Core, run: &Run) {
+pub(crate) async fn scrub(core: &JournalContext, run: &RaftInstance) {
     loop {
         for path in closed(run).unwrap_or_default() {
             let began = Instant::now();
-            mend_all(run, [path]).await;
+            repair_all(run, [path]).await;
             tokio::time::sleep(PAUSE_SHARE * began.elapsed()).await;
         }
         let snapshots = core.snapshots.clone();
         let checked = tokio::task::spawn_blocking(move || snapshots.set_damaged_aside()).await;
         if let Err(error) = checked.map_err(io::Error::other).flatten() {
-            tracing::warn!(%error, "the snapshots cannot be checked");
+            tracing::warn!(%error, "cannot verify snapshots");
         }
         tokio::time::sleep(ROUND_PAUSE).await;
     }
 }
 
 /// The files that the history lies in, whether or not they are there, and those beside them whose entries others have, too.
-pub(crate) fn closed(run: &Run) -> Result<BTreeSet<PathBuf>, OpenError> {
+pub(crate) fn closed(run: &RaftInstance) -> Result<BTreeSet<PathBuf>, OpenError> {
     let segments = run.replica.store.history().segments();
     let Some(first) = segments.first().map(|segment| segment.first) else {
         return Ok(BTreeSet::new());
@@ -44,16 +43,16 @@ pub(crate) fn closed(run: &Run) -> Result<BTreeSet<PathBuf>, OpenError> {
 }
 
 /// Mends as many of these as can be.
-pub(crate) async fn mend_all(run: &Run, paths: impl IntoIterator<Item = PathBuf>) {
+pub(crate) async fn repair_all(run: &RaftInstance, paths: impl IntoIterator<Item = PathBuf>) {
     for path in paths {
         if let Err(error) = mend(run, &path).await {
-            tracing::error!(error = %Report(&error), "a damaged segment cannot be mended");
+            tracing::error!(error = %Report(&error), "cannot repair a corrupt segment");
         }
     }
 }
 
 /// Reads a closed file whole, and writes it anew with entries of a peer if it is lost or damaged; whether it was.
-pub(crate) async fn mend(run: &Run, path: &Path) -> Result<bool, OpenError> {
+pub(crate) async fn mend(run: &RaftInstance, path: &Path) -> Result<bool, OpenError> {
     // the retention policy may let it go meanwhile
     run.replica.store.mend(path, || Ok(closed(run)?.contains(path))).await
 }

@@ -1,5 +1,4 @@
-//! Keeps a journal running: follows each run of openraft to its end, says why it ended, and starts
-//! the next when that can be done soundly.
+//! Monitors the Raft instance and restarts it after a recoverable failure.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,10 +9,10 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
-use crate::raft::leadership::{self, Ended, Leadership, Told};
+use crate::raft::leadership::{self, ExitReason, Leadership, LeadershipPublisher};
 use crate::raft::membership;
-use crate::raft::role::Part;
-use crate::raft::run::{Core, Run};
+use crate::raft::role::MemberRole;
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::service::maintenance;
 use crate::service::retention;
 use crate::storage::identity::rename_durably;
@@ -26,27 +25,27 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Follows runs until the journal is shut down, which is when `closing` turns true.
 pub(crate) async fn supervise(
-    core: Arc<Core>,
-    current: watch::Sender<Option<Run>>,
-    told: Told,
+    core: Arc<JournalContext>,
+    current: watch::Sender<Option<RaftInstance>>,
+    publisher: LeadershipPublisher,
     mut closing: watch::Receiver<bool>,
 ) {
-    let mut part = Part::Unknown;
+    let mut role = MemberRole::Unknown;
     loop {
         let Some(run) = current.borrow().clone() else {
             return;
         };
-        let upkeep = tokio::spawn(maintenance::run_tasks(core.clone(), run.clone()));
-        let watch = leadership::watch(&core, &run, &told, &mut part);
+        let maintenance = tokio::spawn(maintenance::run_tasks(core.clone(), run.clone()));
+        let watch = leadership::watch(&core, &run, &publisher, &mut role);
         let ended = tokio::select! {
             ended = watch => Some(ended),
             _ = closing.wait_for(|closing| *closing) => None,
         };
-        upkeep.abort();
+        maintenance.abort();
         // it is over when it was cancelled, which is what its error would say
-        let _ = upkeep.await;
-        let over = matches!(ended, Some(Ended::TermOver)) && core.fault.get().is_none();
-        if let Some(Ended::Failed(reason)) = ended {
+        let _ = maintenance.await;
+        let over = matches!(ended, Some(ExitReason::TermOver)) && core.fault.get().is_none();
+        if let Some(ExitReason::Failed(reason)) = ended {
             // whoever knows better has reported already
             core.fault.report_raft(&reason);
         }
@@ -55,9 +54,9 @@ pub(crate) async fn supervise(
             .remember(membership::list(&run.raft.metrics().borrow_watched().membership_config));
         let text = reason.as_ref().map_or_else(|| "shut down".into(), ToString::to_string);
         if over {
-            told.publish(Leadership::Electing, "a proposal or leadership transfer failed");
+            publisher.publish(Leadership::Electing, "a proposal or leadership transfer failed");
         } else {
-            told.publish(Leadership::Stopped(text.clone()), &text);
+            publisher.publish(Leadership::Stopped(text.clone()), &text);
         }
         current.send_replace(None);
         let unwritten = stop(run).await;
@@ -68,7 +67,7 @@ pub(crate) async fn supervise(
         };
         let retry = Retry { unwritten, whole, wait };
         let Some(run) = recover(&core, &retry, &mut closing).await else { return };
-        tracing::info!("the journal runs anew");
+        tracing::info!("the journal restarted");
         current.send_replace(Some(run));
     }
 }
@@ -83,9 +82,9 @@ struct Retry {
 }
 
 /// Ends a run and lets go of its files. Gives the entries that are not on disk.
-async fn stop(run: Run) -> Vec<(u64, Vec<u8>)> {
+async fn stop(run: RaftInstance) -> Vec<(u64, Vec<u8>)> {
     if let Err(error) = run.raft.shutdown().await {
-        tracing::warn!(%error, "openraft did not end cleanly");
+        tracing::warn!(%error, "openraft did not shut down cleanly");
     }
     let unwritten = run.replica.store.unwritten();
     let open = run.replica.store.when_closed();
@@ -96,7 +95,11 @@ async fn stop(run: Run) -> Vec<(u64, Vec<u8>)> {
 
 /// Tries to write until it works. What the machine has applied is committed, and must be in the log
 /// before anything else is: it is both the probe and the repair.
-async fn recover(core: &Core, retry: &Retry, closing: &mut watch::Receiver<bool>) -> Option<Run> {
+async fn recover(
+    core: &JournalContext,
+    retry: &Retry,
+    closing: &mut watch::Receiver<bool>,
+) -> Option<RaftInstance> {
     let mut wait = retry.wait;
     loop {
         tokio::select! {
@@ -106,7 +109,7 @@ async fn recover(core: &Core, retry: &Retry, closing: &mut watch::Receiver<bool>
         match try_recover(core, &retry.unwritten, retry.whole).await {
             Ok(run) => return Some(run),
             Err(error) => {
-                tracing::warn!(error = %Report(&error), "the journal still cannot be written");
+                tracing::warn!(error = %Report(&error), "cannot restart the journal; retrying");
             }
         }
         wait = RETRY;
@@ -114,16 +117,16 @@ async fn recover(core: &Core, retry: &Retry, closing: &mut watch::Receiver<bool>
 }
 
 async fn try_recover(
-    core: &Core,
+    core: &JournalContext,
     unwritten: &[(u64, Vec<u8>)],
     whole: bool,
-) -> Result<Run, OpenError> {
+) -> Result<RaftInstance, OpenError> {
     if !whole {
         rewrite(&core.dir().join(TAIL)).map_err(OpenError::io(core.dir()))?;
     }
     core.fault.clear();
     let store = retention::open_store(core).await?;
-    let applied = core.folded.run(|folded| folded.applied).await;
+    let applied = core.applier.run(|applier| applier.applied).await;
     let applied = applied.map_err(OpenError::io(core.dir()))?.map_or(0, |applied| applied.index);
     let lost = unwritten.iter().filter(|(index, _)| *index <= applied);
     store.restore(lost.cloned().collect()).await.map_err(OpenError::io(core.dir()))?;

@@ -1,5 +1,4 @@
-//! What the retention policy lets go is copied elsewhere first, if the operator wants that. An archive
-//! holds the same files as the journal did, and a [`Reader`](crate::Reader) reads both as one.
+//! Copies segments and snapshots to the archive directory before they are pruned.
 
 use std::fs::{self, File};
 use std::io;

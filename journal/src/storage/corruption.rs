@@ -1,5 +1,5 @@
-//! redb trusts its files: it looks at the checksums of their pages only when it is asked to, and a flipped bit may make
-//! it panic. Here that becomes an error like any other damage.
+//! Detects corrupt redb files. redb verifies page checksums only on request and may panic on a corrupt page; both cases
+//! become errors here.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(crate) fn guard<T, E: From<OpenError>>(
 ) -> Result<T, E> {
     // redb's own words, which the panic hook has, say nothing to whoever has to deal with the file
     catch_unwind(AssertUnwindSafe(read))
-        .unwrap_or_else(|_| Err(OpenError::damaged(path, "its pages contradict each other").into()))
+        .unwrap_or_else(|_| Err(OpenError::damaged(path, "its pages are inconsistent").into()))
 }
 
 /// Opens a copy of the file at `path` in memory: to open the file itself may change it.
@@ -32,7 +32,7 @@ pub(crate) fn check_pages(path: &Path, mut copy: Database) -> Result<(), OpenErr
     guard(path, move || match copy.check_integrity() {
         Ok(true) => Ok(()),
         Ok(false) | Err(DatabaseError::Storage(StorageError::Corrupted(_))) => {
-            Err(OpenError::damaged(path, "its pages do not fit their checksums"))
+            Err(OpenError::damaged(path, "page checksum mismatch"))
         }
         Err(error) => Err(OpenError::redb(path)(error)),
     })
@@ -50,6 +50,6 @@ mod tests {
         };
         check(|| Ok(1), Ok(1));
         let panics = || panic!("page 7");
-        check(panics, Err("the/file is damaged: its pages contradict each other"));
+        check(panics, Err("the/file is corrupt: its pages are inconsistent"));
     }
 }

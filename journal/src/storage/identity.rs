@@ -1,5 +1,4 @@
-//! Which member a data directory belongs to. Kept in a small file of its own, written once when the
-//! directory is made and once when the member learns its place in a quorum.
+//! The `identity` file, which binds a data directory to one member of one cluster, and durable file operations.
 
 use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -29,7 +28,7 @@ pub struct Identity {
 
 /// An identity as it is on disk.
 #[derive(Serialize, Deserialize)]
-struct Checked {
+struct IdentityFile {
     #[serde(flatten)]
     identity: Identity,
     check: String,
@@ -84,14 +83,14 @@ impl Identity {
             Err(error) => return Err(OpenError::io(&path)(error)),
         };
         let damaged = |what: String| OpenError::damaged(&path, what);
-        let checked: Checked =
+        let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
         if identity.format != FORMAT {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {
-            return Err(damaged("its content does not match its check".to_owned()));
+            return Err(damaged("checksum mismatch".to_owned()));
         }
         Ok(Some(identity))
     }
@@ -127,7 +126,7 @@ impl Identity {
 
     pub(crate) fn save(&self, dir: &Path) -> Result<(), OpenError> {
         let path = dir.join(FILE);
-        let checked = Checked { identity: self.clone(), check: self.check() };
+        let checked = IdentityFile { identity: self.clone(), check: self.check() };
         let bytes = rmp_serde::to_vec_named(&checked).map_err(io::Error::other);
         bytes.and_then(|bytes| write_durably(&path, &bytes)).map_err(OpenError::io(&path))
     }
@@ -210,7 +209,7 @@ mod tests {
     #[test]
     fn foreign_and_damaged_directories_are_named() {
         check_refused(|dir| fs::write(dir.join("diary"), "dear").expect("written"), "no journal");
-        check_refused(|dir| fs::write(dir.join(FILE), "dear").expect("written"), "damaged");
+        check_refused(|dir| fs::write(dir.join(FILE), "dear").expect("written"), "corrupt");
         check_refused(
             |dir| {
                 let mut identity = Identity::load_or_create(dir).expect("made");

@@ -1,4 +1,4 @@
-//! The smallest machine: it remembers every payload.
+//! A state machine that records every payload.
 
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,7 +38,7 @@ impl Machine for Counter {
     }
 
     fn snapshot(&self) -> Box<dyn SnapshotSource> {
-        Box::new(Frozen(self.0.numbers()))
+        Box::new(CapturedState(self.0.numbers()))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
@@ -52,9 +52,9 @@ impl Machine for Counter {
     }
 }
 
-struct Frozen(Vec<u64>);
+struct CapturedState(Vec<u64>);
 
-impl SnapshotSource for Frozen {
+impl SnapshotSource for CapturedState {
     fn write(&self, to: &mut dyn Write) -> io::Result<()> {
         self.0.iter().try_for_each(|number| to.write_all(&number.to_le_bytes()))
     }

@@ -1,4 +1,4 @@
-//! A disk that is full, fails or tears when told to.
+//! A disk with injectable errors and torn writes.
 
 use std::fs::OpenOptions;
 use std::io;

@@ -1,4 +1,4 @@
-//! The files that a journal has left behind, and damage to them.
+//! Lists and corrupts journal files.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,4 @@
-//! What tests of journals are made of: a network in memory, a machine that counts, a disk that
-//! fails, and whole quorums of them.
+//! Test support: an in-memory network, a trivial state machine, a failing disk and in-process quorums.
 
 mod counter;
 mod disk;

@@ -1,4 +1,4 @@
-//! Peers in one process, with links that can be cut.
+//! An in-memory network that can be partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ impl MemoryNetwork {
     /// What a node answers whose journal is not open.
     fn lent(&self, node: u64, request: &[u8]) -> Option<Bytes> {
         let dir = self.lock().closed.get(&node)?.clone();
-        crate::lend(&dir, &Identity::load(&dir).ok()??, request)
+        crate::serve_closed_entries(&dir, &Identity::load(&dir).ok()??, request)
     }
 
     /// Cuts `node` off from all others.

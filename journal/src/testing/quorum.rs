@@ -1,4 +1,4 @@
-//! A quorum in one process, on directories of its own.
+//! An in-process quorum on temporary directories.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -184,7 +184,7 @@ async fn what_cannot_be_opened_is_read_in_the_archive() {
     }
     fs::write(&segments[3], b"nonsense").expect("written");
     let error = Reader::open_with(&dir, &[]).expect_err("nothing else has it").to_string();
-    assert!(error.starts_with(&format!("{} is damaged", segments[3].display())), "{error}");
+    assert!(error.starts_with(&format!("{} is corrupt", segments[3].display())), "{error}");
     let rest = Reader::open_rest(&dir, &[]).expect("the others are sound");
     assert_eq!(rest.gaps().len(), 1);
 }
@@ -342,7 +342,7 @@ async fn the_tail_of_another_journal_is_told() {
     let other = closed(&mut quorums[1], 1..20, 0).await;
     fs::copy(other.join("tail.redb"), dir.join("tail.redb")).expect("copied");
     let error = Reader::open_with(&dir, &[]).expect_err("another history").to_string();
-    let expected = format!("{} is damaged: it is of another", dir.join("tail.redb").display());
+    let expected = format!("{} is corrupt: its history diverges", dir.join("tail.redb").display());
     assert!(error.starts_with(&expected), "{error}");
     check_numbers(&Reader::open_rest(&dir, &[]).expect("the segments are its own"), 300);
 }
@@ -354,6 +354,6 @@ async fn the_tail_of_a_longer_journal_is_told() {
     let other = closed(&mut quorums[1], 1..1000, 14).await;
     fs::copy(other.join("tail.redb"), dir.join("tail.redb")).expect("copied");
     let error = Reader::open_with(&dir, &[]).expect_err("another history").to_string();
-    let expected = format!("{} goes on behind the entries ", dir.join("tail.redb").display());
-    assert!(error.starts_with(&expected), "{error}");
+    let expected = format!("which precede {}", dir.join("tail.redb").display());
+    assert!(error.contains(&expected), "{error}");
 }

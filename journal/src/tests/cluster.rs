@@ -1,4 +1,4 @@
-//! Three nodes that agree, whatever happens to one of them.
+//! Replication and failover with three nodes.
 
 use crate::testing::{Quorum, answered, eventually, propose};
 use crate::{Leadership, Outcome};

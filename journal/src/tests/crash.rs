@@ -1,4 +1,4 @@
-//! A real process, killed at random moments: what it said was committed is there afterwards.
+//! Committed entries survive when a real process is killed at random moments.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -12,7 +12,7 @@ use crate::Leadership;
 use crate::storage::store::{LogStore, Tail};
 use crate::testing::{FailingDisk, Quorum, answered, eventually, propose};
 use crate::types::fault::Fault;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 use crate::types::raft::{Payload, RaftEntry, TypeConfig, log_id};
 
 /// semantics 247
@@ -137,7 +137,14 @@ fn check_nothing_lost(writes: u64, kind: io::ErrorKind) {
         let disk = FailingDisk::new(kind);
         Tail::make(dir.path(), &disk).expect("a new tail");
         let open = || {
-            LogStore::open(dir.path(), 1 << 20, &disk, (Fault::default(), Gate::new()), None, None)
+            LogStore::open(
+                dir.path(),
+                1 << 20,
+                &disk,
+                (Fault::default(), TermGate::new()),
+                None,
+                None,
+            )
         };
         let mut log = open().expect("a new log");
         let acknowledged = append_until_failure(&mut log, &disk, writes).await;
@@ -172,9 +179,15 @@ fn a_writer_that_failed_answers_everything_that_waits() {
         let disk = FailingDisk::new(io::ErrorKind::Other);
         let fault = Fault::default();
         Tail::make(dir.path(), &disk).expect("a new tail");
-        let log =
-            LogStore::open(dir.path(), 1 << 20, &disk, (fault.clone(), Gate::new()), None, None)
-                .expect("a new log");
+        let log = LogStore::open(
+            dir.path(),
+            1 << 20,
+            &disk,
+            (fault.clone(), TermGate::new()),
+            None,
+            None,
+        )
+        .expect("a new log");
         disk.fail_after(0);
         for _ in 0..3 {
             log.flush().await.expect_err("not written");

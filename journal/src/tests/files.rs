@@ -389,7 +389,7 @@ async fn archives_with_other_borders_are_read_as_one() {
     assert_eq!(history::gaps(&joined, 0, end..end), []);
     let foreign = Segment::create(archive.path(), Hash([7; 32]), some, Subjects::NONE);
     let error = history::joined(segments, vec![foreign.expect("written")]).expect_err("foreign");
-    assert!(error.to_string().contains("are not of the same history"), "{error}");
+    assert!(error.to_string().contains("belong to different histories"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! Flipped bits anywhere in any file: found or harmless, never a panic and never other entries.
+//! A flipped bit in any file is detected or harmless.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::files::{count, numbers, small};
 use crate::storage::store::{LogStore, TAIL};
 use crate::testing::{Quorum, eventually};
 use crate::types::fault::Fault;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 use crate::{Reader, RealDisk};
 
 /// A journal that was stopped, with segments, a tail and a snapshot.
@@ -64,7 +64,7 @@ fn marks_that_changed_are_found_and_a_vote_is_not_forgotten() {
                     dir.path(),
                     0,
                     &RealDisk,
-                    (Fault::default(), Gate::new()),
+                    (Fault::default(), TermGate::new()),
                     None,
                     None,
                 )

@@ -1,11 +1,11 @@
-//! Peers that talk nonsense get an answer, and harm nobody.
+//! Malformed peer messages are rejected without side effects.
 
 use bytes::Bytes;
 use futures::StreamExt;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 
-use crate::raft::network::{Answer, decode, encode, seal};
+use crate::raft::network::{PeerResponse, decode, encode, seal};
 use crate::testing::Quorum;
 use crate::{Frames, Journal, TransportError};
 
@@ -17,8 +17,8 @@ fn frames(frames: Vec<Bytes>) -> Frames {
 async fn send(journal: &Journal, body: &[u8]) {
     let sealed = seal(&journal.identity(), body.to_vec()).expect("sealed");
     for request in [Bytes::copy_from_slice(body), sealed] {
-        let answer = decode::<Answer>(&journal.handle_ask(request.clone()).await);
-        assert!(matches!(answer, Ok(Answer::Refused(_))), "{body:?} was taken");
+        let answer = decode::<PeerResponse>(&journal.handle_ask(request.clone()).await);
+        assert!(matches!(answer, Ok(PeerResponse::Refused(_))), "{body:?} was taken");
         let answers = journal.handle_append(frames(vec![request.clone(), request.clone()]));
         let answers: Vec<_> = answers.collect().await;
         assert_eq!(answers.len(), 1, "one refusal of {body:?}, then the end");

@@ -1,4 +1,4 @@
-//! A journal that lacks what was committed, or holds files of another: nobody goes on with it, and nothing is removed.
+//! A journal with missing or foreign files does not start and deletes nothing.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -345,7 +345,7 @@ async fn a_member_refuses_the_tail_of_another() {
     let noted = own.with_file_name("written");
     fs::remove_file(&noted).expect("there is one");
     let error = quorum.start(1).await.expect_err("it has promised other things").to_string();
-    assert!(error.contains("is that of another member"), "{error}");
+    assert!(error.contains("is the file of another member"), "{error}");
     let verified = Reader::open(quorum.dir(1)).expect("readable").verify();
     assert!(verified.expect_err("not its own").to_string().contains("of another member"));
     fs::write(&own, whole).expect("written");

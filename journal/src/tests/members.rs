@@ -1,4 +1,4 @@
-//! Quorums that change while they serve.
+//! Online membership changes.
 
 use std::sync::mpsc;
 

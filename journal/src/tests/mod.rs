@@ -1,4 +1,4 @@
-//! Stories of whole journals.
+//! Integration tests of whole journals.
 
 mod archives;
 mod backup;

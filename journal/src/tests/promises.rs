@@ -1,5 +1,4 @@
-//! Members that have forgotten what they promised: they do not take part, and nobody who remembers
-//! follows them.
+//! Members that lost acknowledged data cannot participate or overwrite committed entries.
 
 use std::fs;
 use std::path::Path;
@@ -8,11 +7,11 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 
-use crate::raft::network::{Answer, Ask, decode, encode, seal_append};
+use crate::raft::network::{PeerRequest, PeerResponse, decode, encode, seal_append};
 use crate::storage::store::{LogStore, RealDisk, TAIL, Tail};
 use crate::testing::{Quorum, eventually};
 use crate::types::fault::Fault;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 use crate::types::raft::{Payload, RaftEntry, TypeConfig, log_id};
 use crate::{Identity, Journal, OpenError, Reader};
 
@@ -91,10 +90,10 @@ async fn heartbeat_in(
         entries: vec![],
         leader_commit: None,
     };
-    let body = encode(&Ask::Append(request)).expect("encoded").to_vec();
+    let body = encode(&PeerRequest::Append(request)).expect("encoded").to_vec();
     let request = seal_append(&journal.identity(), hash, body).expect("sealed");
-    match decode::<Answer>(&journal.handle_ask(request).await).expect("an answer") {
-        Answer::Refused(why) => why,
+    match decode::<PeerResponse>(&journal.handle_ask(request).await).expect("an answer") {
+        PeerResponse::Refused(why) => why,
         _ => "taken".into(),
     }
 }
@@ -116,9 +115,9 @@ async fn an_append_that_does_not_fit_what_is_here_is_refused() {
     let refused = heartbeat(journal, (term, last), Some(vec![7; 32])).await;
     assert!(refused.contains("differ before entry"), "{refused}");
     let refused = heartbeat(journal, (40, last), Some(hash.0.to_vec())).await;
-    assert!(refused.contains("is committed here at"), "{refused}");
+    assert!(refused.contains("conflicts with a committed entry"), "{refused}");
     let refused = heartbeat(journal, (40, 1), None).await;
-    assert!(refused.contains("is committed here at 1"), "{refused}");
+    assert!(refused.contains("entry 1 conflicts with a committed entry"), "{refused}");
     assert_eq!(heartbeat(journal, (term, last), Some(hash.0.to_vec())).await, "taken");
 }
 
@@ -126,7 +125,8 @@ async fn an_append_that_does_not_fit_what_is_here_is_refused() {
 async fn log(dir: &Path, terms: &[u64]) -> LogStore {
     Identity::load_or_create(dir).expect("a new identity");
     Tail::make(dir, &RealDisk).expect("a new tail");
-    let log = LogStore::open(dir, 1 << 20, &RealDisk, (Fault::default(), Gate::new()), None, None);
+    let log =
+        LogStore::open(dir, 1 << 20, &RealDisk, (Fault::default(), TermGate::new()), None, None);
     let mut log = log.expect("a new log");
     for (index, term) in (0..).zip(terms) {
         let payload =
@@ -168,7 +168,7 @@ async fn what_had_reached_the_disk_is_missed() {
         bytes[at] ^= 1;
         match last(&bytes) {
             Ok(last) => assert_eq!(last, Some(2), "byte {at}"),
-            Err(error) if error.to_string().contains("had reached the disk") => missed.push(bytes),
+            Err(error) if error.to_string().contains("was synced") => missed.push(bytes),
             Err(_) => {}
         }
     }
@@ -176,7 +176,7 @@ async fn what_had_reached_the_disk_is_missed() {
     drop(log);
     fs::write(&path, &torn).expect("written");
     let error = Tail::open(dir.path(), &RealDisk).expect_err("it lacks what was acknowledged");
-    assert!(error.to_string().contains("after entry 1, had reached the disk"), "{error}");
+    assert!(error.to_string().contains("after entry 1, was synced"), "{error}");
     // without the note it may have been the power that was cut
     torn[4080..4096].fill(0);
     assert_eq!(last(&torn).expect("as after a crash"), Some(1));
@@ -204,8 +204,8 @@ async fn check(terms: &[u64], committed: (u64, u64), expected: Result<(), &str>)
 async fn a_journal_without_what_was_committed_is_not_sound() {
     check(&[1, 1, 2], (2, 2), Ok(())).await;
     check(&[1, 1, 2], (1, 1), Ok(())).await;
-    check(&[1, 1, 2], (1, 5), Err("it ends at entry 2, and entry 5 was committed")).await;
-    check(&[], (1, 5), Err("it holds no entry, and entry 5 was committed")).await;
-    check(&[1, 1, 2], (1, 2), Err("entry 2 is of term 2, and what was committed there of 1")).await;
-    check(&[1, 3, 2], (1, 0), Err("entry 2 is of term 2, and the one before of 3")).await;
+    check(&[1, 1, 2], (1, 5), Err("it ends at entry 2, but entry 5 was committed")).await;
+    check(&[], (1, 5), Err("it has no entries, but entry 5 was committed")).await;
+    check(&[1, 1, 2], (1, 2), Err("entry 2 has term 2, but was committed in term 1")).await;
+    check(&[1, 3, 2], (1, 0), Err("entry 2 has term 2, but the previous entry has term 3")).await;
 }

@@ -1,4 +1,4 @@
-//! Damaged entries come back from peers, and never from nowhere.
+//! Repair of corrupt entries from peers.
 
 use std::fs;
 use std::path::{Path, PathBuf};

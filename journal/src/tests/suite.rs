@@ -14,15 +14,15 @@ use openraft::storage::{
 use openraft::testing::log::{StoreBuilder, Suite};
 use tokio::sync::watch;
 
-use crate::raft::applier::FoldedThread;
-use crate::raft::replica::{Announce, Replica, Snapshot};
+use crate::raft::applier::Applier;
+use crate::raft::replica::{ExistingSnapshot, Replica, Snapshot};
 use crate::storage::snapshot::{Header, SnapshotFile, Snapshots};
 use crate::storage::store::{LogStore, RealDisk, Tail};
 use crate::testing::Counter;
 use crate::types::chain::Hash;
 use crate::types::fault::Fault;
 use crate::types::format::Mark;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 use crate::types::machine::Machine;
 use crate::types::raft::{
     LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, Vote, term_of,
@@ -38,11 +38,17 @@ impl StoreBuilder<TypeConfig, LenientLog, Lenient, tempfile::TempDir> for Builde
         let fault = Fault::default();
         Tail::make(dir.path(), &RealDisk).expect("a new tail");
         // a cache of a few entries, so that most reads come from disk
-        let store =
-            LogStore::open(dir.path(), 200, &RealDisk, (fault.clone(), Gate::new()), None, None)
-                .expect("a new log");
+        let store = LogStore::open(
+            dir.path(),
+            200,
+            &RealDisk,
+            (fault.clone(), TermGate::new()),
+            None,
+            None,
+        )
+        .expect("a new log");
         let replica = Replica {
-            folded: FoldedThread::spawn(Box::new(Counter::default())).expect("a thread"),
+            applier: Applier::spawn(Box::new(Counter::default())).expect("a thread"),
             applied: Arc::new(watch::Sender::new(0)),
             snapshots: Snapshots::open(dir.path()).expect("no snapshots"),
             store: store.clone(),
@@ -164,7 +170,7 @@ struct Lenient(Replica);
 
 impl RaftStateMachine<TypeConfig> for Lenient {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Announce;
+    type SnapshotBuilder = ExistingSnapshot;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.0.applied_state().await
@@ -177,7 +183,7 @@ impl RaftStateMachine<TypeConfig> for Lenient {
         self.0.apply(entries).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Announce> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<ExistingSnapshot> {
         let (applied, _) = self.0.applied_state().await.ok()?;
         match applied {
             Some(applied) => {
@@ -190,14 +196,14 @@ impl RaftStateMachine<TypeConfig> for Lenient {
                 let header =
                     Header { mark, packed: false, membership: StoredMembership::default() };
                 let nothing = Counter::default().snapshot();
-                return Some(Announce(self.0.snapshots.write(&header, &*nothing).ok()));
+                return Some(ExistingSnapshot(self.0.snapshots.write(&header, &*nothing).ok()));
             }
             None => {}
         }
         self.0.try_create_snapshot_builder(force).await
     }
 
-    async fn get_snapshot_builder(&mut self) -> Announce {
+    async fn get_snapshot_builder(&mut self) -> ExistingSnapshot {
         self.0.get_snapshot_builder().await
     }
 

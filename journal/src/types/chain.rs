@@ -1,5 +1,4 @@
-//! The hash chain: each entry's hash covers the one before, so that no entry can be altered, lost
-//! or swapped without its successors telling.
+//! The hash chain. Each entry's hash covers its predecessor's, so altered, missing and reordered entries are detected.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What an operator may set about a journal.
+//! Journal settings and their translation into openraft's configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl Config {
     /// openraft; a test holds `enable_leader_restore`, without which committed data forks.
     pub(crate) fn to_raft(&self) -> Result<openraft::Config, OpenError> {
         if self.node == 0 {
-            return Err(OpenError::Settings("a node number is at least 1".into()));
+            return Err(OpenError::Settings("the node ID must be at least 1".into()));
         }
         let (min, max) = self.election_ms;
         if min >= max || max > ELECTION_MS_MAX {

@@ -1,4 +1,4 @@
-//! One entry as it lies on disk and travels to peers.
+//! A journal entry and its encoding on disk and between peers.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -47,10 +47,10 @@ pub enum EntryError {
     #[error("entry {0} is malformed")]
     Malformed(u64),
     /// The hash does not fit the content and the entry before.
-    #[error("entry {0} does not fit the hash chain: it was damaged or altered")]
+    #[error("entry {0} does not match the hash chain: it is corrupt or was altered")]
     Chain(u64),
     /// Entries that were packed together, by their first, are damaged.
-    #[error("the entries that are packed together from {0} on are damaged")]
+    #[error("the compressed block that starts at entry {0} is corrupt")]
     Packed(u64),
 }
 

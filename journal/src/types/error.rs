@@ -1,5 +1,4 @@
-//! Why an operation of the journal as a whole failed. Smaller operations have their errors beside
-//! them.
+//! Errors from opening and reading a journal.
 
 use std::fmt;
 use std::io;
@@ -15,7 +14,7 @@ pub enum OpenError {
     #[error("invalid journal settings: {0}")]
     Settings(String),
     /// The directory or a file in it cannot be read or written.
-    #[error("cannot use {path}")]
+    #[error("cannot access {path}")]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -33,18 +32,18 @@ pub enum OpenError {
     #[error("{0} holds no journal")]
     Missing(PathBuf),
     /// An archive without anything in it.
-    #[error("{0} is no archive: it holds no closed segment of a journal")]
+    #[error("{0} is not an archive: it contains no journal segments")]
     Unclosed(PathBuf),
     /// The directory of a member, without the file that keeps its promises.
     #[error(
-        "{0} has lost tail.redb, with the newest entries and the votes of this member: with what is \
-         left it could vote what is committed away. Replace this member by one with an empty directory"
+        "{0} has lost tail.redb, which holds this member's newest entries and its vote; starting without it \
+         could lose committed entries. Replace this member with `mesolith quorum replace`"
     )]
     TailLost(PathBuf),
     /// A tail that is not the one which its member had last.
     #[error(
-        "{tail} is {what}: it does not know what this member has promised the others. Put back the one that was there when \
-         it stopped, or replace this member by one with an empty directory"
+        "{tail} is {what}, so it lacks this member's votes and acknowledged entries. Restore the file as it \
+         was when the member stopped, or replace this member with `mesolith quorum replace`"
     )]
     OtherTail {
         /// The tail.
@@ -53,7 +52,7 @@ pub enum OpenError {
         what: &'static str,
     },
     /// An archive that does not go with the journal.
-    #[error("{one} and {other} are not of the same history")]
+    #[error("{one} and {other} belong to different histories")]
     Apart {
         /// One of their files.
         one: PathBuf,
@@ -61,12 +60,12 @@ pub enum OpenError {
         other: PathBuf,
     },
     /// Closed segments are not there.
-    #[error("{0} is missing, or several files that held the same entries")]
+    #[error("{0} is missing (the range may have spanned several files)")]
     Lost(PathBuf),
     /// The same, and nobody else gives their entries.
     #[error(
-        "{path} is missing, or several files that held the same entries, which were committed: put it back, from an \
-         archive or a copy if need be, or replace this member by one with an empty directory ({why})"
+        "{path} is missing (the range may have spanned several files) and its entries were committed. Restore \
+         it from an archive or a copy, or replace this member with `mesolith quorum replace` ({why})"
     )]
     Irreplaceable {
         /// The file.
@@ -76,8 +75,8 @@ pub enum OpenError {
     },
     /// Entries between those of closed segments and those of the tail are not there.
     #[error(
-        "{tail} goes on behind the entries {first} to {last}, which no file holds: they are lost, or it is of another \
-         journal"
+        "no file holds entries {first} to {last}, which precede {tail}: they are lost, or the tail belongs to \
+         another journal"
     )]
     Ahead {
         /// The tail.
@@ -98,7 +97,7 @@ pub enum OpenError {
         expected: u32,
     },
     /// A file whose content contradicts itself.
-    #[error("{path} is damaged: {what}")]
+    #[error("{path} is corrupt: {what}")]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -193,7 +192,7 @@ pub enum ReadError {
         path: PathBuf,
     },
     /// The history begins later than the entry asked for.
-    #[error("entry {index} is gone: the history begins at {first}")]
+    #[error("entry {index} was pruned: the history begins at {first}")]
     Purged {
         /// The entry asked for.
         index: u64,

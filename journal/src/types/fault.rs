@@ -1,4 +1,4 @@
-//! Why the journal stopped, told where it happened: openraft's own report names only the symptom.
+//! Records the root cause when the journal stops; openraft reports only the symptom.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -37,7 +37,7 @@ impl Fault {
     }
 
     pub(crate) fn report_raft(&self, error: &dyn fmt::Display) {
-        self.report(Reason::Raft(format!("the journal cannot go on: {error}")));
+        self.report(Reason::Raft(format!("fatal Raft error: {error}")));
     }
 
     pub(crate) fn get(&self) -> Option<Reason> {

@@ -1,5 +1,4 @@
-//! The numbers that say which format a file has, and the small fixed records in the files. The
-//! whole of it is in `docs/JOURNAL_FORMAT.md`.
+//! Format versions, table definitions and fixed-size records. See `docs/JOURNAL_FORMAT.md`.
 
 use std::path::Path;
 

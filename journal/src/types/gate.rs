@@ -1,6 +1,5 @@
-//! Keeps holes out of the proposals of a term. A leader that decides ahead builds each proposal on
-//! those before it; if one is refused (no quorum answered lately, the queue was full) and a later
-//! one still got in, that one would rest on something that never happened.
+//! Prevents gaps among a term's proposals. Each proposal builds on the previous ones, so after one is rejected all
+//! later proposals of that term must be rejected too.
 
 use std::sync::Arc;
 
@@ -8,16 +7,16 @@ use tokio::sync::watch;
 
 /// A term in which a proposal was refused takes no more. Clones share what is known.
 #[derive(Clone)]
-pub(crate) struct Gate(Arc<watch::Sender<u64>>);
+pub(crate) struct TermGate(Arc<watch::Sender<u64>>);
 
 /// The place of a proposal among those of its term, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ticket {
+pub(crate) struct ProposalId {
     pub(crate) term: u64,
     pub(crate) sequence: u64,
 }
 
-impl Gate {
+impl TermGate {
     pub(crate) fn new() -> Self {
         Self(Arc::new(watch::Sender::new(0)))
     }
@@ -44,27 +43,27 @@ impl Gate {
 /// Gives tickets, and checks them where entries enter the log.
 #[derive(Debug, Default)]
 pub(crate) struct Sequence {
-    next: Option<Ticket>,
+    next: Option<ProposalId>,
 }
 
 impl Sequence {
     /// The next ticket of `term`.
-    pub(crate) fn take(&mut self, term: u64) -> Ticket {
+    pub(crate) fn take(&mut self, term: u64) -> ProposalId {
         let next = self.next.filter(|next| next.term == term);
-        let ticket = next.unwrap_or(Ticket { term, sequence: 0 });
-        self.next = Some(Ticket { term, sequence: ticket.sequence + 1 });
+        let ticket = next.unwrap_or(ProposalId { term, sequence: 0 });
+        self.next = Some(ProposalId { term, sequence: ticket.sequence + 1 });
         ticket
     }
 
     /// Whether nothing is missing before `ticket`; if something is, nothing after it passes.
-    pub(crate) fn admit(&mut self, ticket: Ticket) -> bool {
+    pub(crate) fn admit(&mut self, ticket: ProposalId) -> bool {
         let expected = match self.next {
             Some(next) if next.term >= ticket.term => next,
-            _ => Ticket { term: ticket.term, sequence: 0 },
+            _ => ProposalId { term: ticket.term, sequence: 0 },
         };
         let admitted = ticket == expected;
         if admitted {
-            self.next = Some(Ticket { sequence: ticket.sequence + 1, ..ticket });
+            self.next = Some(ProposalId { sequence: ticket.sequence + 1, ..ticket });
         }
         admitted
     }
@@ -77,7 +76,7 @@ mod tests {
     fn check(tickets: &[(u64, u64)], expected: &[bool]) {
         let mut sequence = Sequence::default();
         let tickets =
-            tickets.iter().map(|(term, sequence)| Ticket { term: *term, sequence: *sequence });
+            tickets.iter().map(|(term, sequence)| ProposalId { term: *term, sequence: *sequence });
         let admitted: Vec<bool> = tickets.map(|ticket| sequence.admit(ticket)).collect();
         assert_eq!(admitted, expected);
     }
@@ -100,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_closed_gate_stays_closed() {
-        let gate = Gate::new();
+        let gate = TermGate::new();
         assert!(!gate.is_closed(1));
         gate.close(3);
         gate.close(2);

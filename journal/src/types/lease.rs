@@ -1,4 +1,4 @@
-//! Until when a leader may answer for the quorum without asking it again.
+//! The leader lease and the time bounds that make lease reads safe.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

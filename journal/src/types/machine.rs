@@ -1,4 +1,4 @@
-//! The one trait between the journal and what is folded from it.
+//! The interface of the state machine to which committed entries are applied.
 
 use std::io::{self, Read, Write};
 

@@ -1,4 +1,4 @@
-//! Who takes part in a journal.
+//! A quorum member's address and incarnation.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! How openraft is configured here: the types it is built from, and short names for its own.
+//! The openraft type configuration and aliases for its types.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use openraft::raft::responder::Responder;
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
 
-use crate::types::gate::Ticket;
+use crate::types::gate::ProposalId;
 use crate::types::member::Member;
 
 /// The type configuration of openraft.
@@ -18,7 +18,7 @@ pub(crate) struct TypeConfig;
 
 impl openraft::RaftTypeConfig for TypeConfig {
     type D = Payload;
-    type R = Applied;
+    type R = ApplyResponse;
     type NodeId = u64;
     type Node = Member;
     type Term = u64;
@@ -29,7 +29,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = openraft::impls::TokioRuntime;
     type Responder<T>
-        = Responding<T>
+        = CallbackResponder<T>
     where
         T: Send + 'static;
     type Batch<T>
@@ -52,7 +52,7 @@ pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) struct Payload {
     pub(crate) bytes: Bytes,
     /// Only at the leader, and only until the entry is in its log.
-    pub(crate) ticket: Option<Ticket>,
+    pub(crate) ticket: Option<ProposalId>,
 }
 
 impl From<Bytes> for Payload {
@@ -81,27 +81,27 @@ impl fmt::Display for Payload {
 
 /// The answer to an applied entry. Effects come from the machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Applied {
+pub(crate) struct ApplyResponse {
     /// The entry was left blank, because one before it was refused.
     pub(crate) blank: bool,
 }
 
-impl fmt::Display for Applied {
+impl fmt::Display for ApplyResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.blank { "left blank" } else { "applied" })
     }
 }
 
 /// Gives the result of a write to a closure instead of a channel of its own.
-pub(crate) struct Responding<T>(Box<dyn FnOnce(T) + Send>);
+pub(crate) struct CallbackResponder<T>(Box<dyn FnOnce(T) + Send>);
 
-impl<T> Responding<T> {
+impl<T> CallbackResponder<T> {
     pub(crate) fn new(done: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(done))
     }
 }
 
-impl<T: Send + 'static> Responder<TypeConfig, T> for Responding<T> {
+impl<T: Send + 'static> Responder<TypeConfig, T> for CallbackResponder<T> {
     fn on_complete(self, result: T) {
         (self.0)(result);
     }

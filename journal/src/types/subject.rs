@@ -1,4 +1,4 @@
-//! What entries are about, so that those about one thing are found without reading all others.
+//! Subjects: the keys by which segments index their entries.
 
 /// Something that entries can be about, as a number: the journal does not know what it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,5 +1,5 @@
-//! How journals reach one another. The master crate implements this with gRPC; tests do it in
-//! memory. All bodies are encoded and checked by the journal itself.
+//! The transport between members: gRPC in the master, in-memory in tests. The journal encodes and validates all
+//! messages.
 
 use std::pin::Pin;
 

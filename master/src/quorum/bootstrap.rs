@@ -1,8 +1,7 @@
-//! How a master without a place in a quorum gets one: as a founder, or by being added.
+//! Bootstraps a new quorum, or waits to be added to an existing one.
 //!
-//! The founders ask one another who they are until all have answered and none has anything yet. All
-//! then know the same, and so form the same quorum: numbered in the order of their addresses, and
-//! named after the random incarnation of the first.
+//! The initial masters poll one another until all have responded with empty journals. Each then derives the same
+//! quorum: node IDs follow the order of the addresses, and the first master's incarnation is the cluster ID.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,9 +31,9 @@ pub enum FormError {
     Quorum(#[from] QuorumError),
     /// The quorum is there, and this data directory is not part of it.
     #[error(
-        "the quorum {cluster_id} that {address} belongs to knows this master by another data \
-         directory, or not at all: start it with --join on an empty directory, and add it with \
-         `mesolith quorum replace` or `mesolith quorum add`"
+        "{address} belongs to cluster {cluster_id}, and this work directory is not a member of its quorum; \
+         start this master with --join and an empty directory, then run `mesolith quorum replace` or \
+         `mesolith quorum add`"
     )]
     AlreadyFormed {
         /// Who says so.
@@ -44,9 +43,9 @@ pub enum FormError {
     },
     /// A founder belongs to another quorum.
     #[error(
-        "{address} belongs to another quorum, {cluster_id}, than some of those listed: a master that is to take a place \
-         in a quorum that exists is started with --join on an empty directory, and added with `mesolith quorum \
-         replace` or `mesolith quorum add`"
+        "{address} belongs to another quorum (cluster {cluster_id}); to join an existing quorum, start this \
+         master with --join and an empty directory, then run `mesolith quorum replace` or `mesolith quorum \
+         add`"
     )]
     OtherQuorum {
         /// The founder.
@@ -55,7 +54,7 @@ pub enum FormError {
         cluster_id: String,
     },
     /// A founder writes another journal format.
-    #[error("{address} writes journal format {theirs}, this master format {FORMAT}")]
+    #[error("{address} uses journal format {theirs}, but this master uses format {FORMAT}")]
     Format {
         /// The founder.
         address: String,
@@ -64,8 +63,9 @@ pub enum FormError {
     },
     /// The journal is that of a member which the others reach elsewhere.
     #[error(
-        "the journal in {dir} is that of {recorded} among {members}, and this master is known as {known}: \
-         start it with the --ip, --port and --masters that it had"
+        "the journal in {dir} belongs to {recorded} in the quorum {members}, but this master's address is \
+         {known}; use the original --ip, --port and --masters, or move the whole quorum with `mesolith quorum \
+         recover`"
     )]
     OtherAddress {
         /// The work directory.
@@ -78,16 +78,16 @@ pub enum FormError {
         known: String,
     },
     /// The place could not be taken.
-    #[error("cannot take a place in the quorum")]
+    #[error("cannot join the quorum")]
     Join(#[source] OpenError),
     /// The service that peers talk to has gone.
-    #[error("this master was stopped before it had a place in a quorum")]
+    #[error("this master was stopped before it joined a quorum")]
     Stopped,
 }
 
 /// A place in a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct NodeAssignment {
     /// The number.
     pub(crate) node: u64,
     /// For founders: everyone, and the name of the quorum that is to be formed.
@@ -99,9 +99,9 @@ pub(crate) async fn take_place(
     (config, way): (&Config, &ConnectOptions),
     identity: &mut Identity,
     place: &mut watch::Receiver<Place>,
-) -> Result<Taken, FormError> {
+) -> Result<NodeAssignment, FormError> {
     if identity.node != 0 {
-        return Ok(Taken { node: identity.node, founding: None });
+        return Ok(NodeAssignment { node: identity.node, founding: None });
     }
     if config.join {
         return accept_invitation(&config.work_dir, identity, place).await;
@@ -114,20 +114,20 @@ async fn accept_invitation(
     dir: &Path,
     identity: &mut Identity,
     place: &mut watch::Receiver<Place>,
-) -> Result<Taken, FormError> {
+) -> Result<NodeAssignment, FormError> {
     tracing::info!("waiting to be added to a quorum (mesolith quorum add)");
     let invited = place.wait_for(|place| matches!(place, Place::Invited(..))).await;
     let invited = invited.map_err(|_| FormError::Stopped)?.clone();
     let Place::Invited(_, invitation) = invited else { return Err(FormError::Stopped) };
     identity.join(dir, invitation.node, &invitation.cluster_id).map_err(FormError::Join)?;
-    Ok(Taken { node: invitation.node, founding: None })
+    Ok(NodeAssignment { node: invitation.node, founding: None })
 }
 
 /// Asks the founders until it is clear what this master is among them.
 pub(crate) async fn found(
     (config, way): (&Config, &ConnectOptions),
     identity: &mut Identity,
-) -> Result<Taken, FormError> {
+) -> Result<NodeAssignment, FormError> {
     let founders = config.founders()?;
     let own = config.address();
     let mut reminder = tokio::time::interval(REMIND);
@@ -135,7 +135,7 @@ pub(crate) async fn found(
     loop {
         let asked = founders.iter().map(|address| ask((address, way), &own, identity));
         let answers = join_all(asked).await;
-        if let Some((address, status)) = answers.iter().flatten().find_map(Answer::formed) {
+        if let Some((address, status)) = answers.iter().flatten().find_map(PeerReport::formed) {
             return rejoin(config, identity, address, status);
         }
         let missing = founders.iter().zip(&answers).filter_map(|(address, answer)| {
@@ -146,7 +146,7 @@ pub(crate) async fn found(
             return agree(&own, answers.into_iter().flatten().collect());
         }
         tokio::select! {
-            _ = reminder.tick() => tracing::info!(?missing, "waiting for the other founders"),
+            _ = reminder.tick() => tracing::info!(?missing, "waiting for the other masters in --masters"),
             () = tokio::time::sleep(ASK_AGAIN) => {}
         }
     }
@@ -154,13 +154,13 @@ pub(crate) async fn found(
 
 /// What a founder says.
 #[derive(Clone, Debug)]
-struct Answer {
+struct PeerReport {
     address: String,
     identity: quorum::Identity,
     status: QuorumStatus,
 }
 
-impl Answer {
+impl PeerReport {
     /// The founder and its quorum, if it is in one that is formed.
     fn formed(&self) -> Option<(&str, &QuorumStatus)> {
         (!self.status.members.is_empty()).then_some((&*self.address, &self.status))
@@ -172,7 +172,7 @@ async fn ask(
     (address, way): (&str, &ConnectOptions),
     own: &str,
     identity: &Identity,
-) -> Result<Answer, String> {
+) -> Result<PeerReport, String> {
     if address == own {
         let identity = quorum::Identity {
             incarnation: identity.incarnation.clone(),
@@ -181,21 +181,21 @@ async fn ask(
             ..quorum::Identity::default()
         };
         let status = QuorumStatus::default();
-        return Ok(Answer { address: address.to_owned(), identity, status });
+        return Ok(PeerReport { address: address.to_owned(), identity, status });
     }
     let refused = |status: tonic::Status| match status.code() {
-        tonic::Code::Unauthenticated => "its --credential is another one".to_owned(),
-        _ => "no answer".to_owned(),
+        tonic::Code::Unauthenticated => "authentication failed; check --credential".to_owned(),
+        _ => "no response".to_owned(),
     };
     let asked = async {
         let channel = rpc::channel(address, way).map_err(|error| error.to_string())?;
         let mut client = rpc::quorum_client(channel);
         let identity = client.identify(IdentifyRequest {}).await.map_err(refused)?.into_inner();
         let status = client.show(ShowRequest {}).await.map_err(refused)?.into_inner();
-        Ok(Answer { address: address.to_owned(), identity, status })
+        Ok(PeerReport { address: address.to_owned(), identity, status })
     };
     let answered = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
-    answered.unwrap_or_else(|_| Err("no answer".to_owned()))
+    answered.unwrap_or_else(|_| Err("no response".to_owned()))
 }
 
 /// The quorum is there: this master goes back to its place, or has none.
@@ -204,25 +204,25 @@ fn rejoin(
     identity: &mut Identity,
     address: &str,
     status: &QuorumStatus,
-) -> Result<Taken, FormError> {
+) -> Result<NodeAssignment, FormError> {
     let known = status.members.iter().find(|member| member.incarnation == identity.incarnation);
     let Some(known) = known else {
         let (address, cluster_id) = (address.to_owned(), status.cluster_id.clone());
         return Err(FormError::AlreadyFormed { address, cluster_id });
     };
     identity.join(&config.work_dir, known.node_id, &status.cluster_id).map_err(FormError::Join)?;
-    Ok(Taken { node: known.node_id, founding: None })
+    Ok(NodeAssignment { node: known.node_id, founding: None })
 }
 
 /// All founders have answered, and no quorum is there: what they form.
-fn agree(own: &str, answers: Vec<Answer>) -> Result<Taken, FormError> {
+fn agree(own: &str, answers: Vec<PeerReport>) -> Result<NodeAssignment, FormError> {
     let cluster_id = answers.first().map_or_else(String::new, |first| {
         let incarnation = &first.identity.incarnation;
         uuid::Uuid::parse_str(incarnation).map_or(incarnation.clone(), |it| it.to_string())
     });
     let mut node = 0;
     let mut members = BTreeMap::new();
-    for (number, Answer { address, identity, .. }) in (1..).zip(answers) {
+    for (number, PeerReport { address, identity, .. }) in (1..).zip(answers) {
         if identity.format != FORMAT {
             return Err(FormError::Format { address, theirs: identity.format });
         }
@@ -234,7 +234,7 @@ fn agree(own: &str, answers: Vec<Answer>) -> Result<Taken, FormError> {
         }
         members.insert(number, Member { address, incarnation: identity.incarnation });
     }
-    Ok(Taken { node, founding: Some((members, cluster_id)) })
+    Ok(NodeAssignment { node, founding: Some((members, cluster_id)) })
 }
 
 /// Makes sure that the others reach this master where it listens. One that is alone may move; one that
@@ -264,7 +264,7 @@ pub(crate) fn check_address(
 pub(crate) async fn form(
     (config, way): (&Config, &ConnectOptions),
     journal: &Journal,
-    taken: Taken,
+    taken: NodeAssignment,
 ) -> Result<(), FormError> {
     if journal.status().last_index > 0 || config.join {
         return Ok(());
@@ -277,7 +277,7 @@ pub(crate) async fn form(
         };
         let Some((members, cluster_id)) = taken.founding else { return Ok(()) };
         while let Err(error) = journal.form(members.clone(), &cluster_id).await {
-            tracing::warn!(%error, "the quorum is not formed yet");
+            tracing::warn!(%error, "cannot form the quorum yet; retrying");
             tokio::time::sleep(ASK_AGAIN).await;
         }
         Ok(())
@@ -293,14 +293,14 @@ pub(crate) async fn form(
 mod tests {
     use super::*;
 
-    fn answer(address: &str, incarnation: &str, cluster_id: &str) -> Answer {
+    fn answer(address: &str, incarnation: &str, cluster_id: &str) -> PeerReport {
         let identity = quorum::Identity {
             incarnation: incarnation.to_owned(),
             cluster_id: cluster_id.to_owned(),
             format: FORMAT,
             ..quorum::Identity::default()
         };
-        Answer { address: address.to_owned(), identity, status: QuorumStatus::default() }
+        PeerReport { address: address.to_owned(), identity, status: QuorumStatus::default() }
     }
 
     const FIRST: &str = "00112233445566778899aabbccddeeff";
@@ -340,8 +340,8 @@ mod tests {
         let members = ["127.0.0.1:10", "127.0.0.1:20", "127.0.0.1:30"];
         let at = |port: &'static str| ["--ip", "127.0.0.1", "--port", port];
         check_place(&at("20"), &members, Ok(()));
-        let text = "is that of 127.0.0.1:20 among 127.0.0.1:10,127.0.0.1:20,127.0.0.1:30, and this \
-                    master is known as 127.0.0.1:21";
+        let text = "belongs to 127.0.0.1:20 in the quorum 127.0.0.1:10,127.0.0.1:20,127.0.0.1:30, but \
+                    this master's address is 127.0.0.1:21";
         check_place(&at("21"), &members, Err(text));
         check_place(&["--ip", "10.0.0.1", "--port", "20"], &members, Err("10.0.0.1:20"));
         check_place(&["--port", "20"], &["a:10", "10.0.0.9:20"], Ok(()));

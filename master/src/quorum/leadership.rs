@@ -1,9 +1,9 @@
-//! Where this master stands: whether it may answer, and who else may.
+//! Reports whether this master may serve as leader, or which master clients are redirected to.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use journal::{Heard, Leadership, Lease};
+use journal::{LeaderContact, Leadership, Lease};
 use tokio::sync::watch;
 
 /// Whether this master may answer for the cluster.
@@ -26,12 +26,16 @@ pub(crate) enum Standing {
 pub(crate) struct LeadershipWatch {
     leadership: watch::Receiver<Leadership>,
     lease: Lease,
-    heard: Heard,
+    heard: LeaderContact,
     serving: Arc<AtomicU64>,
 }
 
 impl LeadershipWatch {
-    pub(crate) fn new(leadership: watch::Receiver<Leadership>, lease: Lease, heard: Heard) -> Self {
+    pub(crate) fn new(
+        leadership: watch::Receiver<Leadership>,
+        lease: Lease,
+        heard: LeaderContact,
+    ) -> Self {
         Self { leadership, lease, heard, serving: Arc::new(AtomicU64::new(0)) }
     }
 
@@ -89,7 +93,7 @@ mod tests {
         let (sender, receiver) = watch::channel(Leadership::Electing);
         let lease = Lease::new();
         lease.renew(Instant::now(), Duration::MAX);
-        let stand = LeadershipWatch::new(receiver, lease.clone(), Heard::default());
+        let stand = LeadershipWatch::new(receiver, lease.clone(), LeaderContact::default());
         assert_eq!(stand.now(), Standing::Electing);
         sender.send_replace(Leadership::Leader { term: 2 });
         assert_eq!(stand.now(), Standing::Recovering);

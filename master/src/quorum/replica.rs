@@ -1,4 +1,4 @@
-//! The committed state of this master, folded from the journal; leader and follower alike.
+//! Applies committed entries to this master's state and publishes it to readers.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -36,19 +36,19 @@ pub(crate) enum Applied {
 #[derive(Clone, Debug)]
 pub struct Reader {
     newest: Arc<ArcSwap<CommittedState>>,
-    foreseen: Arc<Mutex<Foreseen>>,
+    proposed: Arc<Mutex<ProposedStates>>,
     applied: broadcast::Sender<Applied>,
 }
 
 impl Default for Reader {
     fn default() -> Self {
-        let (newest, foreseen) = Default::default();
-        Self { newest, foreseen, applied: broadcast::Sender::new(ENTRIES_BEHIND_MAX) }
+        let (newest, proposed) = Default::default();
+        Self { newest, proposed, applied: broadcast::Sender::new(ENTRIES_BEHIND_MAX) }
     }
 }
 
 /// Entries that this master has proposed itself, each with the state that follows from it and all before it.
-type Foreseen = VecDeque<(Bytes, State)>;
+type ProposedStates = VecDeque<(Bytes, State)>;
 
 impl Reader {
     /// Spares the fold of an entry, should it be committed: whoever proposes it has come to this state already.
@@ -64,16 +64,16 @@ impl Reader {
     /// The state after this very entry, if it was foreseen. Compared is where its bytes are, not what they say: the same
     /// may have been proposed on top of something else.
     fn after(&self, payload: &Bytes) -> Option<State> {
-        let mut foreseen = self.lock();
+        let mut proposed = self.lock();
         let is_it = |(known, _): &(Bytes, State)| {
             known.as_ptr() == payload.as_ptr() && known.len() == payload.len()
         };
-        let place = foreseen.iter().position(is_it)?;
-        foreseen.drain(..=place).next_back().map(|(_, state)| state)
+        let place = proposed.iter().position(is_it)?;
+        proposed.drain(..=place).next_back().map(|(_, state)| state)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Foreseen> {
-        self.foreseen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, ProposedStates> {
+        self.proposed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The newest committed state.
@@ -97,7 +97,7 @@ impl Reader {
 pub struct Replica {
     current: CommittedState,
     /// Entries that are folded into it and that nobody has heard of.
-    unheard: Vec<Committed>,
+    unpublished: Vec<Committed>,
     published: Reader,
 }
 
@@ -120,13 +120,13 @@ impl Machine for Replica {
             batch.apply(&mut self.current.state);
         }
         self.current.index = entry.index;
-        self.unheard.push(entry.clone());
+        self.unpublished.push(entry.clone());
         Ok(())
     }
 
     fn publish(&mut self) {
         self.published.newest.store(Arc::new(self.current.clone()));
-        for entry in self.unheard.drain(..) {
+        for entry in self.unpublished.drain(..) {
             // nobody needs to listen
             let _ = self.published.applied.send(Applied::Entry(entry));
         }
@@ -208,13 +208,13 @@ mod tests {
     fn what_was_foreseen_is_not_folded_again() {
         let (mut replica, reader) = Replica::new();
         let [lost, own] = [elected(), elected()].map(Bytes::from);
-        let foreseen = |id: &str| {
+        let proposed = |id: &str| {
             let mut state = State::default();
             state.cluster.id = id.into();
             state
         };
-        reader.cache_proposed_state(lost.clone(), foreseen("lost"));
-        reader.cache_proposed_state(own.clone(), foreseen("own"));
+        reader.cache_proposed_state(lost.clone(), proposed("lost"));
+        reader.cache_proposed_state(own.clone(), proposed("own"));
         let mut check = |payload: Bytes, id: &str| {
             replica.apply(&Committed { index: 1, term: 1, payload }).expect("a batch");
             replica.publish();

@@ -1,4 +1,4 @@
-//! The masters' service for one another, and for the quorum commands.
+//! The gRPC service for Raft peers and the `mesolith quorum` commands.
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -47,7 +47,7 @@ impl QuorumService {
         match &*self.place.borrow() {
             Place::Open(journal) => Ok((**journal).clone()),
             Place::Waiting(_) | Place::Invited(..) => {
-                Err(Status::unavailable("this master has no place in a quorum yet"))
+                Err(Status::unavailable("this master has not joined a quorum yet"))
             }
         }
     }
@@ -59,7 +59,9 @@ impl QuorumService {
             return None;
         };
         let dir = self.dir.clone();
-        let lent = tokio::task::spawn_blocking(move || journal::lend(&dir, &identity, &request));
+        let lent = tokio::task::spawn_blocking(move || {
+            journal::serve_closed_entries(&dir, &identity, &request)
+        });
         lent.await.ok().flatten()
     }
 
@@ -122,7 +124,7 @@ impl Quorum for QuorumService {
             if let Some(first) = incoming.message().await? {
                 self.consider(&first.body);
             }
-            return Err(Status::unavailable("this master has no place in a quorum yet"));
+            return Err(Status::unavailable("this master has not joined a quorum yet"));
         };
         let answers = journal.handle_append(frames(incoming));
         let answers = answers.map(|answer| match answer {
@@ -154,7 +156,7 @@ impl Quorum for QuorumService {
         match &*self.place.borrow() {
             Place::Open(journal) => Ok(Response::new(show(journal))),
             Place::Waiting(_) | Place::Invited(..) => {
-                let state = "waiting for a place in a quorum".to_owned();
+                let state = "waiting to join a quorum".to_owned();
                 Ok(Response::new(QuorumStatus { state, ..QuorumStatus::default() }))
             }
         }
@@ -208,7 +210,7 @@ async fn newcomer(
     let identity = rpc::quorum_client(channel).identify(IdentifyRequest {}).await;
     let identity = identity
         .map_err(|error| {
-            let what = format!("no master answers at {address}: {}", error.message());
+            let what = format!("cannot reach a master at {address}: {}", error.message());
             Status::unavailable(what)
         })?
         .into_inner();

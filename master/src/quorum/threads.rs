@@ -1,5 +1,4 @@
-//! Threads of the journal's own. Those of the master are busy with clients; these mostly sleep, so that the system gives
-//! them a processor as soon as there is a heartbeat to send, whatever else goes on.
+//! A separate runtime for Raft, so that heartbeats and replication do not queue behind client requests.
 
 use std::future::poll_fn;
 use std::io;

@@ -1,4 +1,4 @@
-//! How the journals of the masters reach one another: frames over gRPC, on the masters' one port.
+//! Carries the journal's peer messages over gRPC.
 
 use bytes::Bytes;
 use futures::StreamExt;

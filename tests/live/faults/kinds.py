@@ -134,7 +134,7 @@ def damage(cluster, dice):
             time.sleep(0.1)
         lost = not cluster.runs(name)
         if lost:
-            assert "damaged" in cluster.last_words(name), f"{name} ended:\n{cluster.last_words(name)}"
+            assert "corrupt" in cluster.last_words(name), f"{name} ended:\n{cluster.last_words(name)}"
             cluster.replace(name)
         yield f"a flipped bit in {path} of {name}" + (", which was replaced" if lost else "")
 

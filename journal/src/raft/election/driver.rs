@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 
 use super::timer::Latency;
 use super::{current_vote, probe, release_leader};
-use crate::raft::network::{Answer, Ask, Connection};
-use crate::raft::run::{Core, Run};
+use crate::raft::network::{Connection, PeerRequest, PeerResponse};
+use crate::raft::run::{JournalContext, RaftInstance};
 use crate::types::lease::VOTE_GUARD;
 use crate::types::raft::{TypeConfig, Vote};
 
@@ -18,7 +18,7 @@ use crate::types::raft::{TypeConfig, Vote};
 const POLL: Duration = Duration::from_millis(40);
 
 /// Runs until openraft stops; the supervisor reports why it did.
-pub(crate) async fn drive(core: &Core, run: &Run) {
+pub(crate) async fn drive(core: &JournalContext, run: &RaftInstance) {
     tokio::select! {
         _ = send_heartbeats(core, run) => {}
         _ = campaign(core, run) => {}
@@ -26,7 +26,10 @@ pub(crate) async fn drive(core: &Core, run: &Run) {
     }
 }
 
-async fn send_heartbeats(core: &Core, run: &Run) -> Result<(), Fatal<TypeConfig>> {
+async fn send_heartbeats(
+    core: &JournalContext,
+    run: &RaftInstance,
+) -> Result<(), Fatal<TypeConfig>> {
     loop {
         if run.raft.is_leader() {
             run.raft.trigger().heartbeat().await?;
@@ -35,7 +38,7 @@ async fn send_heartbeats(core: &Core, run: &Run) -> Result<(), Fatal<TypeConfig>
     }
 }
 
-async fn campaign(core: &Core, run: &Run) -> Result<(), Fatal<TypeConfig>> {
+async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
     let mut vote = current_vote(&run.raft).await?;
     loop {
         let wait = check_timer(core, run, &mut vote).await?.min(POLL);
@@ -50,8 +53,8 @@ async fn campaign(core: &Core, run: &Run) -> Result<(), Fatal<TypeConfig>> {
 
 /// Sends a pre-vote if one is due. Returns the time until the next check.
 async fn check_timer(
-    core: &Core,
-    run: &Run,
+    core: &JournalContext,
+    run: &RaftInstance,
     last_vote: &mut Vote,
 ) -> Result<Duration, Fatal<TypeConfig>> {
     let node = core.config.node;
@@ -104,7 +107,7 @@ async fn check_timer(
 }
 
 /// Asks a leader that has missed two heartbeats whether it still leads.
-async fn probe_leader(core: &Core, run: &Run) {
+async fn probe_leader(core: &JournalContext, run: &RaftInstance) {
     let overdue = Duration::from_millis(core.config.heartbeat_ms) * 5 / 2;
     let limit = Duration::from_millis(core.config.election_ms.0);
     let timer = &run.server.elections.0;
@@ -120,9 +123,9 @@ async fn probe_leader(core: &Core, run: &Run) {
             peer = core.connect(run, leader.leader_id.voted_for).map(|it| (leader, it));
         }
         let Some((_, connection)) = &peer else { continue };
-        let request = Ask::PreVote(probe());
+        let request = PeerRequest::PreVote(probe());
         let is_gone = match timeout(limit, connection.exchange(&request)).await {
-            Ok(Ok(Answer::Vote(response))) => response.vote != leader,
+            Ok(Ok(PeerResponse::Vote(response))) => response.vote != leader,
             Ok(_) => true,
             Err(_) => false,
         };

@@ -1,4 +1,4 @@
-//! The sending side: one handle per peer and kind of traffic.
+//! Sends Raft requests, with one connection per peer and kind of traffic.
 
 use std::io;
 use std::pin::Pin;
@@ -19,7 +19,8 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::health::PeerHealth;
 use super::message::{
-    Answer, AppendAnswer, Ask, Envelope, SnapshotAnswer, SnapshotStart, decode, encode,
+    AppendResult, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode,
+    encode,
 };
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
@@ -99,28 +100,32 @@ impl Address {
 
 impl Connection {
     /// Sends one request and waits up to `limit` for the response.
-    pub(crate) async fn ask(&self, ask: &Ask, limit: Duration) -> Result<Answer, TransportError> {
+    pub(crate) async fn ask(
+        &self,
+        ask: &PeerRequest,
+        limit: Duration,
+    ) -> Result<PeerResponse, TransportError> {
         let answer = tokio::time::timeout(limit, self.exchange(ask)).await;
         answer.unwrap_or_else(|_| Err(TransportError(format!("no response within {limit:?}"))))
     }
 
     /// Sends one request, without a timeout.
-    pub(crate) async fn exchange(&self, ask: &Ask) -> Result<Answer, TransportError> {
+    pub(crate) async fn exchange(&self, ask: &PeerRequest) -> Result<PeerResponse, TransportError> {
         let hash = match ask {
-            Ask::Append(request) => self.log.hash_after(request),
+            PeerRequest::Append(request) => self.log.hash_after(request),
             _ => None,
         };
         let request = self.address.seal(encode(ask)?.into(), hash)?;
         let (node, sent) = (self.address.node, Instant::now());
         let answer = self.peer.ask(request).await;
         self.peers.record(node, &answer);
-        if answer.is_ok() && matches!(ask, Ask::PreVote(_)) {
+        if answer.is_ok() && matches!(ask, PeerRequest::PreVote(_)) {
             self.peers.record_round_trip(node, sent.elapsed());
         }
         decode(&answer?)
     }
 
-    async fn call(&self, ask: Ask, option: &RPCOption) -> Rpc<Answer> {
+    async fn call(&self, ask: PeerRequest, option: &RPCOption) -> Rpc<PeerResponse> {
         self.ask(&ask, option.hard_ttl()).await.map_err(|error| rpc(&error))
     }
 
@@ -133,7 +138,7 @@ impl Connection {
         let first = futures::stream::iter([Ok(start)]);
         let frames: Frames = Box::pin(first.chain(super::receive::chunks(snapshot)));
         let answer = self.peer.snapshot(frames).await?;
-        decode::<SnapshotAnswer>(&answer)?.map_err(TransportError)
+        decode::<SnapshotResult>(&answer)?.map_err(TransportError)
     }
 }
 
@@ -145,8 +150,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        match self.call(Ask::Append(request), &option).await? {
-            Answer::Append(response) => Ok(response),
+        match self.call(PeerRequest::Append(request), &option).await? {
+            PeerResponse::Append(response) => Ok(response),
             other => Err(unexpected(other)),
         }
     }
@@ -176,7 +181,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             }
             let answers = answers.map_err(|error| rpc(&error))?;
             let answers: BoxStream<'s, _> = Box::pin(answers.map(move |answer| {
-                let answer = answer.and_then(|answer| decode::<AppendAnswer>(&answer));
+                let answer = answer.and_then(|answer| decode::<AppendResult>(&answer));
                 let answer = answer.and_then(|answer| answer.map_err(TransportError));
                 peers.record(node, &answer);
                 answer.map_err(|error| rpc(&error))
@@ -190,8 +195,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        match self.call(Ask::Vote(request), &option).await? {
-            Answer::Vote(response) => Ok(response),
+        match self.call(PeerRequest::Vote(request), &option).await? {
+            PeerResponse::Vote(response) => Ok(response),
             other => Err(unexpected(other)),
         }
     }
@@ -201,8 +206,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        match self.call(Ask::PreVote(request), &option).await? {
-            Answer::Vote(response) => Ok(response),
+        match self.call(PeerRequest::PreVote(request), &option).await? {
+            PeerResponse::Vote(response) => Ok(response),
             other => Err(unexpected(other)),
         }
     }
@@ -235,8 +240,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
-        match self.call(Ask::Transfer(request), &option).await? {
-            Answer::Transfer(response) => Ok(response),
+        match self.call(PeerRequest::Transfer(request), &option).await? {
+            PeerResponse::Transfer(response) => Ok(response),
             other => Err(unexpected(other)),
         }
     }
@@ -246,10 +251,10 @@ fn rpc(error: &TransportError) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(error))
 }
 
-fn unexpected(answer: Answer) -> RPCError<TypeConfig> {
+fn unexpected(answer: PeerResponse) -> RPCError<TypeConfig> {
     rpc(&TransportError(match answer {
-        Answer::Refused(why) => why,
-        _ => "the answer is of another kind than the question".into(),
+        PeerResponse::Refused(why) => why,
+        _ => "unexpected response type".into(),
     }))
 }
 

@@ -1,6 +1,5 @@
-//! What replicas say to one another. Every message is addressed to one member of one quorum, so
-//! that none is taken by a stranger that got the member's address, or by a member that lost its
-//! directory and with it its promises.
+//! Peer messages. Each names its recipient's cluster, node and incarnation, so that another master at the same address
+//! rejects it.
 
 use bytes::Bytes;
 use openraft::raft::{
@@ -36,7 +35,7 @@ pub(crate) struct Envelope {
 
 /// Requests with one answer.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum PeerRequest {
     Vote(VoteRequest<TypeConfig>),
     PreVote(VoteRequest<TypeConfig>),
     Append(AppendEntriesRequest<TypeConfig>),
@@ -50,9 +49,9 @@ pub(crate) enum Ask {
     Ready,
 }
 
-/// Answers to [`Ask`].
+/// Answers to [`PeerRequest`].
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum PeerResponse {
     Vote(VoteResponse<TypeConfig>),
     Append(AppendEntriesResponse<TypeConfig>),
     Transfer(TransferLeaderResponse<TypeConfig>),
@@ -63,7 +62,7 @@ pub(crate) enum Answer {
 }
 
 /// One answer in a stream of appends.
-pub(crate) type AppendAnswer = Result<StreamAppendResult<TypeConfig>, String>;
+pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, String>;
 
 /// First frame of a snapshot; the file follows in chunks.
 #[derive(Serialize, Deserialize)]
@@ -72,7 +71,7 @@ pub(crate) struct SnapshotStart {
 }
 
 /// Answer to a snapshot.
-pub(crate) type SnapshotAnswer = Result<SnapshotResponse<TypeConfig>, String>;
+pub(crate) type SnapshotResult = Result<SnapshotResponse<TypeConfig>, String>;
 
 pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, TransportError> {
     rmp_serde::to_vec_named(message).map(Bytes::from).map_err(|error| malformed(&error))
@@ -97,7 +96,7 @@ impl Envelope {
     pub(crate) fn open(self, identity: &Identity) -> Result<Self, TransportError> {
         let refuse = |what: String| Err(TransportError(what));
         if self.cluster_id != identity.cluster_id {
-            return refuse(format!("this master is of quorum {:?}", identity.cluster_id));
+            return refuse(format!("this master belongs to cluster {:?}", identity.cluster_id));
         }
         if self.node != identity.node {
             return refuse(format!("this is node {}, not node {}", identity.node, self.node));
@@ -179,8 +178,8 @@ mod tests {
             }
         };
         check(envelope("ours", 2, "made today"), Ok(()));
-        check(envelope("theirs", 2, "made today"), Err("this master is of quorum"));
-        check(envelope("", 2, "made today"), Err("this master is of quorum"));
+        check(envelope("theirs", 2, "made today"), Err("this master belongs to cluster"));
+        check(envelope("", 2, "made today"), Err("this master belongs to cluster"));
         check(envelope("ours", 3, "made today"), Err("this is node 2, not node 3"));
         check(envelope("ours", 2, "lost"), Err("joined with another data directory"));
     }

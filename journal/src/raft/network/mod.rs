@@ -1,5 +1,4 @@
-//! How replicas speak: every message encoded here, sent and received through the
-//! [`Transport`](crate::Transport) as opaque bytes.
+//! The peer protocol, carried as opaque bytes by the [`Transport`](crate::Transport).
 
 mod client;
 mod health;
@@ -9,8 +8,8 @@ mod server;
 
 pub(crate) use client::{Connection, Network};
 pub(crate) use health::PeerHealth;
-pub(crate) use message::{Answer, Ask, MALFORMED, SnapshotAnswer};
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};
+pub(crate) use message::{MALFORMED, PeerRequest, PeerResponse, SnapshotResult};
 #[cfg(test)]
 pub(crate) use message::{SnapshotStart, decode, encode, seal, seal_append};
-pub(crate) use server::{Server, Split, opened, to_bytes};
+pub(crate) use server::{Divergence, Server, opened, to_bytes};

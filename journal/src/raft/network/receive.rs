@@ -1,5 +1,4 @@
-//! A snapshot on its way: cut into chunks by the sender, put together into a file by the receiver
-//! and checked as a whole before anything is done with it.
+//! Transfers a snapshot in chunks and verifies it before installation.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -52,7 +51,8 @@ async fn write(path: &Path, frames: &mut Frames) -> Result<SnapshotFile, Transpo
     let mut file = file.map_err(|error| failed("create", &error))?;
     loop {
         let next = tokio::time::timeout(CHUNK_TIMEOUT, frames.next()).await;
-        let next = next.map_err(|_| TransportError("the sender fell silent".into()))?;
+        let next = next
+            .map_err(|_| TransportError("timed out waiting for the next snapshot chunk".into()))?;
         let Some(chunk) = next.transpose()? else {
             break;
         };

@@ -1,4 +1,4 @@
-//! The receiving side: what a peer sent is opened, checked and given to openraft.
+//! Validates requests from peers and passes them to openraft.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, RwLock};
@@ -12,19 +12,20 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::message::{
-    Answer, AppendAnswer, Ask, Envelope, SnapshotAnswer, SnapshotStart, decode, encode,
+    AppendResult, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode,
+    encode,
 };
 use super::receive::receive;
 use crate::raft::Raft;
 use crate::raft::closed_entries::answer;
 use crate::raft::election::Elections;
-use crate::raft::leader_contact::Heard;
+use crate::raft::leader_contact::LeaderContact;
 use crate::raft::membership;
 use crate::raft::replica::Replica;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::space::DiskSpace;
-use crate::storage::store::Follow;
+use crate::storage::store::ChainCheck;
 use crate::types::chain::Hash;
 use crate::types::raft::TypeConfig;
 use crate::types::transport::{Frames, TransportError};
@@ -35,17 +36,17 @@ pub(crate) struct Server {
     pub(crate) raft: Raft,
     pub(crate) replica: Replica,
     pub(crate) identity: Arc<RwLock<Identity>>,
-    pub(crate) split: Split,
-    pub(crate) heard: Heard,
+    pub(crate) split: Divergence,
+    pub(crate) heard: LeaderContact,
     pub(crate) elections: Elections,
     pub(crate) auto_prune: Arc<AtomicBool>,
 }
 
 /// Why a leader's entries were refused, when its journal is another; logged once in a run.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Split(Arc<OnceLock<String>>);
+pub(crate) struct Divergence(Arc<OnceLock<String>>);
 
-impl Split {
+impl Divergence {
     /// What was refused first, if anything was.
     pub(crate) fn get(&self) -> Option<&str> {
         self.0.get().map(String::as_str)
@@ -53,41 +54,43 @@ impl Split {
 
     fn note(&self, what: &TransportError) {
         if self.0.set(what.to_string()).is_ok() {
-            tracing::error!(%what, "a leader's entries are refused");
+            tracing::error!(%what, "rejected entries from the leader");
         }
     }
 }
 
 impl Server {
-    pub(crate) async fn ask(&self, request: &[u8]) -> Answer {
+    pub(crate) async fn ask(&self, request: &[u8]) -> PeerResponse {
         match self.try_ask(request).await {
             Ok(answer) => answer,
-            Err(error) => Answer::Refused(error.to_string()),
+            Err(error) => PeerResponse::Refused(error.to_string()),
         }
     }
 
-    async fn try_ask(&self, request: &[u8]) -> Result<Answer, TransportError> {
+    async fn try_ask(&self, request: &[u8]) -> Result<PeerResponse, TransportError> {
         let refused = |error: &dyn std::fmt::Display| TransportError(error.to_string());
-        let Opened { message, hash, .. } = open(&self.identity, request)?;
+        let DecodedMessage { message, hash, .. } = open(&self.identity, request)?;
         match message {
-            Ask::Vote(request) => self.elections.vote(&self.raft, request).await.map(Answer::Vote),
-            Ask::PreVote(request) => {
-                self.elections.pre_vote(&self.raft, request).await.map(Answer::Vote)
+            PeerRequest::Vote(request) => {
+                self.elections.vote(&self.raft, request).await.map(PeerResponse::Vote)
             }
-            Ask::Append(request) => {
+            PeerRequest::PreVote(request) => {
+                self.elections.pre_vote(&self.raft, request).await.map(PeerResponse::Vote)
+            }
+            PeerRequest::Append(request) => {
                 let mut follow = self.replica.store.downgrade().follow();
                 let request = fitting(request, hash, &mut follow, &self.split)?;
                 self.heard.note(&request.vote);
                 self.elections.leader_contact(request.vote).await;
                 let response = self.raft.append_entries(request).await;
-                response.map(Answer::Append).map_err(|error| refused(&error))
+                response.map(PeerResponse::Append).map_err(|error| refused(&error))
             }
-            Ask::Transfer(request) => {
+            PeerRequest::Transfer(request) => {
                 let response = self.raft.handle_transfer_leader(request).await;
-                response.map(Answer::Transfer).map_err(|error| refused(&error))
+                response.map(PeerResponse::Transfer).map_err(|error| refused(&error))
             }
-            Ask::Ready => Ok(Answer::Ready(self.can_commit().await)),
-            Ask::Entries { start, end } => self.entries(start, end).await,
+            PeerRequest::Ready => Ok(PeerResponse::Ready(self.can_commit().await)),
+            PeerRequest::Entries { start, end } => self.entries(start, end).await,
         }
     }
 
@@ -99,7 +102,7 @@ impl Server {
         membership::read_index(&self.raft).await.map(drop).map_err(|error| error.to_string())
     }
 
-    async fn entries(&self, start: u64, end: u64) -> Result<Answer, TransportError> {
+    async fn entries(&self, start: u64, end: u64) -> Result<PeerResponse, TransportError> {
         let store = self.replica.store.clone();
         let read = tokio::task::spawn_blocking(move || store.read_for_peer(start..end)).await;
         let entries = read.map_err(|error| TransportError(error.to_string()))?;
@@ -118,7 +121,7 @@ impl Server {
         let opened = requests
             .map(move |request| -> Option<AppendEntriesRequest<TypeConfig>> {
                 let opened = request.and_then(|request| open(&identity, &request));
-                let opened = opened.and_then(|Opened { message, hash, auto_prune }| {
+                let opened = opened.and_then(|DecodedMessage { message, hash, auto_prune }| {
                     inherited.fetch_or(auto_prune, Ordering::Relaxed);
                     fitting(message, hash, &mut follow, &split)
                 });
@@ -142,17 +145,17 @@ impl Server {
                 }
             });
         let answers = self.raft.stream_append(opened).map(|answer| {
-            let answer: AppendAnswer = answer.map_err(|error| error.to_string());
+            let answer: AppendResult = answer.map_err(|error| error.to_string());
             encode(&answer)
         });
         let last = stream::once(refused).filter_map(|refused| {
-            let refused: Option<AppendAnswer> = refused.ok().map(Err);
+            let refused: Option<AppendResult> = refused.ok().map(Err);
             std::future::ready(refused.map(|refused| encode(&refused)))
         });
         Box::pin(answers.chain(last))
     }
 
-    pub(crate) async fn snapshot(&self, frames: Frames) -> SnapshotAnswer {
+    pub(crate) async fn snapshot(&self, frames: Frames) -> SnapshotResult {
         self.try_snapshot(frames).await.map_err(|error| error.to_string())
     }
 
@@ -161,7 +164,8 @@ impl Server {
         mut frames: Frames,
     ) -> Result<openraft::raft::SnapshotResponse<TypeConfig>, TransportError> {
         let first = frames.next().await;
-        let first = first.ok_or_else(|| TransportError("an empty snapshot".into()))??;
+        let first =
+            first.ok_or_else(|| TransportError("the snapshot stream is empty".into()))??;
         let SnapshotStart { vote } = open(&self.identity, &first)?.message;
         let busy = |_| TransportError("another snapshot is being received".into());
         let _one = self.replica.snapshots.receiving.try_acquire().map_err(busy)?;
@@ -177,7 +181,7 @@ impl Server {
 }
 
 /// A message, and where an append says that the chain is after it.
-struct Opened<T> {
+struct DecodedMessage<T> {
     message: T,
     auto_prune: bool,
     hash: Option<Hash>,
@@ -187,10 +191,10 @@ struct Opened<T> {
 fn open<T: DeserializeOwned>(
     identity: &RwLock<Identity>,
     request: &[u8],
-) -> Result<Opened<T>, TransportError> {
+) -> Result<DecodedMessage<T>, TransportError> {
     let envelope = decode::<Envelope>(request)?.open(&read(identity))?;
     let hash = envelope.hash.and_then(|hash| hash.try_into().ok()).map(Hash);
-    Ok(Opened { message: decode(&envelope.body)?, hash, auto_prune: envelope.auto_prune })
+    Ok(DecodedMessage { message: decode(&envelope.body)?, hash, auto_prune: envelope.auto_prune })
 }
 
 /// The message in `request`, if it is for the member with this identity.
@@ -206,8 +210,8 @@ pub(crate) fn opened<T: DeserializeOwned>(
 fn fitting(
     request: Append,
     hash: Option<Hash>,
-    follow: &mut Follow,
-    split: &Split,
+    follow: &mut ChainCheck,
+    split: &Divergence,
 ) -> Result<Append, TransportError> {
     let request = consecutive(request)?;
     follow.check(&request, hash).inspect_err(|error| split.note(error))?;
@@ -219,7 +223,9 @@ fn consecutive(request: Append) -> Result<Append, TransportError> {
     for (expected, entry) in (first..).zip(&request.entries) {
         let index = entry.log_id.index;
         if index != expected {
-            return Err(TransportError(format!("entry {index} where {expected} belongs")));
+            return Err(TransportError(format!(
+                "expected entry {expected}, received entry {index}"
+            )));
         }
     }
     Ok(request)

@@ -1,5 +1,4 @@
-//! Entries packed together, as closed segments hold them: neighbours are much alike, so they take a
-//! fraction of their room.
+//! Compresses consecutive entries into the blocks that segments store.
 
 use std::ops::Range;
 use std::path::Path;

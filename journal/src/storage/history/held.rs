@@ -1,4 +1,4 @@
-//! What the closed files in a directory have, also those that its journal does without, and while it is not open.
+//! Reads entries directly from segment files, including those outside the open log.
 
 use std::ops::Range;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Closed segments of a journal and of archives as one history. Archives of several masters have other borders, and
-//! each lacks the entries of a time at which its master was away.
+//! Merges the segments of a journal and its archives, which may overlap or have gaps, into one history.
 
 use std::cmp::Reverse;
 use std::ops::{Range, RangeInclusive};

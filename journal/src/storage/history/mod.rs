@@ -1,4 +1,4 @@
-//! Entries that left the tail: closed segments, each a file that never changes again.
+//! The history: immutable segment files that hold the entries moved out of the tail.
 
 mod block;
 mod held;

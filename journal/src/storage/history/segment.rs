@@ -1,6 +1,5 @@
-//! One closed segment: written in one transaction under a temporary name, synced, then renamed. A
-//! file under the final name is complete and never changes, so a reader may open it beside a live
-//! master.
+//! A segment file. It is synced under a temporary name, renamed and never modified, so it can be read while its master
+//! runs.
 
 use std::fs::{self, File};
 use std::io;
@@ -59,7 +58,7 @@ impl Segment {
 
     fn open_unguarded(path: &Path, is_indexed: bool) -> Result<Self, OpenError> {
         let (first, last) = range_in_name(path)
-            .ok_or_else(|| OpenError::damaged(path, "its name has no range of indexes"))?;
+            .ok_or_else(|| OpenError::damaged(path, "the file name has no index range"))?;
         let bytes = fs::metadata(path).map_err(OpenError::io(path))?.len();
         let transaction = Arc::new(begin_read(path)?);
         check_format(&transaction, path, &[PACKED_FORMAT, FORMAT])?;
@@ -73,7 +72,7 @@ impl Segment {
         };
         let ((base, mark, closed_at_ms), found) = read().map_err(OpenError::redb(path))?;
         if !found.is_empty() && found != check([&base, &mark, &closed_at_ms]) {
-            return Err(OpenError::damaged(path, "its marks do not fit their check"));
+            return Err(OpenError::damaged(path, "metadata checksum mismatch"));
         }
         // one that is damaged is found to be so when somebody asks
         let index = is_indexed.then(|| Index::open(transaction, first).ok()).flatten().flatten();
@@ -91,7 +90,7 @@ impl Segment {
                 archives: Arc::default(),
             })
         };
-        parse().ok_or_else(|| OpenError::damaged(path, "its marks are malformed"))
+        parse().ok_or_else(|| OpenError::damaged(path, "its metadata is malformed"))
     }
 
     /// Writes `entries`, which are chained to `base`, durably.
@@ -102,7 +101,7 @@ impl Segment {
         subjects: Subjects,
     ) -> Result<Self, OpenError> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
-            return Err(OpenError::damaged(dir, "an empty segment was asked for"));
+            return Err(OpenError::damaged(dir, "cannot create an empty segment"));
         };
         let path = super::path(dir, first.index, last.index);
         let temporary = path.with_extension("tmp");
@@ -111,7 +110,7 @@ impl Segment {
         // redb does not say whether what it writes at the end has reached the file
         let is_whole = |()| match begin_read(&temporary) {
             Ok(_) => Ok(()),
-            Err(_) => Err(OpenError::damaged(&temporary, "the disk has not taken all of it")),
+            Err(_) => Err(OpenError::damaged(&temporary, "the file was not written completely")),
         };
         written.map_err(OpenError::redb(&temporary)).and_then(is_whole).inspect_err(|_| {
             // a disk that is full needs the room; what cannot be removed now is overwritten later

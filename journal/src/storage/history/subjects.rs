@@ -1,5 +1,5 @@
-//! The index of a closed segment: which of its entries are about what. It lies in pieces, each with a check of its
-//! own, and every subject belongs into one of them: so that a piece tells what is not there, too.
+//! A segment's index from subjects to entries. It is split into checksummed buckets, so that the absence of a subject
+//! is verified too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -158,5 +158,5 @@ impl Index {
 }
 
 fn damaged() -> redb::Error {
-    redb::Error::Corrupted("the index of what its entries are about".into())
+    redb::Error::Corrupted("invalid subject index".into())
 }

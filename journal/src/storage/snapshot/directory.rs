@@ -1,4 +1,4 @@
-//! The snapshots of one data directory: the newest good one, written, received and dropped.
+//! Finds, creates, installs and deletes the snapshots of a data directory.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::file::{self, SnapshotFile};
 use super::header::Header;
-use super::spare::{Taken, spare};
+use super::spare::{SnapshotSize, spare};
 use crate::storage::identity::rename_durably;
 use crate::types::error::OpenError;
 use crate::types::machine::SnapshotSource;
@@ -106,7 +106,7 @@ impl Snapshots {
         {
             old.remove(base);
         }
-        let taken: io::Result<Vec<Taken>> =
+        let taken: io::Result<Vec<SnapshotSize>> =
             old.iter().map(|((index, _), path)| Ok((*index, fs::metadata(path)?.len()))).collect();
         let spare = spare(&taken?, first, since);
         for (_, path) in old.iter().filter(|((index, _), _)| spare.contains(index)) {
@@ -122,7 +122,7 @@ impl Snapshots {
             if let Err(error) = read
                 && matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
             {
-                tracing::error!(path = %path.display(), %error, "setting a damaged snapshot aside");
+                tracing::error!(path = %path.display(), %error, "quarantining a corrupt snapshot");
                 fs::rename(&path, path.with_extension("damaged"))?;
                 *self.lock() = newest_good(&self.dir)?;
             }
@@ -143,7 +143,7 @@ pub(crate) fn newest_good(dir: &Path) -> io::Result<Option<SnapshotFile>> {
         match checked {
             Ok(snapshot) => return Ok(Some(snapshot)),
             Err(error) => {
-                tracing::error!(path = %path.display(), %error, "passing over a damaged snapshot");
+                tracing::error!(path = %path.display(), %error, "skipping a corrupt snapshot");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! One snapshot on disk: header, then chunks each with its own hash, then a trailer over all.
+//! The snapshot file format: a header, hash-chained chunks and a trailer.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -167,7 +167,7 @@ impl SnapshotReader {
             self.chain = link(&self.chain, &self.chunk);
         }
         if hash != self.chain.0 {
-            return Err(invalid("a chunk is damaged"));
+            return Err(invalid("chunk checksum mismatch"));
         }
         if self.packed && !self.ended {
             self.chunk = zstd::bulk::decompress(&self.chunk, CHUNK_BYTES)?;

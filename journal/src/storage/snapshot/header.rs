@@ -1,4 +1,4 @@
-//! What a snapshot says about itself before its content.
+//! The snapshot header: position in the log and membership.
 
 use std::io::{self, Read};
 
@@ -24,7 +24,7 @@ pub(crate) struct Header {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Wire {
+struct HeaderRecord {
     index: u64,
     term: u64,
     #[serde(with = "serde_bytes")]
@@ -48,7 +48,7 @@ impl Header {
 
     /// magic (8 bytes), format (u32), length of what follows (u32), named rmp, BLAKE3 of all before.
     pub(crate) fn encode(&self) -> io::Result<Vec<u8>> {
-        let body = rmp_serde::to_vec_named(&Wire {
+        let body = rmp_serde::to_vec_named(&HeaderRecord {
             index: self.mark.index,
             term: self.mark.term,
             hash: self.mark.hash.0.to_vec(),
@@ -73,7 +73,7 @@ impl Header {
         let number =
             |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         if head[..8] != MAGIC {
-            return Err(invalid("it is no snapshot"));
+            return Err(invalid("not a snapshot file"));
         }
         if number(12) > MAX_HEADER_BYTES {
             return Err(invalid("its header is too long"));
@@ -84,14 +84,14 @@ impl Header {
         from.read_exact(&mut hash)?;
         let expected = blake3::Hasher::new().update(&head).update(&body).finalize();
         if *expected.as_bytes() != hash {
-            return Err(invalid("its header is damaged"));
+            return Err(invalid("header checksum mismatch"));
         }
         let packed = match number(8) {
             FORMAT => false,
             PACKED_FORMAT => true,
             other => return Err(io::Error::new(io::ErrorKind::Unsupported, OtherFormat(other))),
         };
-        let wire: Wire =
+        let wire: HeaderRecord =
             rmp_serde::from_slice(&body).map_err(|error| invalid(error.to_string()))?;
         let hash = wire.hash.try_into().map_err(|_| invalid("its chain hash is malformed"))?;
         Ok(Self {

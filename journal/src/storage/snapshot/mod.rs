@@ -1,4 +1,4 @@
-//! Snapshots: files of their own, written while the log goes on.
+//! Snapshot files, written concurrently with the log.
 
 mod directory;
 mod file;

@@ -1,13 +1,17 @@
-//! Which old snapshots are kept, so that the state at any moment of the past is near one.
+//! Selects the old snapshots to delete, keeping enough for fast replay at any index.
 
 /// A snapshot's last entry, and its bytes.
-pub(crate) type Taken = (u64, u64);
+pub(crate) type SnapshotSize = (u64, u64);
 
 /// Those of `snapshots` (oldest first) that are not worth their room: from before the history's first
 /// entry, or with less history since the one before than they take themselves. So all of them together take
 /// no more than the history does, however large the state is. `since` gives the bytes of history between
 /// two entries.
-pub(crate) fn spare(snapshots: &[Taken], first: u64, since: impl Fn(u64, u64) -> u64) -> Vec<u64> {
+pub(crate) fn spare(
+    snapshots: &[SnapshotSize],
+    first: u64,
+    since: impl Fn(u64, u64) -> u64,
+) -> Vec<u64> {
     let (mut spare, mut before) = (Vec::new(), None);
     for &(index, bytes) in snapshots {
         let is_worth_it = match before {
@@ -27,7 +31,7 @@ pub(crate) fn spare(snapshots: &[Taken], first: u64, since: impl Fn(u64, u64) ->
 mod tests {
     use super::*;
 
-    fn check(snapshots: &[Taken], first: u64, expected: &[u64]) {
+    fn check(snapshots: &[SnapshotSize], first: u64, expected: &[u64]) {
         let ten_bytes_an_entry = |from: u64, to: u64| 10 * (to - from);
         assert_eq!(spare(snapshots, first, ten_bytes_an_entry), expected);
     }

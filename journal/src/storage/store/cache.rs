@@ -1,5 +1,4 @@
-//! The newest entries, in memory, so that replication and applying never touch the disk while peers
-//! keep up.
+//! Caches the newest entries, so that replicating and applying them needs no disk reads.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,12 +9,12 @@ use crate::types::raft::RaftEntry;
 
 /// A gapless run of the newest entries. May be empty.
 pub(crate) struct Cache {
-    entries: VecDeque<Cached>,
+    entries: VecDeque<CachedEntry>,
     bytes: usize,
     max_bytes: usize,
 }
 
-struct Cached {
+struct CachedEntry {
     entry: RaftEntry,
     hash: Hash,
     bytes: usize,
@@ -34,7 +33,7 @@ impl Cache {
     /// Adds the entry after the newest; `bytes` is its encoded size.
     pub(crate) fn push(&mut self, entry: RaftEntry, hash: Hash, bytes: usize) {
         self.bytes += bytes;
-        self.entries.push_back(Cached { entry, hash, bytes });
+        self.entries.push_back(CachedEntry { entry, hash, bytes });
     }
 
     /// Entries of `range` that are held, from its start on; empty when the start is not.
@@ -89,7 +88,7 @@ impl Cache {
         index.checked_sub(self.first()?).and_then(|position| usize::try_from(position).ok())
     }
 
-    fn drop_one(&mut self, pop: fn(&mut VecDeque<Cached>) -> Option<Cached>) {
+    fn drop_one(&mut self, pop: fn(&mut VecDeque<CachedEntry>) -> Option<CachedEntry>) {
         if let Some(cached) = pop(&mut self.entries) {
             self.bytes -= cached.bytes;
         }

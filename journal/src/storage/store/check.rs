@@ -1,4 +1,4 @@
-//! The checks that a tail goes through when it is opened, before anything is changed.
+//! Consistency checks that run when the tail is opened, before any write.
 
 use std::borrow::Borrow;
 
@@ -59,7 +59,7 @@ pub(super) fn check_held(
     if hash == Some(at.hash) {
         return Ok(());
     }
-    let what = format!("it does not go on from the snapshot at entry {}", at.index);
+    let what = format!("it does not continue from the snapshot at entry {}", at.index);
     Err(OpenError::damaged(tail.path(), what))
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn check_age(
     let known = state.committed.map(|id| id.index).max(last).max(purged);
     let mut own = own.iter().map(Borrow::borrow);
     let Some(newer) = own.find(|it| Some(it.last.index) > known) else { return Ok(()) };
-    let what = format!("it is older than {}, or of another journal", newer.path.display());
+    let what = format!("it is older than {}, or belongs to another journal", newer.path.display());
     Err(OpenError::damaged(tail.path(), what))
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn check_same(
     match hash_in(tail, index)? {
         Some(hash) if history::tells(segment, index, hash)? => Ok(()),
         _ => {
-            let what = format!("it is of another history than {}", segment.path.display());
+            let what = format!("its history diverges from {}", segment.path.display());
             Err(OpenError::damaged(tail.path(), what))
         }
     }

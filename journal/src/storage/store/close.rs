@@ -1,4 +1,4 @@
-//! Closing the oldest entries of the tail into a segment.
+//! Moves the oldest entries of the tail into a segment.
 
 use std::io;
 use std::ops::Range;

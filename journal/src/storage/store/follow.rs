@@ -1,6 +1,5 @@
-//! Whether what a leader sends fits the chain of what is here. Raft promises that entries of one
-//! index and term are the same everywhere; when members lost what they had promised, only the hashes
-//! tell.
+//! Checks a leader's appends against the local hash chain. This detects divergence after data loss, which Raft's
+//! indexes and terms cannot.
 
 use std::sync::{Arc, Weak};
 
@@ -30,8 +29,8 @@ impl WeakLog {
     }
 
     /// Checks appends that come one after another.
-    pub(crate) fn follow(self) -> Follow {
-        Follow { log: self, last: None }
+    pub(crate) fn follow(self) -> ChainCheck {
+        ChainCheck { log: self, last: None }
     }
 
     /// The first of these entries, which a leader in `term` sends, in whose place another is known to be
@@ -58,13 +57,13 @@ impl WeakLog {
 
 /// Follows a stream of appends: they are checked when they come, and one may come before the one
 /// before it is in the log.
-pub(crate) struct Follow {
+pub(crate) struct ChainCheck {
     log: WeakLog,
     /// The end of the append before.
     last: Option<(LogId, Hash)>,
 }
 
-impl Follow {
+impl ChainCheck {
     /// Refuses an append that would replace what is committed, or after which the chain here would not
     /// be `expected`. One that does not begin at an entry that is here is refused by openraft.
     pub(crate) fn check(
@@ -76,8 +75,8 @@ impl Follow {
         let term = request.vote.leader_id.term;
         if let Some(at) = self.log.replaced(term, request.prev_log_id.iter().chain(ids)) {
             return Err(TransportError(format!(
-                "another entry than the leader's is committed here at {}: a majority has lost what it \
-                 had promised, and this member does not follow it",
+                "the leader's entry {} conflicts with a committed entry: a majority has lost acknowledged data, so \
+         this member rejects the leader",
                 at.index
             )));
         }
@@ -96,8 +95,8 @@ impl Follow {
         let Some(last) = last else { return Ok(()) };
         if hash != expected {
             return Err(TransportError(format!(
-                "the journal of the leader and that of this member differ before entry {}: one of \
-                 them has lost what it had promised, and must be replaced",
+                "the journals of the leader and this member differ before entry {}: one of them has lost acknowledged \
+         data and must be replaced",
                 last.index
             )));
         }

@@ -1,5 +1,4 @@
-//! openraft's log storage. Appending encodes, caches, queues and returns; the callback comes after
-//! the commit.
+//! Implements openraft's log storage. An append is cached and queued; its callback runs once it is durable.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +15,7 @@ use super::check::{check_fit, check_held, check_tail};
 use super::copy::copy_tail;
 use super::follow::WeakLog;
 use super::own::{check_member, check_newest};
-use super::queue::{Done, Operation, Queue};
+use super::queue::{Completion, Operation, Queue};
 use super::state::State;
 use super::tail::{Disk, Tail, with_remedy};
 use super::writer::Writer;
@@ -27,7 +26,7 @@ use crate::types::entry::Entry;
 use crate::types::error::{OpenError, ReadError, Report};
 use crate::types::fault::Fault;
 use crate::types::format::Mark;
-use crate::types::gate::Gate;
+use crate::types::gate::TermGate;
 use crate::types::raft::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::types::subject::Subjects;
 use crate::types::transport::BoxFuture;
@@ -53,9 +52,9 @@ pub(super) struct Shared {
     queue: Arc<Queue>,
     pub(super) tail: Tail,
     pub(super) history: Arc<History>,
-    pub(super) mender: Option<Box<dyn SegmentRepair>>,
+    pub(super) repairer: Option<Box<dyn SegmentRepair>>,
     /// Held by who mends a segment.
-    pub(super) mending: tokio::sync::Mutex<()>,
+    pub(super) repairing: tokio::sync::Mutex<()>,
     /// Held by who closes a segment.
     pub(super) closing: Mutex<()>,
     writer: Mutex<Option<thread::JoinHandle<()>>>,
@@ -82,8 +81,8 @@ impl LogStore {
         dir: &Path,
         cache_bytes: usize,
         disk: &dyn Disk,
-        (fault, gate): (Fault, Gate),
-        mender: Option<Box<dyn SegmentRepair>>,
+        (fault, gate): (Fault, TermGate),
+        repairer: Option<Box<dyn SegmentRepair>>,
         since: Option<Mark>,
     ) -> Result<Self, OpenError> {
         // before it is opened, which may change it
@@ -92,7 +91,7 @@ impl LogStore {
         let member = Identity::load(dir)?.unwrap_or_else(Identity::unknown);
         check_member(&tail, &tail_state, &member)?;
         check_newest(dir, &tail, &tail_state)?;
-        let subjects = mender.as_ref().map_or(Subjects::NONE, |it| it.subjects());
+        let subjects = repairer.as_ref().map_or(Subjects::NONE, |it| it.subjects());
         let history = Arc::new(match since {
             None => History::open(dir, tail_state.purged, subjects)?,
             Some(_) => History::open_newest(dir, tail_state.base(), subjects)?,
@@ -119,8 +118,8 @@ impl LogStore {
             queue,
             tail,
             history,
-            mender,
-            mending: tokio::sync::Mutex::default(),
+            repairer,
+            repairing: tokio::sync::Mutex::default(),
             closing: Mutex::default(),
             writer,
             open: Arc::new(()),
@@ -205,8 +204,7 @@ impl LogStore {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the leader has other entries from {from} on, and here entries up to {} are known to be \
-             committed: a majority has lost them",
+            "cannot truncate the log at entry {from}: entries up to {} are committed, and a majority has lost them",
             committed.index
         )))
     }
@@ -288,14 +286,19 @@ impl LogStore {
         Ok(entries.first().map(Entry::mark))
     }
 
-    async fn queue_and_wait(&self, operation: impl FnOnce(Done) -> Operation) -> io::Result<()> {
+    async fn queue_and_wait(
+        &self,
+        operation: impl FnOnce(Completion) -> Operation,
+    ) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        let done: Done = Box::new(move |result| {
+        let done: Completion = Box::new(move |result| {
             // nobody waits any more when the caller was cancelled
             let _ = sender.send(result);
         });
         self.0.queue.push(operation(done));
-        receiver.await.map_err(|_| io::Error::other("the journal's writer is gone"))?
+        receiver
+            .await
+            .map_err(|_| io::Error::other("the journal's writer thread has terminated"))?
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -348,7 +351,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let end = records.last().map_or(0, |(index, _)| index + 1);
         let shared = Arc::downgrade(&self.0);
-        let done: Done = Box::new(move |result| {
+        let done: Completion = Box::new(move |result| {
             if result.is_ok()
                 && let Some(shared) = shared.upgrade()
             {

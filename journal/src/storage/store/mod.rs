@@ -1,5 +1,4 @@
-//! The log as openraft sees it: the newest entries in memory, an ordered queue to one writer, and
-//! older entries wherever they lie.
+//! The Raft log store: a cache, a write queue, the tail file and the history behind it.
 
 mod cache;
 mod check;
@@ -19,7 +18,7 @@ mod written;
 
 pub(crate) use check::{check_age, check_same, hash_in};
 pub(crate) use copy::{copy_tail, copy_tail_bytes};
-pub(crate) use follow::{Follow, WeakLog};
+pub(crate) use follow::{ChainCheck, WeakLog};
 pub(crate) use log::{LogStore, SegmentRepair};
 pub(crate) use own::check_member;
 pub use tail::{Disk, RealDisk};

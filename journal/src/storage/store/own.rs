@@ -1,4 +1,4 @@
-//! Whether a tail is the one that its member had last: another, or an older copy, does not know what was promised.
+//! Rejects a tail that is stale or belongs to another member.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ pub(crate) fn check_member(
     if *named == member.incarnation || member.incarnation.is_empty() {
         return Ok(());
     }
-    Err(OpenError::OtherTail { tail: tail.path().into(), what: "that of another member" })
+    Err(OpenError::OtherTail { tail: tail.path().into(), what: "the file of another member" })
 }
 
 /// That nothing was written to the tail in `dir` after what it has. A copy that was made while its master ran may lack some.
@@ -30,6 +30,6 @@ pub(super) fn check_newest(dir: &Path, tail: &Tail, state: &TailState) -> Result
     if noted.is_none_or(|noted| noted <= state.write) {
         return Ok(());
     }
-    let what = "older than what this member wrote last";
+    let what = "older than this member's last write";
     Err(OpenError::OtherTail { tail: tail.path().into(), what })
 }

@@ -1,4 +1,4 @@
-//! The ordered queue between the log and its writer. The writer takes everything that waits.
+//! The ordered queue of operations between the log and its writer thread.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,30 +10,30 @@ use crate::types::format::Mark;
 use crate::types::raft::LogId;
 
 /// Called once, after the operation is durable or has failed.
-pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub(crate) type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// One change to the tail. Operations take effect in the order they were queued in.
 pub(crate) enum Operation {
     /// Encoded entries by index.
-    Append(Vec<(u64, Vec<u8>)>, Done),
+    Append(Vec<(u64, Vec<u8>)>, Completion),
     /// The encoded vote.
-    Vote(Vec<u8>, Done),
+    Vote(Vec<u8>, Completion),
     /// Entries up to here are committed. Waits for another operation to ride along with, since it
     /// can be learnt anew from peers.
     Committed(LogId),
     /// Entries from this index on go: they were never committed.
-    Truncate(u64, Done),
+    Truncate(u64, Completion),
     /// Entries up to this mark left the journal.
-    Purge(Mark, Done),
+    Purge(Mark, Completion),
     /// Entries up to this mark are in the history now; a slice of them leaves the tail.
-    Trim(Mark, Done),
+    Trim(Mark, Completion),
     /// Nothing but to wait for what was queued before.
-    Barrier(Done),
+    Barrier(Completion),
 }
 
 impl Operation {
     /// What is called when the operation is done, if anything is.
-    pub(crate) fn into_done(self) -> Option<Done> {
+    pub(crate) fn into_done(self) -> Option<Completion> {
         match self {
             Self::Committed(_) => None,
             Self::Append(_, done)
@@ -51,13 +51,13 @@ const MAX_WAITING: usize = 65_536;
 
 #[derive(Default)]
 pub(crate) struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingOperations>,
     changed: Condvar,
     pub(super) latency: CommitLatency,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingOperations {
     operations: VecDeque<Operation>,
     closed: bool,
 }
@@ -107,7 +107,7 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, PendingOperations> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

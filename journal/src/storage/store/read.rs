@@ -1,4 +1,4 @@
-//! Reading the log: from memory as far as it is there, else from disk, where damage is mended first.
+//! Reads the log from the cache or from disk, repairing corrupt segments on the way.
 
 use std::fmt::Debug;
 use std::io;
@@ -24,7 +24,7 @@ const READ_RETRY: Duration = Duration::from_secs(2);
 const READ_AHEAD: u64 = 1024;
 
 /// Entries on their way out.
-struct Taken {
+struct EntryBatch {
     entries: Vec<RaftEntry>,
     /// How many more bytes are wanted.
     room: usize,
@@ -32,7 +32,7 @@ struct Taken {
     next: u64,
 }
 
-impl Taken {
+impl EntryBatch {
     /// Takes the next entry, if there is room.
     fn push(&mut self, entry: RaftEntry, bytes: usize) {
         if self.room > 0 && entry.log_id.index == self.next {
@@ -82,7 +82,7 @@ impl LogStore {
     /// Entries of `range`, at most about `max_bytes` of them but at least one if there is one.
     async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<RaftEntry>> {
         let next = range.start.max(self.first());
-        let mut taken = Taken { entries: Vec::new(), room: max_bytes, next };
+        let mut taken = EntryBatch { entries: Vec::new(), room: max_bytes, next };
         while taken.room > 0 && taken.next < range.end {
             let before = taken.next;
             self.take_cached(&mut taken, range.end);
@@ -100,7 +100,7 @@ impl LogStore {
         Ok(taken.entries)
     }
 
-    fn take_cached(&self, taken: &mut Taken, end: u64) {
+    fn take_cached(&self, taken: &mut EntryBatch, end: u64) {
         let state = self.state();
         for (entry, bytes) in state.cache.range(taken.next..end) {
             taken.push(entry.clone(), bytes);
@@ -152,15 +152,17 @@ impl LogStore {
         path: &Path,
         wanted: impl FnOnce() -> Result<bool, OpenError>,
     ) -> Result<bool, OpenError> {
-        let _one = self.0.mending.lock().await;
+        let _one = self.0.repairing.lock().await;
         let file = path.to_path_buf();
         let read = tokio::task::spawn_blocking(move || Segment::open(&file)?.verify());
-        let (Ok(Err(error)), Some(mender)) = (read.await, &self.0.mender) else { return Ok(false) };
+        let (Ok(Err(error)), Some(repairer)) = (read.await, &self.0.repairer) else {
+            return Ok(false);
+        };
         if !wanted()? {
             return Ok(false);
         }
-        tracing::error!(error = %Report(&error), "a segment is damaged");
-        self.0.history.replace(&mender.rebuild(path).await?);
+        tracing::error!(error = %Report(&error), "a segment is corrupt; repairing it from peers");
+        self.0.history.replace(&repairer.rebuild(path).await?);
         Ok(true)
     }
 }
@@ -181,7 +183,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         // openraft would stop the leader for good because one follower needs what is damaged here
         loop {
             match self.read(start..end, MAX_FRAME_BYTES).await {
-                Err(error) if self.0.mender.is_some() => {
+                Err(error) if self.0.repairer.is_some() => {
                     tracing::error!(%error, start, "cannot read entries for a follower");
                     tokio::time::sleep(READ_RETRY).await;
                 }

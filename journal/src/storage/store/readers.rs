@@ -1,4 +1,4 @@
-//! Other processes that copy the tail while it is written.
+//! Coordinates the writer with processes that copy the tail.
 
 use std::fs::File;
 use std::time::{Duration, Instant};
@@ -24,23 +24,23 @@ impl Readers {
 
     /// Lets nobody begin to copy the tail while it is written. Whoever copies it already gets it as it was:
     /// no page of that is written over meanwhile.
-    pub(super) fn hold_off(&mut self, tail: &Tail) -> Writing<'_> {
+    pub(super) fn hold_off(&mut self, tail: &Tail) -> WriteGuard<'_> {
         if self.file.try_lock_shared().is_ok() {
             self.copied = None;
-            return Writing(Some(&self.file));
+            return WriteGuard(Some(&self.file));
         }
         if self.copied.as_ref().is_none_or(|(_, since)| since.elapsed() > TIMEOUT) {
             // if it cannot be kept the copy may be torn, which is found out
             self.copied = tail.begin_read().ok().map(|kept| (kept, Instant::now()));
         }
-        Writing(None)
+        WriteGuard(None)
     }
 }
 
 /// Held while the tail is written, so that a reader waits for a pause between two transactions.
-pub(super) struct Writing<'a>(Option<&'a File>);
+pub(super) struct WriteGuard<'a>(Option<&'a File>);
 
-impl Drop for Writing<'_> {
+impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
         // a lock that cannot be let go of now goes with the file
         let _ = self.0.map(File::unlock);

@@ -1,4 +1,4 @@
-//! What the store holds in memory: the cache and the marks.
+//! The log's in-memory state: cache, vote and positions.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::tail::TailState;
 use crate::types::chain::Hash;
 use crate::types::entry::Entry;
 use crate::types::format::Mark;
-use crate::types::gate::{Gate, Sequence};
+use crate::types::gate::{Sequence, TermGate};
 use crate::types::raft::{LogId, Payload, RaftEntry, Vote};
 
 /// How many marks of received snapshots are remembered until the log is purged up to one.
@@ -31,7 +31,7 @@ pub(crate) struct State {
     pub(crate) durable_end: u64,
     /// Of the proposals that entered the log here.
     sequence: Sequence,
-    gate: Gate,
+    gate: TermGate,
     /// Bytes of all entries appended since the journal was opened.
     pub(crate) appended_bytes: u64,
     /// Bytes of the entries in the tail.
@@ -46,7 +46,7 @@ impl State {
         cache_bytes: usize,
         tail: &TailState,
         history: Option<Mark>,
-        gate: Gate,
+        gate: TermGate,
     ) -> Self {
         let newest = tail.entries.map(|(_, last)| last);
         let last = [newest, history, tail.base()].into_iter().flatten().max_by_key(|m| m.index);
@@ -143,15 +143,15 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::types::gate::Ticket;
+    use crate::types::gate::ProposalId;
     use crate::types::raft::log_id;
 
     #[test]
     fn a_proposal_after_a_hole_is_left_blank_and_closes_its_term() {
-        let gate = Gate::new();
+        let gate = TermGate::new();
         let mut state = State::new(1 << 20, &TailState::default(), None, gate.clone());
         for (index, sequence) in [0, 1, 3, 4].into_iter().enumerate() {
-            let ticket = Some(Ticket { term: 5, sequence });
+            let ticket = Some(ProposalId { term: 5, sequence });
             let payload = Payload { bytes: Bytes::from_static(b"batch"), ticket };
             let payload = EntryPayload::Normal(payload);
             state.append(RaftEntry { log_id: log_id(5, index as u64), payload });

@@ -1,5 +1,4 @@
-//! The one file that changes while the journal runs: the newest entries, the vote, and how far the
-//! journal is committed and purged.
+//! The tail: the mutable file with the newest entries, the vote, and the committed and purged positions.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -54,30 +53,30 @@ impl Disk for RealDisk {
 #[derive(Clone, Debug)]
 pub(crate) struct Tail {
     path: PathBuf,
-    database: Arc<Closing>,
+    database: Arc<DatabaseGuard>,
 }
 
 /// Closes the database when it is dropped. That writes, and may panic when the file is damaged,
 /// which is no reason to end whoever happens to be the last to hold it.
 #[derive(Debug)]
-struct Closing {
+struct DatabaseGuard {
     database: Option<Database>,
     is_copy: bool,
 }
 
-impl Closing {
+impl DatabaseGuard {
     fn get(&self) -> Result<&Database, redb::Error> {
         self.database.as_ref().ok_or(redb::Error::DatabaseClosed)
     }
 }
 
-impl Drop for Closing {
+impl Drop for DatabaseGuard {
     fn drop(&mut self) {
         let database = self.database.take();
         let is_closed = catch_unwind(AssertUnwindSafe(|| drop(database))).is_ok();
         // of a copy nothing is lost
         if !is_closed && !self.is_copy {
-            tracing::error!("the tail of the journal could not be closed: it is damaged");
+            tracing::error!("cannot close the journal's tail: the file is corrupt");
         }
     }
 }
@@ -99,8 +98,8 @@ pub(crate) struct TailState {
 }
 
 /// What a master's operator can do about a tail that cannot be read.
-const REMEDY: &str = "It keeps the newest entries and the votes of this member: put back a copy made after this member \
-                      was stopped, or replace this member by one with an empty directory";
+const REMEDY: &str = "The file holds this member's newest entries and its vote. Restore a copy made after the member \
+         stopped, or replace this member with `mesolith quorum replace`";
 
 impl TailState {
     /// What its first entry is chained to, as far as it knows.
@@ -120,7 +119,7 @@ impl Tail {
         let noted = noted_at(&path).map_err(OpenError::io(&path))?;
         let open = || {
             let database = disk.open(&path).map_err(OpenError::redb(&path))?;
-            Self::opened(&path, Closing { database: Some(database), is_copy: false }, noted)
+            Self::opened(&path, DatabaseGuard { database: Some(database), is_copy: false }, noted)
         };
         guard(&path, open).map_err(with_remedy)
     }
@@ -137,14 +136,14 @@ impl Tail {
 
     /// Opens a copy of a tail in memory; `path` is where it was copied from.
     pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<(Self, TailState), OpenError> {
-        let database = Closing { database: Some(open_copy(path, bytes)?), is_copy: true };
+        let database = DatabaseGuard { database: Some(open_copy(path, bytes)?), is_copy: true };
         guard(path, || Self::opened(path, database, noted_in(bytes)))
     }
 
     /// `noted` is the newest write that is known to have been complete.
     fn opened(
         path: &Path,
-        database: Closing,
+        database: DatabaseGuard,
         noted: Option<u64>,
     ) -> Result<(Self, TailState), OpenError> {
         let tail = Self { path: path.to_path_buf(), database: Arc::new(database) };
@@ -152,8 +151,7 @@ impl Tail {
         if noted.is_some_and(|noted| noted > state.write) {
             let after = state.entries.map(|(_, last)| format!(" after entry {},", last.index));
             let after = after.unwrap_or_default();
-            let what =
-                format!("what was written last,{after} had reached the disk and cannot be read");
+            let what = format!("the last write,{after} was synced but cannot be read");
             return Err(OpenError::damaged(&tail.path, what));
         }
         Ok((tail, state))
@@ -258,7 +256,8 @@ pub(crate) fn read_state(
         let last = Entry::decode(last, &record.into());
         last.map(|last| (first, last.mark()))
     });
-    let malformed = |name| OpenError::damaged(path, format!("its mark '{name}' is malformed"));
+    let malformed =
+        |name| OpenError::damaged(path, format!("its metadata key '{name}' is malformed"));
     let mark = |name| {
         let bytes = meta.get(name);
         bytes.map(|it| Mark::decode(it).ok_or_else(|| malformed(name))).transpose()

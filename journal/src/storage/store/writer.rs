@@ -1,5 +1,4 @@
-//! The one thread that writes to the tail. Everything that waits becomes one transaction: group
-//! commit is worth 16 to 20 times the throughput of one transaction per operation.
+//! The thread that writes to the tail. It groups all queued operations into one transaction.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -10,10 +9,10 @@ use std::time::Duration;
 
 use redb::{ReadableTable, Table};
 
-use super::queue::{Done, Operation, Queue};
+use super::queue::{Completion, Operation, Queue};
 use super::readers::Readers;
 use super::tail::{READERS, Tail, TailState};
-use super::written::Written;
+use super::written::WriteMarker;
 use crate::storage::identity::Identity;
 use crate::types::error::OpenError;
 use crate::types::fault::Fault;
@@ -33,7 +32,7 @@ pub(super) struct Writer {
     queue: Arc<Queue>,
     fault: Fault,
     readers: Readers,
-    written: Written,
+    written: WriteMarker,
     /// The member's incarnation, as long as the tail does not name it.
     unnamed: Option<String>,
 }
@@ -48,7 +47,7 @@ impl Writer {
         fault: Fault,
     ) -> Result<JoinHandle<()>, OpenError> {
         let (tail, path) = (tail.clone(), tail.path());
-        let written = Written::open(path, state).map_err(OpenError::io(path))?;
+        let written = WriteMarker::open(path, state).map_err(OpenError::io(path))?;
         let readers = path.with_file_name(READERS);
         let readers = Readers::new(File::create(&readers).map_err(OpenError::io(&readers))?);
         // a new one, or that of an older version
@@ -192,7 +191,7 @@ fn into_io(error: redb::Error) -> io::Error {
     }
 }
 
-fn call(done: Done, result: &io::Result<()>) {
+fn call(done: Completion, result: &io::Result<()>) {
     done(match result {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),

@@ -1,6 +1,5 @@
-//! Which write to the tail is known to have reached the disk. When the newest cannot be read, redb goes back to
-//! the one before without a word: it takes it for one that a crash cut short. Only what is noted here tells
-//! whether it was complete, and with it what was acknowledged.
+//! Records the number of the last synced write. redb silently rolls back a corrupt last transaction as if a crash had
+//! interrupted it; this marker reveals that it had been acknowledged.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -19,13 +18,13 @@ const NOTE_BYTES: usize = 16;
 const BESIDE: &str = "written";
 
 /// Numbers the writes to one tail, and notes which were complete.
-pub(super) struct Written {
+pub(super) struct WriteMarker {
     tail: File,
     beside: File,
     number: u64,
 }
 
-impl Written {
+impl WriteMarker {
     /// Goes on from the newest write that is there.
     pub(super) fn open(path: &Path, state: &TailState) -> io::Result<Self> {
         let open = |path: &Path, create| OpenOptions::new().write(true).create(create).open(path);
@@ -58,7 +57,7 @@ pub(crate) fn noted_beside(dir: &Path) -> Result<Option<u64>, OpenError> {
     };
     let noted = decode(&note);
     if noted.is_none() && note.iter().any(|byte| *byte != 0) {
-        return Err(OpenError::damaged(&path, "it does not fit its check"));
+        return Err(OpenError::damaged(&path, "checksum mismatch"));
     }
     Ok(noted)
 }
