@@ -72,8 +72,8 @@ async fn senseless_changes_are_refused_with_a_reason() {
         assert!(error.contains(expected), "{error}");
     };
     check(journal.remove(9).await, "node 9 is not in the quorum");
-    check(journal.replace(9, 4, quorum.member(1)).await, "node 9 is no voter");
-    check(journal.transfer(9).await, "node 9 is no voter");
+    check(journal.replace(9, 4, quorum.member(1)).await, "node 9 is not a voter");
+    check(journal.transfer(9).await, "node 9 is not a voter");
     check(journal.add(1, quorum.member(2)).await, "node 1 is already at memory:1");
     let follower = &quorum.nodes[&(leader % 3 + 1)].journal;
     eventually("the follower to hear of its leader", || {
