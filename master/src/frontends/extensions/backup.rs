@@ -69,7 +69,9 @@ fn authorize(master: &Master, parts: &Parts) -> Result<(), ApiError> {
     if own.is_some() || master.config.access.credentials.is_some() {
         return Err(ApiError::Forbidden("A backup requires the masters' --credential".into()));
     }
-    caller::rights(master, parts).check_all().map_err(ApiError::Forbidden)
+    let rights = caller::rights(master, parts);
+    rights.check(protocol::access::Action::ChangeQuorum, None).map_err(ApiError::Forbidden)?;
+    rights.check_all().map_err(ApiError::Forbidden)
 }
 
 /// Feeds the response body from a blocking thread.
