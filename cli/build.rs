@@ -1,4 +1,4 @@
-//! Tells the program which commit it is built from, where git knows.
+//! Embeds the git commit and its time in the binary, when git is available.
 
 use std::process::Command;
 

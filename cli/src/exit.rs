@@ -1,4 +1,4 @@
-//! What exit codes mean. Wrong usage is 2, by clap.
+//! Process exit codes.
 
 /// It did not work; stderr says why.
 pub(crate) const FAILED: u8 = 1;

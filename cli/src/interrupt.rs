@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM.
+//! Handles SIGINT and SIGTERM.
 
 use std::io;
 

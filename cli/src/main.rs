@@ -1,4 +1,4 @@
-//! The one binary, `mesolith`. Data goes to stdout, all else to stderr.
+//! The `mesolith` binary. Data goes to stdout, diagnostics to stderr.
 
 mod client;
 mod daemon;

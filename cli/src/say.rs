@@ -1,4 +1,4 @@
-//! What people are told on stderr.
+//! Prints diagnostics on stderr.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,4 @@
-//! Rows for people, or one JSON array for programs.
+//! Prints rows as an aligned table or a JSON array.
 
 use std::io::{self, Write};
 

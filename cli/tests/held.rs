@@ -1,4 +1,4 @@
-//! A master, its agents, and an operator who reserves what they have, and gives up those that are killed.
+//! End-to-end tests of reservation refinement and of agents held by a removal limit.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,4 @@
-//! Real clusters of real processes, one master and one agent each, from start to end.
+//! End-to-end tests of the CLI against `mesolith local` clusters.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -171,7 +171,7 @@ fn without_an_agent_a_command_is_refused_at_once() {
     let output = mesolith(&["local", "--agents", "0", "--", "true"]).output();
     let output = output.expect("mesolith can be run");
     let shown = text(&output.stderr);
-    assert!(shown.contains("there is no agent that could run the command"), "{shown}");
+    assert!(shown.contains("a command requires at least one agent"), "{shown}");
     assert_eq!(output.status.code(), Some(2));
 }
 
@@ -260,7 +260,11 @@ fn output_that_cannot_be_written_is_a_failure() {
     let words = ["execute", "--master", cluster.master(), "printf x"];
     let output = mesolith(&words).stdout(full).output().expect("mesolith can be run");
     assert_eq!(output.status.code(), Some(1));
-    assert!(text(&output.stderr).contains("writing the task's output"), "{}", text(&output.stderr));
+    assert!(
+        text(&output.stderr).contains("cannot write the task's output"),
+        "{}",
+        text(&output.stderr)
+    );
 }
 
 #[test]
@@ -390,7 +394,7 @@ fn a_cluster_that_is_not_there_is_an_error_at_once() {
     let output = output.expect("mesolith can be run");
     assert_eq!((output.status.code(), output.stdout.is_empty()), (Some(1), true));
     let error = text(&output.stderr);
-    assert!(error.starts_with("mesolith: listing tasks: no master answers (--master "), "{error}");
+    assert!(error.starts_with("mesolith: cannot list tasks: no master is reachable"), "{error}");
 }
 
 #[test]

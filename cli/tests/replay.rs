@@ -1,4 +1,4 @@
-//! Each verb of `mesolith replay` is asked about what a real cluster has left behind.
+//! Runs the `replay` commands on the journal of a real cluster.
 
 use std::fs;
 use std::net::TcpListener;
@@ -71,7 +71,7 @@ fn the_past_of_a_cluster_can_be_asked_for() {
     assert!(csv.starts_with("index,term,committed,time,") && csv.contains("AgentRegistered"));
 
     let shown = past.ask("show", &[&index]);
-    let parts = ["Accept\n", "exit 3", "what it changed", &format!("+ task_id={task}")];
+    let parts = ["Accept\n", "exit 3", "state changes", &format!("+ task_id={task}")];
     assert!(parts.iter().all(|part| shown.contains(part)), "{shown}");
 
     let staging = past.json("state", &["--at", &index, "--task", task]);

@@ -1,4 +1,4 @@
-//! A framework is torn down while its task goes on: nobody gets what the task has before it has ended (gaps 51).
+//! The resources of a torn-down framework's task are not offered until its process has exited.
 
 use std::fs;
 use std::net::TcpListener;

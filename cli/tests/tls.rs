@@ -1,4 +1,4 @@
-//! A cluster that speaks TLS alone: three masters among themselves, an agent with them, and commands.
+//! End-to-end tests of a TLS-only cluster: three masters, an agent and the CLI.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

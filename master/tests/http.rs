@@ -108,9 +108,9 @@ async fn it_is_explained_who_is_offered_what() {
 
     for (query, expected) in [
         ("", "Expecting 'framework_id=value' in query".to_owned()),
-        ("framework_id=x", "no framework 'x' is known".into()),
-        ("framework_id=ID&agent_id=y", "no agent 'y' is known".into()),
-        ("framework_id=ID&role=z", "no role 'z' is known of framework 'ID' at index".into()),
+        ("framework_id=x", "unknown framework 'x'".into()),
+        ("framework_id=ID&agent_id=y", "unknown agent 'y'".into()),
+        ("framework_id=ID&role=z", "unknown role 'z' of framework 'ID' at index".into()),
         ("framework_id=ID&needs=cpus:1|mem:1", "needs: 'cpus:1|mem:1' is not of the form".into()),
         (
             "framework_id=ID&needs=cpus",

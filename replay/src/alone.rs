@@ -1,4 +1,4 @@
-//! One task as it was at any moment, folded from nothing but what is about it.
+//! Reconstructs one task at any point from the entries that mention it, without a full replay.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! States that the journal's snapshots hold: where folding can start.
+//! Decodes the journal's snapshots, from which replay starts.
 
 use std::io::{self, Read};
 
@@ -34,7 +34,7 @@ impl Journal {
         let base = decode(snapshot)?;
         let cluster = &base.state.cluster.id;
         if !cluster.is_empty() && **cluster != *self.cluster_id() {
-            let what = format!("it is of cluster {cluster}");
+            let what = format!("it belongs to cluster {cluster}");
             return Err(OpenError::Damaged { path, what }.into());
         }
         Ok(base)
@@ -89,7 +89,7 @@ pub(crate) fn decode(mut snapshot: Snapshot) -> Result<Base, JournalError> {
     let mut bytes = Vec::new();
     let read = snapshot.content.read_to_end(&mut bytes);
     read.map_err(|source| JournalError::Snapshot { index, source })?;
-    let short = || io::Error::new(io::ErrorKind::UnexpectedEof, "it is too short");
+    let short = || io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated");
     let state = bytes.get(INDEX_BYTES..).ok_or_else(short);
     let state = state.map_err(|source| JournalError::Snapshot { index, source })?;
     let state = State::decode(state).map_err(|source| JournalError::State { index, source })?;

@@ -1,4 +1,4 @@
-//! What was decided, entry by entry: for those who fold it themselves.
+//! Iterates over the event batches of a range of entries, across gaps.
 
 use std::ops::RangeInclusive;
 

@@ -1,5 +1,5 @@
-//! Whether masters tell the same history. Each entry's hash covers all before it, so that a few of them
-//! say where journals part.
+//! Compares the journals of several masters. Each entry's hash covers all earlier entries, so a
+//! binary search finds the point of divergence.
 
 use std::fmt;
 
@@ -132,9 +132,9 @@ impl fmt::Display for Compared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.shared, &self.parting) {
             _ if !self.has_one_cluster() => {
-                f.write_str("these are journals of several clusters")?;
+                f.write_str("the journals belong to different clusters")?;
             }
-            (None, _) => f.write_str("no entry is in all of them: there is nothing to compare")?,
+            (None, _) => f.write_str("the journals have no entry in common")?,
             (Some((first, last)), None) => write!(f, "same history from {first} to {last}")?,
             (_, Some(parting)) => write!(f, "{parting}")?,
         }
@@ -143,7 +143,7 @@ impl fmt::Display for Compared {
             let (last, committed) = (number(last), number(committed));
             write!(f, "\n  {dir}: {first} to {last}, known to be committed up to {committed}")?;
             if !self.has_one_cluster() {
-                write!(f, ", of cluster {cluster_id}")?;
+                write!(f, ", cluster {cluster_id}")?;
             }
         }
         Ok(())
@@ -152,9 +152,12 @@ impl fmt::Display for Compared {
 
 impl fmt::Display for Parting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let earlier =
-            if self.or_earlier { " or earlier, where not all of them go back to" } else { "" };
-        write!(f, "the histories part at {}{earlier}", self.index)?;
+        let earlier = if self.or_earlier {
+            " or earlier (older entries are not available in every journal)"
+        } else {
+            ""
+        };
+        write!(f, "the journals diverge at entry {}{earlier}", self.index)?;
         for Side { dirs, lines, .. } in &self.sides {
             write!(f, "\n{} has", dirs.join(", "))?;
             lines.iter().try_for_each(|line| write!(f, "\n{line}"))?;
@@ -211,7 +214,7 @@ mod tests {
             assert_eq!(text.lines().next(), Some(expected));
         };
         check("a", "same history from 0 to 1");
-        check("b", "these are journals of several clusters");
+        check("b", "the journals belong to different clusters");
     }
 
     #[test]

@@ -1,5 +1,4 @@
-//! Entries with what they hold, in order. Where a journal is read to its end, other threads read and decode
-//! what comes next.
+//! Decodes entries in order, with read-ahead threads for long ranges.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;

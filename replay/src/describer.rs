@@ -1,4 +1,4 @@
-//! Puts together what is said of something: names and values, in an order that reads well.
+//! Builder for the ordered key-value facts that describe an event or a state item.
 
 use protocol::v1::{TaskState as WireState, task_status};
 use statemachine::maintenance::Machine;

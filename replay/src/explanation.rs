@@ -1,5 +1,4 @@
-//! Why a framework is offered what it is, and no more: of the present by its master, and of the past
-//! from a journal.
+//! Explains the allocator's decisions for one framework, on a live or a replayed state.
 
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ pub enum AskError {
     #[error(transparent)]
     Unknown(#[from] Unknown),
     /// It is about a framework that is offered nothing any more.
-    #[error("framework '{framework}' is over since {}", text(*.since))]
+    #[error("framework '{framework}' was removed at {}", text(*.since))]
     Over {
         /// Its id.
         framework: Arc<str>,
@@ -122,7 +121,7 @@ pub fn explain(state: &State, context: &Context, question: &Question) -> Explana
         agent_id: state.agent_text(id),
         hostname: gone.hostname.to_string(),
         verdict: "GONE".into(),
-        message: format!("an operator declared the agent gone at {}", text(gone.at)),
+        message: format!("an operator marked the agent gone at {}", text(gone.at)),
     });
     let role = |answer: RoleAnswer| RoleExplanation {
         role: answer.role.to_string(),
@@ -133,7 +132,7 @@ pub fn explain(state: &State, context: &Context, question: &Question) -> Explana
     };
     let has_none = framework.is_some_and(|it| it.description.roles.is_empty());
     Explanation {
-        obstacle: has_none.then(|| "the framework subscribes to no role".into()),
+        obstacle: has_none.then(|| "the framework is not subscribed to any role".into()),
         framework_id: framework.map(|it| it.wire_id.to_string()).unwrap_or_default(),
         roles: ask(state, context, question).into_iter().map(role).collect(),
     }
@@ -179,11 +178,11 @@ mod tests {
         check(&asked("c-0000", None, None), "eng c-S0 NEXT");
         check(&asked("0000", Some("eng"), Some("S0")), "eng c-S0 NEXT");
         check(&asked("0000", Some("eng"), Some("node")), "eng c-S0 NEXT");
-        let expected = "no framework 'c-000' is known at index 7; did you mean 0000?";
+        let expected = "unknown framework 'c-000' at index 7; did you mean 0000?";
         check(&asked("c-000", None, None), expected);
-        let expected = "no role 'en' is known of framework 'c-0000' at index 7; did you mean eng?";
+        let expected = "unknown role 'en' of framework 'c-0000' at index 7; did you mean eng?";
         check(&asked("c-0000", Some("en"), None), expected);
-        let expected = "no agent 'c-S1' is known at index 7; did you mean S0?";
+        let expected = "unknown agent 'c-S1' at index 7; did you mean S0?";
         check(&asked("c-0000", None, Some("c-S1")), expected);
     }
 }

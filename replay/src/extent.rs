@@ -1,4 +1,4 @@
-//! Where a history begins and ends, and where in it a time lies.
+//! Finds the bounds of the retained history, and maps times to entry indexes.
 
 use std::fmt;
 use std::ops::RangeInclusive;

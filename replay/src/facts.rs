@@ -1,4 +1,4 @@
-//! What an event says, as names and values that a person can read. The one place that looks into events.
+//! Converts each event kind into key-value facts for `replay` and `/events`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -100,7 +100,7 @@ impl<'de> Deserialize<'de> for Facts {
             type Value = Facts;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("names and what they say")
+                f.write_str("a map of event fields")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Facts, A::Error> {
@@ -231,8 +231,8 @@ impl Describer<'_> {
             Event::AgentsSpared(it) => {
                 let agents = it.agents.iter().map(|id| self.names.agent(*id)).collect();
                 let why = match it.why {
-                    Spared::Recovery => "too many have not come back to this leader",
-                    Spared::Rate => "as many as may be were given up not long ago",
+                    Spared::Recovery => "--recovery-agent-removal-limit is exceeded",
+                    Spared::Rate => "--agent-removal-rate-limit is reached",
                 };
                 self.list("agent_ids", agents).time("until", it.until).text("why", why)
             }

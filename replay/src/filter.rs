@@ -1,5 +1,5 @@
-//! What is asked for of all that happened: filters that the log, the events of live masters and the state
-//! at a moment have in common.
+//! Filters by event, principal, framework, task, agent, offer or role. Shared by `replay log`,
+//! `replay state` and `/events`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

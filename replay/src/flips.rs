@@ -1,5 +1,5 @@
-//! Bits that are flipped anywhere in any file of a journal: the file or the entry is named, or the bit says
-//! nothing.
+//! Flips bits in each journal file: `verify` must name the file or entry, or the content must be
+//! unaffected.
 
 use std::error::Error;
 use std::fs;

@@ -1,4 +1,4 @@
-//! A journal to which a master goes on writing.
+//! Follows a journal while a master appends to it.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! Bytes as people compare them.
+//! Hexadecimal formatting.
 
 /// Two digits a byte.
 pub(crate) fn text(bytes: &[u8]) -> String {

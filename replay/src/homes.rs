@@ -1,4 +1,4 @@
-//! Where tasks run, and for which role: what becomes of a task names neither.
+//! Tracks the agent and role of each task, which status update events do not carry.
 
 use std::sync::Arc;
 

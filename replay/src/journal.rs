@@ -1,4 +1,4 @@
-//! The journal that is looked into.
+//! Opens a journal and its archives read-only.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -41,16 +41,16 @@ pub enum JournalError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// An entry is whole, and holds no batch that this version can read.
-    #[error("entry {index} holds no batch of events")]
+    #[error("cannot decode the events of entry {index}")]
     Batch { index: u64, source: DecodeError },
     /// A snapshot cannot be read.
-    #[error("reading the snapshot at {index}")]
+    #[error("cannot read the snapshot at {index}")]
     Snapshot { index: u64, source: std::io::Error },
     /// What is left of the history begins later than every snapshot, so nothing can be folded.
-    #[error("the history begins at {first} and no snapshot is left to fold it from")]
+    #[error("cannot replay the history: it starts at entry {first} and no usable snapshot remains")]
     NoBase { first: u64 },
     /// A snapshot is whole, and holds no state that this version can read.
-    #[error("the snapshot at {index} holds no state")]
+    #[error("cannot decode the snapshot at {index}")]
     State { index: u64, source: DecodeError },
 }
 

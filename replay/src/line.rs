@@ -1,4 +1,4 @@
-//! One line of the log: an event, or an entry of the journal's own.
+//! One line of the event log: an event or an internal Raft entry.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Every event as a line.
+//! Reads and searches the event log.
 
 #[cfg(test)]
 mod tests;

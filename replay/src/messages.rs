@@ -1,4 +1,4 @@
-//! The v1 messages that events carry: what frameworks and agents said in their own words.
+//! Decodes the v1 messages embedded in events, such as `TaskInfo`, to JSON.
 
 use prost::Message;
 use protocol::v1::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskStatus};

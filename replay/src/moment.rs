@@ -1,4 +1,4 @@
-//! Moments of the journal as people write them: an index, a time in the form of RFC 3339, or now.
+//! Parses and formats points in the journal: an index, an RFC 3339 time, or `now`.
 
 use std::fmt;
 use std::str::FromStr;

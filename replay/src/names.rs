@@ -1,4 +1,4 @@
-//! The wire ids behind the numbers in events.
+//! Maps the numeric ids in events to the ids of the v1 API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

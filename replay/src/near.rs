@@ -1,4 +1,4 @@
-//! Names that somebody may have meant.
+//! "Did you mean" suggestions for unknown names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +28,7 @@ pub struct Unknown {
 impl fmt::Display for Unknown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { what, name, place, near } = self;
-        write!(f, "no {what} '{name}' is known {place}")?;
+        write!(f, "unknown {what} '{name}' {place}")?;
         match near.split_last() {
             None => Ok(()),
             Some((last, [])) => write!(f, "; did you mean {last}?"),
@@ -111,11 +111,11 @@ mod tests {
 
     #[test]
     fn what_was_meant_is_offered() {
-        check("bacth", "no task 'bacth' is known at index 7; did you mean batch?");
-        check("eb-4", "no task 'eb-4' is known at index 7; did you mean web-4, web-1 or web-2?");
-        check("bacth-0", "no task 'bacth-0' is known at index 7; did you mean batch?");
-        check("qqq", "no task 'qqq' is known at index 7");
-        check("", "no task '' is known at index 7");
+        check("bacth", "unknown task 'bacth' at index 7; did you mean batch?");
+        check("eb-4", "unknown task 'eb-4' at index 7; did you mean web-4, web-1 or web-2?");
+        check("bacth-0", "unknown task 'bacth-0' at index 7; did you mean batch?");
+        check("qqq", "unknown task 'qqq' at index 7");
+        check("", "unknown task '' at index 7");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! One offer as it stood at any moment, found without folding the rest.
+//! Reconstructs one offer at any point from the journal's index, without a full replay.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Whose offers are: what becomes of an offer names neither its framework nor its agent.
+//! Tracks the framework, agent and role of outstanding offers, which later events do not carry.
 
 use std::sync::Arc;
 

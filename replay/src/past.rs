@@ -1,4 +1,4 @@
-//! The cluster as it was: the state at an index or at a time.
+//! Reconstructs the cluster state at an index or a time.
 
 use ::journal::ReadError;
 use statemachine::{Batch, State};
@@ -198,6 +198,6 @@ mod tests {
             std::fs::remove_file(path).expect("removed");
         }
         let error = journal.past(Moment::Now).expect_err("nothing to fold from").to_string();
-        assert!(error.contains("no snapshot is left to fold it from"), "{error}");
+        assert!(error.contains("no usable snapshot remains"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Masters come first.
+//! Lowers the CPU priority of replay so that it does not slow a master on the same host.
 
 /// How much less than others whoever reads a journal asks for the processors: a thirtieth of a share.
 const NICENESS: i32 = 15;

@@ -1,4 +1,4 @@
-//! One entry of the journal whole, and what it changed.
+//! Describes one journal entry in full, with the state changes it caused.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! What the journal's index finds entries by: tasks, offers and operations. Of these there are many, and few
-//! entries about each. Of frameworks and agents it knows when they came, went and were away; whoever looks for
-//! more, or for a role, reads on.
+//! Keys of the journal's index, which are part of the disk format. Tasks, offers and operations are
+//! fully indexed; frameworks and agents only by their lifecycle events; roles are not indexed.
 
 use ::journal::{ReadError, Subject, Subjects};
 use statemachine::maintenance::InverseOffersMade;

@@ -1,5 +1,4 @@
-//! Tells what committed entries say, one after another: those of a journal, and those that a live master
-//! applies.
+//! Renders consecutive entries as log lines, from a journal or from a live master.
 
 use std::cell::LazyCell;
 use std::sync::Arc;

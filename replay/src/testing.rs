@@ -1,4 +1,4 @@
-//! Journals of one member, written for tests.
+//! Test support: writes single-member journals.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Whether a journal is sound: its chain, its snapshots, and what folding it leads to.
+//! Verifies a journal's hash chain, its snapshots, and the state invariants after every entry.
 
 use std::path::PathBuf;
 
@@ -40,7 +40,7 @@ pub struct Sound {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Found {
     /// The state breaks an invariant.
-    #[error("after entry {index} the state breaks an invariant: {violations}")]
+    #[error("the state after entry {index} violates an invariant: {violations}")]
     Violation {
         /// The entry that breaks it.
         index: u64,
@@ -48,13 +48,13 @@ pub enum Found {
         violations: String,
     },
     /// Time runs backwards.
-    #[error("entry {index} was decided earlier than the one before it")]
+    #[error("entry {index} has an earlier timestamp than its predecessor")]
     Backwards {
         /// The entry.
         index: u64,
     },
     /// A snapshot is not what the events lead to.
-    #[error("the snapshot at {index} is another state than the one that the events lead to")]
+    #[error("the snapshot at {index} differs from the replayed state")]
     OtherState {
         /// Its last entry.
         index: u64,
@@ -71,7 +71,7 @@ pub enum VerifyError {
     #[error(transparent)]
     Found(#[from] Found),
     /// It lies beside the identity of a member of another cluster.
-    #[error("{0} is that of a member of another cluster: the entries are of cluster {1}")]
+    #[error("{0} belongs to another cluster: the entries belong to cluster {1}")]
     Foreign(PathBuf, String),
 }
 
@@ -251,7 +251,7 @@ mod tests {
         let path = dir.path().join(old.file_name());
         std::fs::copy(old.path(), &path).expect("copied");
         let journal = Journal::open(dir.path()).expect("a journal");
-        let expected = format!("{} is corrupt: it is of cluster other", path.display());
+        let expected = format!("{} is corrupt: it belongs to cluster other", path.display());
         assert_eq!(verify(&journal).expect_err("another's").to_string(), expected);
         let index = journal.reader.snapshot_indexes().expect("readable")[0];
         assert_eq!(journal.base(index).expect_err("another's").to_string(), expected);
@@ -277,7 +277,7 @@ mod tests {
         );
         // so that nobody knows whether it had peers
         std::fs::remove_file(dir.path().join(MARK)).expect("removed");
-        let expected = format!("{} is corrupt: it is of cluster other", path.display());
+        let expected = format!("{} is corrupt: it belongs to cluster other", path.display());
         assert_eq!(error(dir.path()).to_string(), expected);
     }
 
@@ -288,7 +288,7 @@ mod tests {
         let again = agent_again(&batches);
         batches.push(again);
         let error = check(steps(batches)).expect_err("an agent twice").to_string();
-        assert!(error.contains("breaks an invariant"), "{error}");
+        assert!(error.contains("violates an invariant"), "{error}");
     }
 
     /// A task that uses more than its agent has, and is over right after.

@@ -1,4 +1,4 @@
-//! Why a framework was offered what it was, and no more, at any moment.
+//! Explains why a framework did not receive offers at a past point.
 
 use std::sync::Arc;
 

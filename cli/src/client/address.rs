@@ -1,4 +1,4 @@
-//! `host:port` as people type it.
+//! Parses `host:port` addresses.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,13 +15,13 @@ pub(crate) struct Address(String);
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AddressError {
     /// A scheme before it.
-    #[error("'{0}' has a scheme; masters are named as host:port")]
+    #[error("'{0}' has a URL scheme; expected host:port")]
     Scheme(String),
     /// Nothing before the colon.
-    #[error("'{0}' names no host")]
+    #[error("'{0}' has no host")]
     NoHost(String),
     /// Something else than a number from 1 to 65535 after the colon.
-    #[error("'{0}' has no valid port after its colon")]
+    #[error("'{0}' has an invalid port")]
     BadPort(String),
 }
 
@@ -108,11 +108,11 @@ mod tests {
 
     #[test]
     fn what_is_no_address_is_named() {
-        check("http://a:1", Err("'http://a:1' has a scheme; masters are named as host:port"));
-        check(":5050", Err("':5050' names no host"));
-        check("", Err("'' names no host"));
-        check("a:", Err("'a:' has no valid port after its colon"));
-        check("a:0", Err("'a:0' has no valid port after its colon"));
-        check("a:65536", Err("'a:65536' has no valid port after its colon"));
+        check("http://a:1", Err("'http://a:1' has a URL scheme; expected host:port"));
+        check(":5050", Err("':5050' has no host"));
+        check("", Err("'' has no host"));
+        check("a:", Err("'a:' has an invalid port"));
+        check("a:0", Err("'a:0' has an invalid port"));
+        check("a:65536", Err("'a:65536' has an invalid port"));
     }
 }

@@ -1,4 +1,4 @@
-//! Containers on an agent: what is launched in them, what they write and what they are given to read.
+//! Client of the agent API's container calls: launch, wait, and attach to input and output.
 
 use std::convert::Infallible;
 
@@ -31,13 +31,13 @@ pub(crate) enum ContainerError {
     #[error(transparent)]
     Http(#[from] HttpError),
     /// The agent refuses.
-    #[error("agent {agent} refuses {call} with status {status}: {text}")]
+    #[error("agent {agent} rejected {call} with status {status}: {text}")]
     Refused { agent: Address, call: &'static str, status: u16, text: String },
     /// The answer is not what the API says.
-    #[error("the answer of agent {0} is no v1 message")]
+    #[error("cannot decode the response from agent {0}")]
     Malformed(Address, #[source] ProtobufError),
     /// The agent or the way to it is gone.
-    #[error("the stream from agent {0} broke")]
+    #[error("lost the connection to agent {0}")]
     Broken(Address, #[source] hyper::Error),
     /// It is not RecordIO.
     #[error("the stream from agent {0} is not RecordIO")]

@@ -1,4 +1,4 @@
-//! Every decision of the masters, a line of JSON each (`/events`): any of them tells it.
+//! Client of `/events`, the stream of JSON lines that every master serves.
 
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};

@@ -1,4 +1,4 @@
-//! A scheduler's stream of events: HTTP body to RecordIO to messages.
+//! Decodes a scheduler's RecordIO event stream.
 
 use std::time::Duration;
 
@@ -23,22 +23,22 @@ pub(crate) struct EventStream {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StreamError {
     /// The master ended it.
-    #[error("the master ended the stream")]
+    #[error("the master closed the stream")]
     Ended,
     /// The connection broke.
-    #[error("the stream broke")]
+    #[error("lost the connection to the master")]
     Broken(#[source] hyper::Error),
     /// Not even a heartbeat.
     #[error("no heartbeat for {SILENCE_MAX:?}")]
     Silent,
     /// A line does not end.
-    #[error("a line of the stream does not end")]
+    #[error("a line of the stream exceeds the size limit")]
     Endless,
     /// It is not RecordIO.
     #[error("the stream is not RecordIO")]
     Record(#[from] RecordError),
     /// A record is no event.
-    #[error("a record is no event")]
+    #[error("cannot decode an event")]
     Malformed(#[from] JsonError),
 }
 

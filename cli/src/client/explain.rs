@@ -1,4 +1,4 @@
-//! Asks the leading master why a framework is offered what it is.
+//! Client of `/explain`.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::explanation::{EXPLAIN_PATH, Explanation};
@@ -19,7 +19,7 @@ pub(crate) enum ExplainError {
     #[error("{0}")]
     Refused(String),
     /// The answer is none of ours.
-    #[error("the answer is no explanation")]
+    #[error("cannot decode the explanation")]
     Malformed(#[from] serde_json::Error),
 }
 

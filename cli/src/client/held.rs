@@ -1,4 +1,4 @@
-//! Agents that a limit holds back: which, and giving them up.
+//! Lists agents whose removal is deferred by a limit, and marks them unreachable.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::held::{HELD_PATH, HeldAgents};
@@ -20,7 +20,7 @@ pub(crate) enum HeldError {
     #[error("{0}")]
     Refused(String),
     /// The answer is none of ours.
-    #[error("the answer tells of no agents")]
+    #[error("cannot decode the agent list")]
     Malformed(#[from] serde_json::Error),
 }
 

@@ -1,4 +1,4 @@
-//! One HTTP/1.1 request on a connection of its own.
+//! Sends HTTP/1.1 requests, one per connection, with timeouts.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -33,16 +33,16 @@ pub(crate) enum HttpError {
     #[error("cannot connect to {0}")]
     Connect(Address, #[source] std::io::Error),
     /// The peer hung up, or spoke something else than HTTP.
-    #[error("talking to {0}")]
+    #[error("request to {0} failed")]
     Exchange(Address, #[source] hyper::Error),
     /// The peer took too long.
-    #[error("{0} does not answer")]
+    #[error("request to {0} timed out")]
     Silent(Address),
     /// The body broke off, or is larger than it may be.
-    #[error("reading the answer of {0}")]
+    #[error("cannot read the response from {0}")]
     Body(Address, #[source] Box<dyn std::error::Error + Send + Sync>),
     /// The path or a header cannot be sent.
-    #[error("cannot ask {0}")]
+    #[error("cannot build the request to {0}")]
     Request(Address, #[source] http::Error),
 }
 

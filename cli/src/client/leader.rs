@@ -1,4 +1,4 @@
-//! Finds the leading master: asks the masters in turn, and follows their redirects.
+//! Finds the leading master by trying each master and following redirects, with retries.
 
 use std::time::Duration;
 
@@ -36,16 +36,16 @@ pub(crate) struct Leader {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LeaderError {
     /// No master could be reached at all.
-    #[error("no master answers (--master or MESOLITH_MASTER say where they are)")]
+    #[error("no master is reachable (check --master or MESOLITH_MASTER)")]
     Unreachable(#[source] HttpError),
     /// A master heard of a change, and nobody says what became of it.
     #[error(
-        "no master says within {0:?} whether it was done: it may have happened, or not \
-         (`mesolith events` tells, once a master leads)"
+        "no confirmation within {0:?}: the change may or may not have been applied (check \
+         `mesolith events` once a leader is elected)"
     )]
     Undecided(Duration),
     /// Masters answer, and none of them leads.
-    #[error("no leading master within {0:?}, last: {1}")]
+    #[error("no leading master within {0:?}; last error: {1}")]
     NoLeader(Duration, String),
 }
 
@@ -114,7 +114,7 @@ impl Leader {
         // whether a master may have done it, without an answer to us
         let mut undecided = false;
         loop {
-            let mut last = String::from("no master is named");
+            let mut last = String::from("no master is configured");
             let mut unreachable = None;
             let mut elsewhere = false;
             for master in &self.masters {
@@ -171,18 +171,18 @@ async fn ask(
         match answer.status() {
             StatusCode::TEMPORARY_REDIRECT => match location(&answer) {
                 Some((to, rest)) => (address, path) = (to, rest),
-                None => return Attempt::Elsewhere(format!("{address} redirects to nowhere")),
+                None => return Attempt::Elsewhere(format!("{address} sent an invalid redirect")),
             },
             StatusCode::SERVICE_UNAVAILABLE if answer.headers().contains_key(OUTCOME) => {
-                return Attempt::Undecided(format!("{address} has lost its leadership"));
+                return Attempt::Undecided(format!("{address} lost leadership"));
             }
             StatusCode::SERVICE_UNAVAILABLE => {
-                return Attempt::Elsewhere(format!("{address} knows no leader"));
+                return Attempt::Elsewhere(format!("{address} has no leader"));
             }
             _ => return Attempt::Answered(address, answer),
         }
     }
-    Attempt::Elsewhere(format!("{master} redirects in a circle"))
+    Attempt::Elsewhere(format!("too many redirects from {master}"))
 }
 
 /// Address and path of a `Location` such as `//host:port/path` (semantics 32).

@@ -1,4 +1,4 @@
-//! A small v1 client: what the verbs need of a cluster, over HTTP as any other client would.
+//! The CLI's HTTP client for masters and agents.
 
 mod address;
 mod backup;

@@ -1,4 +1,4 @@
-//! Operator calls of the v1 API, to the leading master.
+//! Sends v1 operator calls to the leading master.
 
 use std::time::Duration;
 
@@ -34,13 +34,13 @@ pub(crate) enum OperatorError {
     #[error(transparent)]
     Http(#[from] HttpError),
     /// The master refuses.
-    #[error("{call} is refused with status {status}: {text}")]
+    #[error("the master rejected {call} with status {status}: {text}")]
     Refused { call: &'static str, status: u16, text: String },
     /// Others are faster.
-    #[error("others have changed the same {REPLACEMENTS_MAX} times in the meantime")]
+    #[error("gave up after {REPLACEMENTS_MAX} conflicts with concurrent updates")]
     Contended,
     /// The answer is not what the API says.
-    #[error("{call} has an answer that is no v1 response")]
+    #[error("cannot decode the response to {call}")]
     Malformed { call: &'static str, source: JsonError },
 }
 

@@ -1,6 +1,5 @@
-//! Copies a task's stdout and stderr from its agent to ours, as far as they have been written. A file that is full gets
-//! another name (`stdout.1`, then `stdout.2`) and a new one takes its place: all that are still there are copied, oldest
-//! first.
+//! Copies a task's stdout and stderr from its sandbox, including rotated files (`stdout.1`,
+//! `stdout.2`), oldest first.
 
 use std::io;
 
@@ -55,13 +54,13 @@ pub(crate) enum OutputError {
     #[error(transparent)]
     Http(#[from] HttpError),
     /// The agent refuses.
-    #[error("agent {agent} refuses to show {path} with status {status}: {text}")]
+    #[error("cannot read {path}: agent {agent} returned status {status}: {text}")]
     Refused { agent: Address, path: String, status: u16, text: String },
     /// The answer is not what the API says.
-    #[error("the answer of agent {agent} is no v1 response")]
+    #[error("cannot decode the response from agent {agent}")]
     Malformed { agent: Address, source: ProtobufError },
     /// Our own stdout or stderr is closed or full.
-    #[error("writing the task's output")]
+    #[error("cannot write the task's output")]
     Write(#[source] io::Error),
 }
 

@@ -1,4 +1,4 @@
-//! The scheduler API: subscribing, and calls on an open subscription.
+//! Client of the v1 scheduler API.
 
 use protocol::json;
 use protocol::v1::scheduler::{Call, call};
@@ -22,7 +22,7 @@ pub(crate) enum CallError {
     #[error(transparent)]
     Http(#[from] HttpError),
     /// The master refuses.
-    #[error("the master refuses with status {status}: {text}")]
+    #[error("the master rejected the call with status {status}: {text}")]
     Refused { status: u16, text: String },
 }
 

@@ -1,4 +1,4 @@
-//! Whom the commands of this process believe, if they speak TLS at all, and who they are: said once, on the command line.
+//! Process-wide TLS and authentication settings of client commands.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,10 +19,10 @@ use crate::say::chain;
 static TRUST: OnceLock<Trust> = OnceLock::new();
 static CREDENTIAL: OnceLock<Credential> = OnceLock::new();
 
-/// How TLS is spoken, and as whom. The variables are those of the daemons.
+/// TLS and authentication flags. The environment variables are shared with the daemons.
 #[derive(Debug, Args)]
 struct TrustFlags {
-    /// Speak TLS, and believe those whose certificates this file signs (PEM)
+    /// Use TLS, and verify servers against the CA certificates in this PEM file
     #[arg(
         long = "ssl-ca-file",
         global = true,
@@ -31,7 +31,7 @@ struct TrustFlags {
     )]
     authorities: Option<PathBuf>,
 
-    /// Certificate to show to masters and agents that ask for one (PEM)
+    /// PEM client certificate, for servers that require one
     #[arg(
         long = "ssl-cert-file",
         global = true,
@@ -40,7 +40,7 @@ struct TrustFlags {
     )]
     certificate: Option<PathBuf>,
 
-    /// Its private key (PEM)
+    /// PEM private key of the client certificate
     #[arg(
         long = "ssl-key-file",
         global = true,
@@ -49,12 +49,12 @@ struct TrustFlags {
     )]
     key: Option<PathBuf>,
 
-    /// File with who you are, for those who want it proven: {"principal":"ops","secret":"…"}
+    /// JSON file with the credential to authenticate with: {"principal":"ops","secret":"…"}
     #[arg(long, global = true, value_name = "PATH", env = "MESOLITH_CREDENTIAL")]
     credential: Option<PathBuf>,
 }
 
-/// The flags above, read: whatever of a command connects first, it is said by then.
+/// Loads the TLS files and the credential during argument parsing, before any connection.
 #[derive(Debug)]
 pub(crate) struct Believed;
 
@@ -92,22 +92,22 @@ impl Args for Believed {
     }
 }
 
-/// Who is believed; none if no TLS is spoken.
+/// Returns the TLS configuration, if TLS is enabled.
 pub(crate) fn trust() -> Option<&'static Trust> {
     TRUST.get()
 }
 
-/// Who this process says it is; none if nobody wants to know.
+/// Returns the configured credential.
 pub(crate) fn credential() -> Option<&'static Credential> {
     CREDENTIAL.get()
 }
 
-/// By which name what this process makes is known.
+/// Returns the principal to record in reservations and volumes.
 pub(crate) fn principal() -> Option<String> {
     credential().map(|credential| credential.principal.clone())
 }
 
-/// Agrees on a key with a peer, if TLS is spoken.
+/// Performs the TLS handshake, if TLS is enabled.
 pub(super) async fn secure(
     address: &Address,
     stream: TcpStream,

@@ -1,4 +1,4 @@
-//! A task's end as an exit code of ours.
+//! Maps a task's terminal status to a process exit code.
 
 use protocol::v1::TaskState;
 

@@ -1,4 +1,4 @@
-//! The calls that our framework makes.
+//! Builds the scheduler calls of `mesolith execute`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Runs one command as a task: a small v1 framework that ends with its task.
+//! A minimal v1 framework that runs one command as a task.
 
 pub(crate) mod exit_status;
 mod framework;

@@ -1,4 +1,4 @@
-//! Takes what a task needs out of an offer.
+//! Selects a task's resources from an offer.
 
 use protocol::v1::{Offer, Resource, value};
 

@@ -1,4 +1,4 @@
-//! One task from subscription to its end, across changes of leader.
+//! Drives one task from subscription to termination, across leader changes.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl Runner<'_> {
                 Ok(Some(self.conclude(state, &message)))
             }
             End::Stream(error) => {
-                tracing::warn!(%error, "lost the leader, subscribing again");
+                tracing::warn!(%error, "lost the connection to the leader; resubscribing");
                 Ok(None)
             }
         }
@@ -131,7 +131,7 @@ impl Runner<'_> {
                 event = events.next() => event,
                 () = sleep(OUTPUT_PAUSE), if self.sandbox.is_some() => {
                     if let Some(error) = self.copy().await? {
-                        tracing::debug!(error = &error as &dyn std::error::Error, "no output now");
+                        tracing::debug!(error = &error as &dyn std::error::Error, "cannot read output; retrying");
                     }
                     continue;
                 }
@@ -163,7 +163,7 @@ impl Runner<'_> {
         } else if let Some(event::Update { status }) = event.update {
             return Ok(self.update(subscription, status).await);
         } else if let Some(event::Error { message }) = event.error {
-            bail!("the master ends our subscription: {message}");
+            bail!("the master closed the subscription: {message}");
         }
         Ok(None)
     }
@@ -242,7 +242,7 @@ impl Runner<'_> {
     async fn copy(&mut self) -> anyhow::Result<Option<OutputError>> {
         let Some(sandbox) = &mut self.sandbox else { return Ok(None) };
         match sandbox.copy().await {
-            Err(OutputError::Write(error)) => Err(error).context("writing the task's output"),
+            Err(OutputError::Write(error)) => Err(error).context("cannot write the task's output"),
             copied => Ok(copied.err()),
         }
     }
@@ -267,7 +267,7 @@ impl Runner<'_> {
         match subscription.call(framework_id, call).await {
             Ok(()) => true,
             Err(error) => {
-                tracing::warn!(error = &error as &dyn std::error::Error, "a call was not taken");
+                tracing::warn!(error = &error as &dyn std::error::Error, "scheduler call failed");
                 false
             }
         }

@@ -1,4 +1,4 @@
-//! What is to be run, and what it needs.
+//! Flags that describe the task of `mesolith execute`.
 
 use clap::Args;
 use protocol::json;
@@ -6,42 +6,42 @@ use protocol::v1::container_info::Type;
 use protocol::v1::environment::Variable;
 use protocol::v1::{CommandInfo, ContainerInfo, Environment, command_info::Uri};
 
-/// What a command needs to run, as flags.
+/// Resources and settings of the task.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Work {
-    /// Processors that it needs
+    /// CPUs to allocate
     #[arg(long, value_name = "NUMBER", default_value_t = 0.1, value_parser = amount)]
     pub(super) cpus: f64,
 
-    /// Memory that it needs, in MB
+    /// Memory to allocate, in MB
     #[arg(long, value_name = "MB", default_value_t = 32.0, value_parser = amount)]
     pub(super) mem: f64,
 
-    /// Disk that it needs, in MB
+    /// Disk space to allocate, in MB
     #[arg(long, value_name = "MB", default_value_t = 0.0, value_parser = amount)]
     pub(super) disk: f64,
 
-    /// Variable of its environment; may be given again
+    /// Set an environment variable (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     pub(super) env: Vec<Variable>,
 
-    /// File to fetch into its sandbox; archives are unpacked; may be given again
+    /// Fetch a file into the sandbox, extracting archives (repeatable)
     #[arg(long, value_name = "URI")]
     pub(super) uri: Vec<String>,
 
-    /// Container that it runs in, a `ContainerInfo` as JSON: image, volumes, networks, terminal
+    /// `ContainerInfo` as JSON: image, volumes, networks, TTY
     #[arg(long, value_name = "JSON", value_parser = container)]
     pub(super) container: Option<Box<ContainerInfo>>,
 
-    /// Role whose resources it uses
+    /// Role to allocate resources from
     #[arg(long, default_value = "*")]
     pub(super) role: String,
 
-    /// Name of the task; its id begins with it
+    /// Task name, also the prefix of the task id
     #[arg(long, default_value = "execute", value_parser = name)]
     pub(super) name: String,
 
-    /// User that it runs as; by default whoever starts it
+    /// User to run the task as [default: the current user]
     #[arg(long)]
     pub(super) user: Option<String>,
 }
@@ -100,7 +100,7 @@ pub(crate) fn command_info(
 fn amount(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(amount) if amount.is_finite() && amount >= 0.0 => Ok(amount),
-        _ => Err("not a number of 0 or more".into()),
+        _ => Err("expected a non-negative number".into()),
     }
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn variable(text: &str) -> Result<Variable, String> {
         Some((name, value)) if !name.is_empty() => {
             Ok(Variable { name: name.into(), value: Some(value.into()), ..Variable::default() })
         }
-        _ => Err("not of the form NAME=VALUE".into()),
+        _ => Err("expected NAME=VALUE".into()),
     }
 }
 
@@ -121,7 +121,9 @@ fn container(text: &str) -> Result<Box<ContainerInfo>, String> {
 fn name(text: &str) -> Result<String, String> {
     let bad = |c: char| c.is_control() || c.is_whitespace() || c == '/' || c == '\\';
     if text.is_empty() || text.len() > 200 || text.chars().any(bad) {
-        return Err("1 to 200 characters without blanks, slashes and backslashes".into());
+        return Err(
+            "expected 1 to 200 characters without whitespace, slashes or backslashes".into()
+        );
     }
     Ok(text.into())
 }

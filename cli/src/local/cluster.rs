@@ -1,4 +1,4 @@
-//! A running cluster: started, watched and ended.
+//! Starts, monitors and stops a local cluster.
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -25,13 +25,13 @@ pub(crate) struct Cluster {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClusterError {
     /// Signals or the directory cannot be had.
-    #[error("preparing {0}")]
+    #[error("cannot prepare {0}")]
     Prepare(PathBuf, #[source] io::Error),
     /// A process cannot be started.
-    #[error("starting {0}")]
+    #[error("cannot start {0}")]
     Start(String, #[source] io::Error),
     /// A process ended before the cluster served.
-    #[error("{name} ended with {how}; the end of its log:\n{log}")]
+    #[error("{name} exited with {how}; last log lines:\n{log}")]
     Died { name: String, how: String, log: String },
     /// It takes too long.
     #[error(transparent)]
@@ -68,7 +68,7 @@ impl Cluster {
     pub(crate) async fn watch(&mut self) -> Infallible {
         loop {
             let Death { name, pid, how } = self.family.next_death().await;
-            say(&format!("{name} (pid {pid}) ended with {how} and is not restarted"));
+            say(&format!("{name} (pid {pid}) exited with {how} and is not restarted"));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Whether a directory may be a cluster's: a new one, an empty one, or that of a cluster before.
+//! Checks that a work directory is new, empty, or from an earlier local cluster.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DirectoryError {
     /// Somebody else's things would lie between ours.
-    #[error("{dir} is not empty and holds no cluster: there is {name} in it")]
+    #[error("cannot use {dir}: it is not a cluster directory (found {name})")]
     Foreign { dir: PathBuf, name: String },
     /// It cannot be read.
     #[error("cannot read the directory {0}")]
@@ -62,9 +62,9 @@ mod tests {
         check(&[], Ok(()));
         check(&["lost+found"], Ok(()));
         check(&["master-1", "master-1.log", "agent-12", "agent-12.log"], Ok(()));
-        check(&["master-1", "diary"], Err("there is diary in it"));
-        check(&["master-one"], Err("holds no cluster"));
-        check(&["agent-1.txt"], Err("holds no cluster"));
+        check(&["master-1", "diary"], Err("found diary"));
+        check(&["master-one"], Err("is not a cluster directory"));
+        check(&["agent-1.txt"], Err("is not a cluster directory"));
         check_own(Path::new("/nowhere/to/be/found")).expect("it can be made");
     }
 }

@@ -1,7 +1,7 @@
-//! The processes that we started and those that they left behind: all are waited for and killed here.
+//! Spawns, reaps and kills the processes of a local cluster.
 //!
-//! Tasks outlive their agent, so they must be found again when the cluster ends. We are therefore made
-//! the one to whom the kernel gives orphans, and whatever was started below us stays below us.
+//! Tasks outlive their agent, so this process becomes a child subreaper in order to find them at
+//! shutdown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! A whole cluster on this machine: each master and agent a process of its own, none restarted.
+//! A cluster on one host. Each master and agent is a separate process and is never restarted.
 
 mod cluster;
 mod directory;

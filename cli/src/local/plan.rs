@@ -1,4 +1,4 @@
-//! Which processes a local cluster has, where each listens and where it keeps its files.
+//! Assigns the ports, directories and flags of a local cluster's processes.
 
 use std::ffi::OsString;
 use std::io;
@@ -59,16 +59,16 @@ pub(crate) struct Plan {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlanError {
     /// Raft needs a majority; an even number of masters survives no more deaths than one fewer.
-    #[error("--masters {0}: a quorum has 1, 3 or 5 masters")]
+    #[error("--masters {0}: expected 1, 3 or 5")]
     Masters(u16),
     /// Too many.
-    #[error("--agents {0}: there can be {AGENTS_MAX} at most on one machine")]
+    #[error("--agents {0}: the maximum is {AGENTS_MAX}")]
     Agents(u16),
     /// A port that is 0 or beyond 65535.
-    #[error("port {first}: there are no {count} ports from there on in steps of {PORT_STEP}")]
+    #[error("cannot assign {count} ports from {first} in steps of {PORT_STEP}")]
     PortRange { first: u16, count: u16 },
     /// `--port` and `--agent-port` lead to the same one.
-    #[error("port {0} is wanted by a master and by an agent: use other --port or --agent-port")]
+    #[error("port {0} is assigned to both a master and an agent: change --port or --agent-port")]
     Clash(u16),
     /// Somebody listens there.
     #[error("cannot listen on port {port}, which {name} needs")]
@@ -195,19 +195,15 @@ mod tests {
 
     #[test]
     fn shapes_that_cannot_be_are_named() {
-        check([2, 1, 5050, 5051], Err("--masters 2: a quorum has 1, 3 or 5 masters"));
-        check([1, 31, 5050, 5051], Err("--agents 31: there can be 30 at most on one machine"));
+        check([2, 1, 5050, 5051], Err("--masters 2: expected 1, 3 or 5"));
+        check([1, 31, 5050, 5051], Err("--agents 31: the maximum is 30"));
         check(
             [3, 2, 5050, 5060],
-            Err(
-                "port 5060 is wanted by a master and by an agent: use other --port or --agent-port",
-            ),
+            Err("port 5060 is assigned to both a master and an agent: change --port or \
+                 --agent-port"),
         );
-        check(
-            [3, 0, 65530, 5051],
-            Err("port 65530: there are no 3 ports from there on in steps of 10"),
-        );
-        check([1, 0, 0, 5051], Err("port 0: there are no 1 ports from there on in steps of 10"));
+        check([3, 0, 65530, 5051], Err("cannot assign 3 ports from 65530 in steps of 10"));
+        check([1, 0, 0, 5051], Err("cannot assign 1 ports from 0 in steps of 10"));
     }
 
     #[test]

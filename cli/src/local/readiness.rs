@@ -1,4 +1,4 @@
-//! Waits until a cluster serves: a leader is elected, and all agents are registered with it.
+//! Waits until a leader is elected and all agents are registered.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const QUESTION_PAUSE: Duration = Duration::from_millis(50);
 
 /// The cluster did not come up.
 #[derive(Debug, thiserror::Error)]
-#[error("the cluster does not serve after {READY_TIMEOUT:?}: {0}")]
+#[error("the cluster is not ready after {READY_TIMEOUT:?}: {0}")]
 pub(crate) struct NotReady(String);
 
 /// Returns once `agents` agents are active.

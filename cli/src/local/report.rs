@@ -1,4 +1,4 @@
-//! What a cluster consists of, for people and programs.
+//! Prints a local cluster's processes as a table or JSON.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

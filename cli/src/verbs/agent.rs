@@ -1,4 +1,4 @@
-//! `mesolith agent`: a node of the cluster.
+//! `mesolith agent`: runs an agent, or dispatches to the agent subcommands.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -12,9 +12,9 @@ use super::agent_list::AgentList;
 use crate::daemon::{self, Lifeline};
 
 const EXAMPLES: &str = "\
-The same --work-dir after a restart keeps the agent and its running tasks.
-SIGTERM and Ctrl-C end the agent and leave its tasks running. SIGUSR1 ends both for good: the agent
-leaves the cluster, and its work directory belongs to a new one after that.
+An agent restarted with the same --work-dir keeps its id and recovers its running tasks.
+SIGTERM and Ctrl-C stop the agent and leave tasks running. SIGUSR1 kills the tasks and unregisters
+the agent; the next start gets a new agent id.
 
 Examples:
   mesolith agent --master 10.0.0.1:5050,10.0.0.2:5050,10.0.0.3:5050 --work-dir DIR
@@ -23,16 +23,16 @@ Examples:
   mesolith agent drain ID --max-grace-period 10mins --wait";
 
 const DRAINING: &str = "\
-An agent is drained when its frameworks have heard that all its tasks are over. It stays out of
-offers until `mesolith agent reactivate`, which also calls off a drain that has not ended.
+An agent is drained once all its tasks are terminal and acknowledged. It is not offered again until
+`mesolith agent reactivate`, which also cancels a drain in progress.
 
 Examples:
-  mesolith agent drain ID                                     each task has its own grace period
-  mesolith agent drain ID --max-grace-period 10mins --wait    no task has more than 10 minutes
-  mesolith agent drain ID --mark-gone                         the machine will not come back
-  mesolith agent drain ID --cancel                            it is to go on after all";
+  mesolith agent drain ID                                   # use each task's grace period
+  mesolith agent drain ID --max-grace-period 10mins --wait
+  mesolith agent drain ID --mark-gone                       # decommission the host
+  mesolith agent drain ID --cancel";
 
-/// Run an agent, or look at agents
+/// Run an agent, or list and manage agents
 #[derive(Debug, Args)]
 #[command(
     after_help = EXAMPLES,
@@ -83,16 +83,16 @@ impl FromArgMatches for Daemon {
 #[derive(Debug, Subcommand)]
 enum Verb {
     List(AgentList),
-    /// Stop offering an agent, and end its tasks, each after its grace period; then it can be worked on
+    /// Stop offering an agent's resources and kill its tasks gracefully
     #[command(after_help = DRAINING)]
     Drain(Drain),
-    /// Stop offering an agent; its tasks run on
+    /// Stop offering an agent's resources; its tasks keep running
     Deactivate(Change),
-    /// Offer an agent again; calls a drain off, too, as far as tasks have not been told to end
+    /// Resume offers for an agent and cancel its drain; kills already sent are not undone
     Reactivate(Change),
     Held(AgentHeld),
     GiveUp(AgentGiveUp),
-    /// Declare an agent lost for good: its tasks are gone, and it may never come back
+    /// Mark an agent permanently gone: its tasks become terminal and it cannot reregister
     Gone(Change),
 }
 
@@ -108,9 +108,9 @@ impl Agent {
             Some(Verb::Gone(change)) => return change.run(Wish::Gone),
             None => {}
         }
-        let config = self.config.0.context("an agent needs --master and --work-dir")?;
+        let config = self.config.0.context("an agent requires --master and --work-dir")?;
         daemon::run(&self.lifeline, |shutdown| agent::run(config, shutdown))
-            .context("running an agent")
+            .context("cannot run the agent")
     }
 
     pub(super) fn log_file(&self) -> Option<PathBuf> {

@@ -1,4 +1,4 @@
-//! `mesolith agent drain`, `deactivate`, `reactivate` and `gone`: what operators do to one agent.
+//! `mesolith agent drain`, `deactivate`, `reactivate` and `gone`.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -27,11 +27,11 @@ pub(crate) struct Change {
     #[command(flatten)]
     masters: Masters,
 
-    /// The agent's id, as `mesolith agent list` prints it, or its end, such as S0
+    /// Agent id from `mesolith agent list`, or its suffix, such as S0
     #[arg(value_name = "ID")]
     agent_id: String,
 
-    /// Print the agent as JSON instead of a sentence
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Drain {
     #[command(flatten)]
     change: Change,
 
-    /// Longest grace period of any task, such as 10mins or 30secs; without it each has its own
+    /// Cap each task's kill grace period, such as 10mins or 30secs [default: no cap]
     #[arg(long, value_name = "DURATION", value_parser = protocol::duration_text::parse)]
     max_grace_period: Option<Duration>,
 
@@ -61,7 +61,7 @@ pub(crate) struct Drain {
     #[arg(long)]
     wait: bool,
 
-    /// Call the drain off, as far as tasks have not been told to end, and offer the agent again
+    /// Cancel the drain and resume offers; kills already sent are not undone
     #[arg(long, conflicts_with_all = ["max_grace_period", "mark_gone", "wait"])]
     cancel: bool,
 }
@@ -89,7 +89,7 @@ impl Change {
             Wish::Gone => call.mark_agent_gone = Some(MarkAgentGone { agent_id }),
         }
         block_on(async { Ok(leader.change(&call).await?) })
-            .with_context(|| format!("changing agent {}", self.agent_id))?;
+            .with_context(|| format!("cannot update agent {}", self.agent_id))?;
         self.print(state)
     }
 
@@ -104,7 +104,7 @@ impl Change {
         } else {
             format!("agent {} is {}", outcome.agent_id, state.to_lowercase())
         };
-        writeln!(std::io::stdout(), "{text}").context("printing the outcome")?;
+        writeln!(std::io::stdout(), "{text}").context("cannot print the result")?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -121,7 +121,7 @@ impl Drain {
             if self.wait { self.drained(&leader).await } else { Ok("DRAINING") }
         });
         let id = &self.change.agent_id;
-        self.change.print(state.with_context(|| format!("draining agent {id}"))?)
+        self.change.print(state.with_context(|| format!("cannot drain agent {id}"))?)
     }
 
     fn call(&self) -> Call {
@@ -146,7 +146,7 @@ impl Drain {
                 Ok(answer) => answer.get_agents.unwrap_or_default(),
                 // a master that is asked while it takes over does not know yet; the next one does
                 Err(error) => {
-                    tracing::warn!(%error, "asking again");
+                    tracing::warn!(%error, "cannot poll the drain; retrying");
                     continue;
                 }
             };
@@ -160,12 +160,12 @@ impl Drain {
             match agents.agents.iter().find(is_it).map(|agent| &agent.drain_info) {
                 Some(Some(info)) if info.state() == DrainState::Drained => return Ok("DRAINED"),
                 Some(Some(_)) => {}
-                Some(None) => bail!("the drain was called off"),
+                Some(None) => bail!("the drain was cancelled"),
                 // it is unreachable and drains on, or is not there any more: asked once more, the
                 // master tells which
                 None => match leader.change(&self.call()).await {
                     Err(OperatorError::Refused { .. }) if self.mark_gone => return Ok("GONE"),
-                    Err(OperatorError::Refused { .. }) => bail!("the agent is not there any more"),
+                    Err(OperatorError::Refused { .. }) => bail!("the agent was removed"),
                     Ok(()) | Err(_) => {}
                 },
             }

@@ -1,5 +1,4 @@
-//! `mesolith agent held` and `mesolith agent give-up`: agents that are away for too long, and that a limit
-//! keeps from being called unreachable.
+//! `mesolith agent held` and `give-up`: timed-out agents whose removal is deferred by a limit.
 
 use std::process::ExitCode;
 
@@ -12,15 +11,15 @@ use super::{Listing, Masters, about, block_on};
 use crate::table::{self, Row};
 
 const EXAMPLES: &str = "\
---agent-removal-rate-limit and --recovery-agent-removal-limit of the masters keep agents that are away from
-being given up. Nothing of them is offered, but their tasks are not told to be lost or unreachable.
+The masters' --agent-removal-rate-limit and --recovery-agent-removal-limit defer marking agents
+unreachable. A held agent is not offered, but its tasks are not reported lost or unreachable.
 
 Examples:
   mesolith agent held
-  mesolith agent give-up ID ID     these are lost, whatever the limits say
+  mesolith agent give-up ID ID
   mesolith agent give-up --all";
 
-/// List agents that are away for too long, and that a limit keeps from being given up
+/// List timed-out agents that a removal limit keeps from being marked unreachable
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct AgentHeld {
@@ -28,18 +27,18 @@ pub(crate) struct AgentHeld {
     listing: Listing,
 }
 
-/// Give agents up that a limit holds back: they are unreachable, and their tasks are told so
+/// Mark held agents unreachable now, overriding the removal limits
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct AgentGiveUp {
     #[command(flatten)]
     masters: Masters,
 
-    /// Ids of agents, as `mesolith agent held` prints them
+    /// Agent ids from `mesolith agent held`
     #[arg(value_name = "ID", required_unless_present = "all")]
     agent_ids: Vec<String>,
 
-    /// All that are held back now
+    /// Mark all held agents unreachable
     #[arg(long, conflicts_with = "agent_ids")]
     all: bool,
 
@@ -68,7 +67,7 @@ impl Row for HeldRow {
 impl AgentHeld {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.listing.leader();
-        let held = block_on(async { Ok(leader.held().await?) }).context("listing agents")?;
+        let held = block_on(async { Ok(leader.held().await?) }).context("cannot list agents")?;
         print(held.agents, self.listing.json)
     }
 }
@@ -78,12 +77,12 @@ impl AgentGiveUp {
         let leader = about(self.masters.leader(), &mut self.agent_ids)?;
         let agents = (!self.all).then_some(self.agent_ids.as_slice());
         let given_up = block_on(async { Ok(leader.give_up(agents).await?) });
-        print(given_up.context("giving agents up")?.agents, self.json)
+        print(given_up.context("cannot mark agents unreachable")?.agents, self.json)
     }
 }
 
 fn print(agents: Vec<HeldAgent>, json: bool) -> anyhow::Result<ExitCode> {
     let rows: Vec<_> = agents.into_iter().map(HeldRow).collect();
-    table::print(&rows, json).context("printing agents")?;
+    table::print(&rows, json).context("cannot print agents")?;
     Ok(ExitCode::SUCCESS)
 }

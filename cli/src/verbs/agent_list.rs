@@ -1,4 +1,4 @@
-//! `mesolith agent list`: the agents, and how much of them is in use.
+//! `mesolith agent list`: agents and their resource usage.
 
 use std::process::ExitCode;
 
@@ -13,8 +13,7 @@ use super::{Listing, block_on};
 use crate::table::{self, Row, or_dash};
 
 const EXAMPLES: &str = "\
-An agent is ACTIVE, or is offered to nobody because it is DRAINING, DRAINED, DEACTIVATED or, until it comes
-back, DISCONNECTED.
+Only ACTIVE agents are offered. The other states are DRAINING, DRAINED, DEACTIVATED and DISCONNECTED.
 
 Examples:
   mesolith agent list
@@ -69,10 +68,10 @@ impl AgentList {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.listing.leader();
         let response = block_on(async { Ok(leader.operate(Type::GetAgents).await?) })
-            .context("listing agents")?;
+            .context("cannot list agents")?;
         let agents = response.get_agents.unwrap_or_default().agents;
         let rows: Vec<AgentRow> = agents.into_iter().map(row).collect();
-        table::print(&rows, self.listing.json).context("printing agents")?;
+        table::print(&rows, self.listing.json).context("cannot print agents")?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -1,5 +1,5 @@
-//! The flags of daemons may be written as in Mesos (its docs/configuration.md): `--work_dir`, `--flag=false`, `--no-flag`, and
-//! `--flag=file:///path` for a value that is in a file.
+//! Accepts Mesos flag syntax for the daemons: `--work_dir`, `--flag=false`, `--no-flag` and
+//! `--flag=file:///path`.
 
 use std::any::TypeId;
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! `mesolith events`: every decision of the masters, past and to come.
+//! `mesolith events`: prints past and live events from any master.
 
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
@@ -18,35 +18,35 @@ use crate::client::{DecisionsError, Leader};
 const AGAIN: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
-Lines are those of `mesolith replay log`; any master tells them, and all tell the same. With --follow another
-one is asked when the first is lost, and nothing is missed or told twice.
+The format is that of `mesolith replay log`. Every master serves the same events. With --follow, a
+lost connection resumes on another master without gaps or duplicates.
 
 Examples:
-  mesolith events                                              all that is kept, then the end
+  mesolith events                                    # all retained events
   mesolith events --follow --event TaskUpdated,AgentUnreachable
-  mesolith events --agent S0 --cause DrainAgent                what came of draining one agent
+  mesolith events --agent S0 --cause DrainAgent
   mesolith events --from 1200 --follow --json | jq -r .event";
 
-/// Print every decision of the masters: from any index on, and as they are taken
+/// Print or follow the cluster's events, from any journal index
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Events {
     #[command(flatten)]
     masters: Masters,
 
-    /// First index to show; without it the first that is kept, or with --follow the next one
+    /// First index to print [default: the oldest retained, or with --follow the next]
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
 
-    /// Go on with what is decided from now on, until interrupted
+    /// Keep printing new events until interrupted
     #[arg(long)]
     follow: bool,
 
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 
-    /// Events of these names, such as `TaskLaunched`
+    /// Only these event kinds, such as `TaskLaunched`
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = wanted::HEADING,
           value_parser = PossibleValuesParser::new(replay::decision_names()))]
     event: Vec<String>,
@@ -82,7 +82,7 @@ enum End {
 impl Events {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = Leader::any_of(self.masters.addresses());
-        block_on(self.print(&leader)).context("following events")?;
+        block_on(self.print(&leader)).context("cannot read events")?;
         Ok(ExitCode::SUCCESS)
     }
 
@@ -99,7 +99,7 @@ impl Events {
                     Some(DecisionsError::Leader(_) | DecisionsError::Http(_))
                         if has_begun && self.follow =>
                     {
-                        tracing::warn!(%error, "asking again");
+                        tracing::warn!(%error, "cannot connect to a master; retrying");
                     }
                     _ => return Err(error),
                 },
@@ -123,12 +123,12 @@ impl Events {
             let line = match decisions.next().await {
                 Ok(line) => line,
                 Err(error) if self.follow || is_further => {
-                    tracing::warn!(%error, "going on at any master");
+                    tracing::warn!(%error, "event stream interrupted; reconnecting");
                     return Ok(End::Lost);
                 }
                 Err(error) => return Err(error.into()),
             };
-            let head: Head = serde_json::from_str(&line).context("reading a line")?;
+            let head: Head = serde_json::from_str(&line).context("cannot decode an event")?;
             if head.event == "Heartbeat" {
                 if !self.follow {
                     return Ok(End::Done);
@@ -154,7 +154,7 @@ impl Events {
         let written = if self.json {
             writeln!(stdout, "{line}")
         } else {
-            let line: Line = serde_json::from_str(line).context("reading a line")?;
+            let line: Line = serde_json::from_str(line).context("cannot decode an event")?;
             writeln!(stdout, "{line}")
         };
         match written.and_then(|()| stdout.flush()) {

@@ -1,4 +1,4 @@
-//! `mesolith execute`: a command as a task of a cluster.
+//! `mesolith execute`: runs a command as a task.
 
 use std::process::ExitCode;
 
@@ -8,19 +8,19 @@ use clap::Args;
 use super::{Masters, block_on};
 use crate::execute::{Work, run};
 
-const EXAMPLES: &str = r#"One word is run by the shell, several are a program and its arguments.
-Its stdout and stderr are copied to ours while it runs; Ctrl-C kills it.
+const EXAMPLES: &str = r#"A single argument is run by a shell; several are a program and its arguments.
+The task's stdout and stderr are streamed while it runs. Ctrl-C kills the task.
 
-Exit codes: the command's own; 128 and the signal that ended it; 125 when it did not run to its end;
-1 when there is no cluster to run it.
+Exit codes: the command's status; 128+N after signal N; 125 if the task was rejected, lost or killed;
+1 if no master is reachable.
 
 Examples:
   mesolith execute 'echo hello from $(hostname)'
   mesolith execute --cpus 0.5 --mem 64 --env LIMIT=3 'sleep $LIMIT'
   mesolith execute --uri https://example.org/tools.tar.gz -- ./tools/run --fast
-  mesolith execute --container '{"type":"MESOS","tty_info":{}}' sh   for `mesolith task attach`"#;
+  mesolith execute --container '{"type":"MESOS","tty_info":{}}' sh   # for `mesolith task attach`"#;
 
-/// Run a command as a task, show its output and exit as it did
+/// Run a command as a task, stream its output and exit with its status
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Execute {
@@ -30,7 +30,7 @@ pub(crate) struct Execute {
     #[command(flatten)]
     work: Work,
 
-    /// The command
+    /// Shell command, or a program and its arguments
     #[arg(required = true, value_name = "COMMAND", trailing_var_arg = true)]
     command: Vec<String>,
 }
@@ -38,6 +38,6 @@ pub(crate) struct Execute {
 impl Execute {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let masters = self.masters.addresses();
-        block_on(run(masters, &self.work, &self.command)).context("executing")
+        block_on(run(masters, &self.work, &self.command)).context("cannot execute the command")
     }
 }

@@ -1,4 +1,4 @@
-//! `mesolith framework explain`: why a framework is offered what it is, and no more.
+//! `mesolith framework explain`: why a framework does or does not receive offers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,29 +21,29 @@ Examples:
   mesolith framework explain ID --role eng --needs 'cpus:4;mem:1024'
   mesolith framework explain ID --agent 8c1d…-S3 --json";
 
-/// Say what stands between a framework and offers of each agent
+/// Explain, per agent, why a framework does or does not receive offers
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FrameworkExplain {
     #[command(flatten)]
     masters: Masters,
 
-    /// The framework's id
+    /// Framework id
     framework: String,
 
-    /// This role of it only
+    /// Only this role
     #[arg(long)]
     role: Option<String>,
 
-    /// This agent only, by its id or its host's name
+    /// Only this agent, by id or hostname
     #[arg(long)]
     agent: Option<String>,
 
-    /// What an offer would have to have, such as 'cpus:4;mem:1024'
+    /// Resources that an offer must contain, such as 'cpus:4;mem:1024'
     #[arg(long, value_name = "QUANTITIES")]
     needs: Option<String>,
 
-    /// Print the master's whole answer, a JSON object, instead of a table
+    /// Print the full explanation as JSON
     #[arg(long)]
     json: bool,
 }
@@ -83,9 +83,11 @@ impl FrameworkExplain {
         ];
         let asked = asked.into_iter().filter_map(|(name, value)| Some((name, value?.as_str())));
         let asked: Vec<_> = asked.collect();
-        let explanation = block_on(async { Ok(leader.explain(&asked).await?) })
-            .with_context(|| format!("explaining the offers of framework {}", self.framework))?;
-        print(&explanation, self.json).context("printing the explanation")?;
+        let explanation =
+            block_on(async { Ok(leader.explain(&asked).await?) }).with_context(|| {
+                format!("cannot explain the offers of framework {}", self.framework)
+            })?;
+        print(&explanation, self.json).context("cannot print the explanation")?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -133,7 +135,7 @@ fn row(role: &str, verdict: &str, agents: &[&AgentExplanation]) -> WhyRow {
         verdict: verdict.into(),
         agents: agents.len(),
         which: hosts.join(","),
-        why: if differ { format!("for one: {why}") } else { why.into() },
+        why: if differ { format!("for example: {why}") } else { why.into() },
     }
 }
 
@@ -165,7 +167,7 @@ mod tests {
         let four = vec![taken("h1", "x"), taken("h2", "x"), taken("h3", "x"), taken("h4", "x")];
         check(None, four, &[["TAKEN", "4", "h1,h2,h3,…", "x"]]);
         let mixed = vec![taken("h1", "x"), taken("h2", "y"), agent("h3", "NEXT", "z")];
-        check(None, mixed, &[["NEXT", "1", "h3", "z"], ["TAKEN", "2", "h1,h2", "for one: x"]]);
+        check(None, mixed, &[["NEXT", "1", "h3", "z"], ["TAKEN", "2", "h1,h2", "for example: x"]]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `mesolith framework list`: who is subscribed, and who was.
+//! `mesolith framework list`: active and completed frameworks.
 
 use std::process::ExitCode;
 
@@ -23,7 +23,7 @@ pub(crate) struct FrameworkList {
     #[command(flatten)]
     listing: Listing,
 
-    /// Frameworks that are over too
+    /// Include completed frameworks
     #[arg(long, short)]
     all: bool,
 }
@@ -55,9 +55,9 @@ impl FrameworkList {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.listing.leader();
         let response = block_on(async { Ok(leader.operate(Type::GetFrameworks).await?) })
-            .context("listing frameworks")?;
+            .context("cannot list frameworks")?;
         let rows = self.rows(response.get_frameworks.unwrap_or_default());
-        table::print(&rows, self.listing.json).context("printing frameworks")?;
+        table::print(&rows, self.listing.json).context("cannot print frameworks")?;
         Ok(ExitCode::SUCCESS)
     }
 

@@ -1,4 +1,4 @@
-//! `mesolith framework teardown`: ends a framework and all that it runs.
+//! `mesolith framework teardown`: removes a framework and kills its tasks.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -12,25 +12,24 @@ use serde::Serialize;
 use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\
-Its tasks are killed, its offers are over, and it may never come back under its id. Its reservations and
-volumes stay (`mesolith unreserve`, `mesolith volume destroy`).
+Kills the framework's tasks and removes its offers. Its id cannot be used again. Reservations and
+volumes remain (see `mesolith unreserve` and `mesolith volume destroy`).
 
-Examples:
-  mesolith framework teardown ID
-  mesolith framework list --json | jq -r '.[].framework_id'   the ids";
+Example:
+  mesolith framework teardown ID";
 
-/// End a framework for good, with all its tasks
+/// Remove a framework permanently and kill its tasks
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FrameworkTeardown {
     #[command(flatten)]
     masters: Masters,
 
-    /// The framework's id, as `mesolith framework list` prints it
+    /// Framework id from `mesolith framework list`
     #[arg(value_name = "ID")]
     framework_id: String,
 
-    /// Print the framework as JSON instead of a sentence
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
 }
@@ -52,13 +51,13 @@ impl FrameworkTeardown {
         };
         let leader = self.masters.leader();
         block_on(async { Ok(leader.change(&call).await?) })
-            .with_context(|| format!("ending framework {id}"))?;
+            .with_context(|| format!("cannot tear down framework {id}"))?;
         let text = if self.json {
             serde_json::to_string_pretty(&Outcome { framework_id: id, state: "COMPLETED" })?
         } else {
-            format!("framework {id} is over")
+            format!("framework {id} is torn down")
         };
-        writeln!(std::io::stdout(), "{text}").context("printing the outcome")?;
+        writeln!(std::io::stdout(), "{text}").context("cannot print the result")?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -1,5 +1,4 @@
-//! What agents have, as operators see it: all resources with their reservations and volumes, and how to
-//! find among them what a command names.
+//! Fetches agents' resources and selects the reservations that a command refers to.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +27,7 @@ fn by_id(agents: GetAgents) -> BTreeMap<String, Vec<Resource>> {
 /// All that one agent has.
 pub(super) async fn of_agent(leader: &Leader, id: &str) -> anyhow::Result<Vec<Resource>> {
     let held = of_agents(leader).await?.remove(id);
-    held.with_context(|| format!("'{id}' is not the id of an agent that is there"))
+    held.with_context(|| format!("no registered agent has the id '{id}'"))
 }
 
 /// The reservation that counts, if any.

@@ -1,4 +1,4 @@
-//! `mesolith local`: a whole cluster in one go.
+//! `mesolith local`: runs a cluster on this host.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -16,26 +16,25 @@ use crate::local::{Cluster, Plan, Shape, check_own};
 use crate::say::say;
 
 const EXAMPLES: &str = "\
-Masters listen on --port and every tenth port after it, agents on --agent-port and every tenth after it.
-A process that dies is not restarted: that is how to see what a cluster survives.
-Ctrl-C or SIGTERM ends all of it, tasks included.
+Masters listen on --port, +10, +20 and so on; agents likewise from --agent-port. Processes are not
+restarted, so you can kill one to test failover. Ctrl-C or SIGTERM stops the cluster and its tasks.
 
-Exit codes: with a COMMAND those of `mesolith execute`; else 0 after Ctrl-C or SIGTERM, 1 when it does not come up.
+Exit codes: with a COMMAND, those of `mesolith execute`; otherwise 0, or 1 if startup fails.
 
 Examples:
   mesolith local -- 'echo hello from $(hostname)'
   mesolith local --masters 3 --agents 2 --work-dir /tmp/cluster
   mesolith local --masters 3 --agents 2 --json | jq -r '.masters[].address'";
 
-/// Start a whole cluster on this machine, for one command or until Ctrl-C
+/// Start a cluster on this host, for one command or until Ctrl-C
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Local {
-    /// Masters to start: 1, 3 or 5
+    /// Number of masters: 1, 3 or 5
     #[arg(long, env = "MESOLITH_LOCAL_MASTERS", value_name = "NUMBER", default_value_t = 1)]
     masters: u16,
 
-    /// Agents to start
+    /// Number of agents, at most 30
     #[arg(long, env = "MESOLITH_LOCAL_AGENTS", value_name = "NUMBER", default_value_t = 1)]
     agents: u16,
 
@@ -47,27 +46,27 @@ pub(crate) struct Local {
     #[arg(long, env = "MESOLITH_LOCAL_AGENT_PORT", default_value_t = 5051)]
     agent_port: u16,
 
-    /// Directory of everything the cluster keeps; by default a new one that is removed at the end
+    /// Directory for the cluster's data and logs [default: a temporary directory, deleted on exit]
     #[arg(long, env = "MESOLITH_LOCAL_WORK_DIR", value_name = "DIR")]
     work_dir: Option<PathBuf>,
 
-    /// Print one line of JSON on stdout once the cluster serves, instead of a table
+    /// Print one line of JSON instead of a table when the cluster is ready
     #[arg(long)]
     json: bool,
 
-    /// Run this as a task, show its output, end the cluster, and exit as it did
+    /// Run this command as a task, then stop the cluster and exit with the task's status
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
 impl Local {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        block_on(self.serve()).context("running a local cluster")
+        block_on(self.serve()).context("cannot run the local cluster")
     }
 
     async fn serve(&self) -> anyhow::Result<ExitCode> {
         if self.agents == 0 && !self.command.is_empty() {
-            say("--agents 0: there is no agent that could run the command");
+            say("a command requires at least one agent, but --agents is 0");
             return Ok(exit::USAGE.into());
         }
         let (work_dir, _removed_at_the_end) = self.work_dir()?;
@@ -101,7 +100,7 @@ impl Local {
             (true, _) => report.print_json()?,
             (false, true) => {
                 report.print_table()?;
-                say("the cluster serves; Ctrl-C ends it");
+                say("the cluster is ready; press Ctrl-C to stop it");
             }
             (false, false) => {}
         }
@@ -111,7 +110,7 @@ impl Local {
         }
         let work = Work::default();
         tokio::select! {
-            code = execute::run(masters, &work, &self.command) => code.context("executing"),
+            code = execute::run(masters, &work, &self.command) => code.context("cannot execute the command"),
             never = cluster.watch() => match never {},
         }
     }
@@ -131,7 +130,7 @@ impl Local {
         let temporary = tempfile::Builder::new()
             .prefix("mesolith-")
             .tempdir()
-            .context("making a work directory")?;
+            .context("cannot create a work directory")?;
         Ok((temporary.path().to_owned(), Some(temporary)))
     }
 }

@@ -1,4 +1,4 @@
-//! `mesolith maintenance`: machines that will be, or are, out of service.
+//! `mesolith maintenance`: manages the maintenance schedule and machine modes.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -26,24 +26,23 @@ const RETURN_PATIENCE: Duration = Duration::from_secs(15);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 const EXAMPLES: &str = "\
-A machine is named HOSTNAME/IP as its agents name it, or by the id of an agent on it. Frameworks with
-something on a scheduled machine get inverse offers: requests to move away in time.
+A machine is HOSTNAME/IP, as its agents report them, or the id of one of its agents. Frameworks that
+use a scheduled machine receive inverse offers, which ask them to vacate it.
 
 Examples:
   mesolith maintenance schedule rack1-7/10.0.1.7 --start-in 2hrs --duration 30mins
-  mesolith maintenance show                          machines, their modes, and what frameworks answer
-  mesolith maintenance start rack1-7/10.0.1.7        its agents are shut down, and refused from now on
-  mesolith maintenance stop rack1-7/10.0.1.7         it is in service again
-  mesolith maintenance cancel rack1-7/10.0.1.7       it stays in service after all";
+  mesolith maintenance show
+  mesolith maintenance start rack1-7/10.0.1.7
+  mesolith maintenance stop rack1-7/10.0.1.7";
 
-/// Plan work on machines, take them out of service, and back
+/// Schedule, start and stop machine maintenance
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Maintenance {
     #[command(flatten)]
     masters: Masters,
 
-    /// Print one JSON array of all machines of the schedule instead of a table
+    /// Print the scheduled machines as a JSON array
     #[arg(long, global = true)]
     json: bool,
 
@@ -53,34 +52,34 @@ pub(crate) struct Maintenance {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Show the machines of the schedule
+    /// List scheduled machines, their modes and the responses to inverse offers
     Show,
-    /// Say that machines will be out of service; those that are in the schedule already get the new time
+    /// Schedule a maintenance window, replacing any existing window of these machines
     Schedule {
         /// HOSTNAME/IP, or the id of an agent
         #[arg(required = true, value_name = "MACHINE")]
         machines: Vec<String>,
-        /// From when on, counted from now
+        /// Time until the window starts
         #[arg(long, value_name = "DURATION", default_value = "0secs",
               value_parser = protocol::duration_text::parse)]
         start_in: Duration,
-        /// For how long; without end if it is not said
+        /// Length of the window [default: unbounded]
         #[arg(long, value_name = "DURATION", value_parser = protocol::duration_text::parse)]
         duration: Option<Duration>,
     },
-    /// Take machines that are not down out of the schedule
+    /// Remove machines that are not down from the schedule
     Cancel {
         /// HOSTNAME/IP, or the id of an agent
         #[arg(required = true, value_name = "MACHINE")]
         machines: Vec<String>,
     },
-    /// Take scheduled machines out of service: their agents are shut down
+    /// Mark scheduled machines down: their agents are shut down and cannot register
     Start {
         /// HOSTNAME/IP, or the id of an agent
         #[arg(required = true, value_name = "MACHINE")]
         machines: Vec<String>,
     },
-    /// Put machines back into service, out of the schedule
+    /// Mark machines up and remove them from the schedule
     Stop {
         /// HOSTNAME/IP
         #[arg(required = true, value_name = "MACHINE")]
@@ -125,8 +124,8 @@ impl Maintenance {
             change(&leader, self.verb).await?;
             machines(&leader).await
         })
-        .context("maintenance")?;
-        table::print(&rows, self.json).context("printing the machines")?;
+        .context("maintenance command failed")?;
+        table::print(&rows, self.json).context("cannot print machines")?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -200,9 +199,8 @@ fn unavailability(
     duration: Option<Duration>,
 ) -> anyhow::Result<Unavailability> {
     let start = SystemTime::now().duration_since(UNIX_EPOCH)? + start_in;
-    let nanoseconds = |it: Duration| {
-        i64::try_from(it.as_nanos()).context("a time so far off cannot be written down")
-    };
+    let nanoseconds =
+        |it: Duration| i64::try_from(it.as_nanos()).context("the time is out of range");
     let duration = duration.map(nanoseconds).transpose()?;
     Ok(Unavailability {
         start: TimeInfo { nanoseconds: nanoseconds(start)? },
@@ -232,10 +230,10 @@ async fn of_agent(leader: &Leader, id: &str) -> anyhow::Result<MachineId> {
         }
         let mut awaited = agents.recovered_agents.iter().filter_map(|it| it.id.as_ref());
         if !awaited.any(|it| it.value == id) {
-            bail!("'{id}' is neither HOSTNAME/IP nor the id of an agent that is there");
+            bail!("'{id}' is neither HOSTNAME/IP nor the id of a registered agent");
         }
         if Instant::now() >= deadline {
-            bail!("agent {id} has yet to come back to the new leader: name its HOSTNAME/IP");
+            bail!("agent {id} has not reregistered with the new leader: use its HOSTNAME/IP");
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-//! `mesolith master`: one of the cluster's masters.
+//! `mesolith master`: runs a master.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -9,14 +9,13 @@ use clap::Args;
 use crate::daemon::{self, Lifeline};
 
 const EXAMPLES: &str = "\
-Every founding master is started with the same --masters, each with an empty --work-dir of its own. The quorum
-forms once all of them are there; from then on a majority is enough.
+Start every initial master with the same --masters and its own empty --work-dir. The quorum forms
+when all of them are up; after that a majority is enough.
 
 Examples:
   mesolith master --work-dir DIR
   mesolith master --ip 10.0.0.1 --work-dir DIR --masters 10.0.0.1:5050,10.0.0.2:5050,10.0.0.3:5050
-  mesolith master --ip 10.0.0.4 --work-dir DIR --join
-  mesolith quorum add 10.0.0.4:5050                      elsewhere, for the one that joins";
+  mesolith master --ip 10.0.0.4 --work-dir DIR --join   # then: mesolith quorum add 10.0.0.4:5050";
 
 /// Run a master
 #[derive(Debug, Args)]
@@ -53,6 +52,6 @@ impl Master {
 
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         daemon::run(&self.lifeline, |shutdown| master::run(self.config, shutdown))
-            .context("running a master")
+            .context("cannot run the master")
     }
 }

@@ -1,4 +1,4 @@
-//! The verbs of the command line, one file each.
+//! Command-line parsing and dispatch to the subcommands.
 
 mod agent;
 mod agent_change;
@@ -40,21 +40,23 @@ use crate::logging::LoggingLevel;
 
 const EXAMPLES: &str = "\
 Examples:
-  mesolith local -- 'echo hello from $(hostname)'   a whole cluster for one command
-  mesolith local --masters 3 --agents 2             a cluster that stays until Ctrl-C
-  mesolith execute --cpus 0.5 'sleep 5; date'       a task on it, from another terminal
-  mesolith task list                                what runs, and what ran
-  mesolith events --follow                          every decision, as it is taken
-  mesolith replay log DIR                           every decision that was ever taken
+  mesolith local -- 'echo hello from $(hostname)'   # run one task on a temporary cluster
+  mesolith local --masters 3 --agents 2             # run a cluster until Ctrl-C
+  mesolith execute --cpus 0.5 'sleep 5; date'       # run a task on it
+  mesolith task list
+  mesolith events --follow                          # stream the cluster's events
+  mesolith replay log DIR                           # read a master's journal
 
-Exit codes: 0 it worked; 1 it did not, and stderr says why; 2 wrong usage; 3 a change was asked for, no
-master says whether it was made, and it may have been. `execute` and `replay` have more of their own.";
+Exit codes: 0 success; 1 failure, explained on stderr; 2 usage error; 3 a change was not confirmed
+and may or may not have been applied. `execute` and `replay` document their own codes.";
 
-/// A cluster manager that speaks the Apache Mesos v1 API and keeps every decision in a replicated journal
+/// A cluster manager compatible with Apache Mesos that records every decision in a replicated
+/// journal
 #[derive(Debug, Parser)]
 #[command(name = "mesolith", version, after_help = EXAMPLES, max_term_width = 100)]
 pub(crate) struct Arguments {
-    /// How much is logged on stderr: trace, debug, info, warning or error; by default info for daemons
+    /// Log level: trace, debug, info, warning or error [default: info for daemons, otherwise
+    /// warning]
     #[arg(long, global = true, env = "MESOLITH_LOGGING_LEVEL", value_name = "LEVEL")]
     logging_level: Option<LoggingLevel>,
 
@@ -67,12 +69,12 @@ pub(crate) struct Arguments {
 pub(crate) enum Verb {
     Local(local::Local),
     Execute(execute::Execute),
-    /// Look at tasks, and into them
+    /// List tasks, read their logs and run commands in their containers
     #[command(subcommand)]
     Task(Task),
     Master(Box<master::Master>),
     Agent(Box<agent::Agent>),
-    /// Look at frameworks, and end them
+    /// List, diagnose and tear down frameworks
     #[command(subcommand)]
     Framework(Framework),
     #[command(visible_aliases = ["quota", "weight"])]
@@ -166,7 +168,7 @@ impl Verb {
 /// Where the masters are: the flag that all clients of a cluster share.
 #[derive(Debug, Args)]
 pub(crate) struct Masters {
-    /// Masters to ask: host:port, separated by commas; any of them leads to the leader
+    /// Comma-separated master addresses; redirects to the leader are followed
     #[arg(
         long = "master",
         global = true,
@@ -197,7 +199,7 @@ pub(crate) struct Listing {
     #[command(flatten)]
     masters: Masters,
 
-    /// Ask the first of the masters that can be reached, leader or not: what it knows may be a moment old
+    /// Read from the first reachable master, even a follower; the result may be slightly stale
     #[arg(long)]
     any_master: bool,
 

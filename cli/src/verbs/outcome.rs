@@ -1,4 +1,4 @@
-//! Waiting until an agent has done what an operator asked for: `--wait`.
+//! The `--wait` flag: waits until an agent has applied an operation.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::client::Leader;
 /// Whether and how long to wait.
 #[derive(Debug, Default, Args)]
 pub(super) struct Waiting {
-    /// Wait until the agent has done its part, at most so long: 1mins without a duration
+    /// Wait until the agent has applied the operation; the timeout defaults to 1mins
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true,
           default_missing_value = "1mins", value_parser = duration_text::parse)]
     wait: Option<Duration>,
@@ -26,11 +26,11 @@ impl Waiting {
         match (self.wait.map(duration_text::format), outcome.as_deref()) {
             (None, _) | (Some(_), Some("FINISHED")) => Ok(()),
             (Some(wait), Some("PENDING")) => {
-                bail!("decided, but the agent has not done its part within {wait}")
+                bail!("the operation is committed, but the agent did not apply it within {wait}")
             }
             (Some(_), outcome) => {
-                let outcome = outcome.unwrap_or("not told by this master").to_lowercase();
-                bail!("decided, but what the agent has made of it is {outcome}")
+                let outcome = outcome.unwrap_or("not reported by this master").to_lowercase();
+                bail!("the operation is committed, but its status on the agent is {outcome}")
             }
         }
     }

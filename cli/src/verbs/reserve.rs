@@ -1,4 +1,4 @@
-//! `mesolith reserve`, `unreserve` and `reservations`: resources of agents that are kept for roles.
+//! `mesolith reserve`, `unreserve` and `reservations`: manage dynamic reservations.
 
 use std::process::ExitCode;
 
@@ -16,34 +16,34 @@ use crate::client::{self, Leader};
 use crate::table::{self, Row, or_dash};
 
 const RESERVE_EXAMPLES: &str = "\
-What is offered to others is taken back; what is in use cannot be reserved.
+Outstanding offers are rescinded if necessary. Resources in use cannot be reserved.
 
 Examples:
   mesolith reserve AGENT 'cpus:2;mem:4096' --role eng
   mesolith reserve AGENT 'disk:1024' --role eng/db --label team=db --wait
-  mesolith reserve AGENT 'cpus:1' --role eng/web --of eng      a part of what eng has for one below it";
+  mesolith reserve AGENT 'cpus:1' --role eng/web --of eng   # refine a reservation of eng";
 
 const UNRESERVE_EXAMPLES: &str = "\
 Examples:
   mesolith unreserve AGENT 'cpus:2;mem:4096' --role eng";
 
-/// Keep resources of an agent for a role
+/// Reserve an agent's resources for a role
 #[derive(Debug, Args)]
 #[command(after_help = RESERVE_EXAMPLES)]
 pub(crate) struct Reserve {
     #[command(flatten)]
     part: Part,
 
-    /// Something to know the reservation by, as key=value
+    /// Add a label to the reservation (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
     labels: Vec<Label>,
 
-    /// Take it of what is reserved for this role already, which is above the other one
+    /// Refine an existing reservation of this ancestor role
     #[arg(long, value_name = "ROLE")]
     of: Option<String>,
 }
 
-/// Give resources back that are kept for a role
+/// Release a dynamic reservation
 #[derive(Debug, Args)]
 #[command(after_help = UNRESERVE_EXAMPLES)]
 pub(crate) struct Unreserve {
@@ -51,13 +51,13 @@ pub(crate) struct Unreserve {
     part: Part,
 }
 
-/// List what is kept for roles, agent by agent
+/// List reservations by agent
 #[derive(Debug, Args)]
 pub(crate) struct Reservations {
     #[command(flatten)]
     listing: Listing,
 
-    /// The id of one agent; all by default
+    /// Only this agent
     #[arg(value_name = "AGENT")]
     agent_id: Option<String>,
 }
@@ -68,22 +68,22 @@ struct Part {
     #[command(flatten)]
     masters: Masters,
 
-    /// The agent's id, as `mesolith agent list` prints it, or its end, such as S0
+    /// Agent id from `mesolith agent list`, or its suffix, such as S0
     #[arg(value_name = "AGENT")]
     agent_id: String,
 
-    /// Such as cpus:2;mem:4096;ports:[8000-8010]
+    /// Resources, such as cpus:2;mem:4096;ports:[8000-8010]
     #[arg(value_parser = resources)]
     resources: Parsed,
 
-    /// The role
+    /// Role of the reservation
     #[arg(long)]
     role: String,
 
     #[command(flatten)]
     waiting: Waiting,
 
-    /// Print one JSON array of all reservations of the agent instead of a table
+    /// Print the agent's reservations as a JSON array
     #[arg(long)]
     json: bool,
 }
@@ -138,7 +138,7 @@ impl Row for ReservationRow {
 impl Reserve {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let leader = self.part.leader()?;
-        let doing = || format!("reserving resources of agent {}", self.part.agent_id);
+        let doing = || format!("cannot reserve resources on agent {}", self.part.agent_id);
         self.part.change(&leader, self.call(&leader)).with_context(doing)
     }
 
@@ -182,7 +182,7 @@ impl Unreserve {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let leader = self.part.leader()?;
         let part = &self.part;
-        let doing = || format!("giving back resources of agent {}", part.agent_id);
+        let doing = || format!("cannot unreserve resources on agent {}", part.agent_id);
         let call = async {
             let held = holdings::of_agent(&leader, &part.agent_id).await?;
             let unreserve = UnreserveResources {
@@ -212,7 +212,7 @@ impl Part {
             let held = holdings::of_agent(leader, &self.agent_id).await?;
             Ok(rows(&self.agent_id, &held))
         })?;
-        table::print(&rows, self.json).context("printing reservations")?;
+        table::print(&rows, self.json).context("cannot print reservations")?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -226,9 +226,9 @@ impl Reservations {
                 Some(id) => Ok([(id.clone(), holdings::of_agent(&leader, id).await?)].into()),
             }
         })
-        .context("listing reservations")?;
+        .context("cannot list reservations")?;
         let rows: Vec<_> = agents.iter().flat_map(|(id, held)| rows(id, held)).collect();
-        table::print(&rows, self.listing.json).context("printing reservations")?;
+        table::print(&rows, self.listing.json).context("cannot print reservations")?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -1,4 +1,4 @@
-//! `mesolith role`: roles, with what they weigh, are guaranteed, are limited to and have.
+//! `mesolith role`: lists roles and sets weights and quotas.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -18,24 +18,24 @@ use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 
 const EXAMPLES: &str = "\
-What is guaranteed to a role stays free until it wants it; nothing gives it more than its limit. Both
-count for all roles below it, too.
+A guarantee holds resources back for the role; a limit caps its consumption. Both include the role's
+descendants.
 
 Examples:
   mesolith role list
   mesolith role set eng --weight 2
   mesolith role set eng --guarantee 'cpus:16;mem:65536' --limit 'cpus:64'
-  mesolith role set eng/web --limit 'cpus:8'            within that of eng
+  mesolith role set eng/web --limit 'cpus:8'
   mesolith role set eng --no-quota";
 
-/// Look at roles, and say how much they count, are guaranteed, and may have at most
+/// List roles and set their weights and quotas
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Role {
     #[command(flatten)]
     masters: Masters,
 
-    /// Print one JSON array of all roles instead of a table
+    /// Print all roles as a JSON array
     #[arg(long, global = true)]
     json: bool,
 
@@ -47,27 +47,27 @@ pub(crate) struct Role {
 enum Verb {
     /// List roles
     List,
-    /// Change what a role weighs, is guaranteed or is limited to; what no flag is given for stays
+    /// Set a role's weight, guarantees or limits; omitted settings are unchanged
     Set(Set),
 }
 
 #[derive(Debug, Args)]
 struct Set {
-    /// The role, such as eng or eng/web
+    /// Role name, such as eng or eng/web
     role: String,
-    /// How much it counts among its siblings, where 1 is usual
+    /// Weight relative to sibling roles; an unconfigured role has 1
     #[arg(long)]
     weight: Option<f64>,
-    /// What is kept for it, and nothing else; an empty text for nothing
+    /// Replace the quota guarantees, such as 'cpus:4;mem:1024'; an empty value removes them
     #[arg(long, value_name = "QUANTITIES", value_parser = quantities)]
     guarantee: Option<Quantities>,
-    /// The most that it may have, and no other limit; an empty text for none
+    /// Replace the quota limits; an empty value removes them
     #[arg(long, value_name = "QUANTITIES", value_parser = quantities)]
     limit: Option<Quantities>,
-    /// Neither guarantees nor limits
+    /// Remove all guarantees and limits
     #[arg(long, conflicts_with_all = ["guarantee", "limit"])]
     no_quota: bool,
-    /// Even if it has more than its limit already, or the cluster has less than is guaranteed
+    /// Allow a limit below current consumption, or guarantees above cluster capacity
     #[arg(long)]
     force: bool,
 }
@@ -122,14 +122,14 @@ impl Role {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.masters.leader();
         let rows = match &self.verb {
-            Verb::List => block_on(list(&leader)).context("listing roles")?,
+            Verb::List => block_on(list(&leader)).context("cannot list roles")?,
             Verb::Set(set) => block_on(async {
                 set.carry_out(&leader).await?;
                 list(&leader).await
             })
-            .with_context(|| format!("changing role {}", set.role))?,
+            .with_context(|| format!("cannot update role {}", set.role))?,
         };
-        table::print(&rows, self.json).context("printing roles")?;
+        table::print(&rows, self.json).context("cannot print roles")?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -175,7 +175,7 @@ impl Set {
     async fn carry_out(&self, leader: &Leader) -> anyhow::Result<()> {
         let changes_quota = self.no_quota || self.guarantee.is_some() || self.limit.is_some();
         if self.weight.is_none() && !changes_quota {
-            bail!("nothing to change: give --weight, --guarantee, --limit or --no-quota");
+            bail!("nothing to change: pass --weight, --guarantee, --limit or --no-quota");
         }
         if changes_quota {
             let next = |seen: Response| self.quota(&seen.get_quota.unwrap_or_default());

@@ -1,4 +1,4 @@
-//! `mesolith task attach`: the terminal that a task has.
+//! `mesolith task attach`: attaches to a task's TTY.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,19 +23,19 @@ const LOOKS: u32 = 50;
 const PAUSE: Duration = Duration::from_millis(200);
 
 const EXAMPLES: &str = "\
-The task must have been launched with a terminal ('tty_info' in its container). Ctrl-C goes to the task; the
-keys Ctrl-P Ctrl-Q leave it alone again. What other tasks write is shown by 'mesolith task log --follow'.
+The task must have a TTY ('tty_info' in its container); otherwise use 'mesolith task log --follow'.
+Ctrl-C is sent to the task. Ctrl-P Ctrl-Q detaches.
 
-Exit codes: the task's own, as 'mesolith execute' has them; 0 after Ctrl-P Ctrl-Q.
+Exit codes: as for 'mesolith execute'; 0 after detaching.
 
 Example:
   mesolith task attach my-shell";
 
-/// See and type what a task's terminal sees and gets
+/// Attach to a task's terminal
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TaskAttach {
-    /// Only look: the task gets nothing of what we type
+    /// Do not forward stdin
     #[arg(long)]
     no_stdin: bool,
 
@@ -48,7 +48,7 @@ impl TaskAttach {
         let task = self.sought.task.clone();
         block_on(self.attach())
             .map(ExitCode::from)
-            .with_context(|| format!("attaching to task {task}"))
+            .with_context(|| format!("cannot attach to task {task}"))
     }
 
     async fn attach(&mut self) -> anyhow::Result<u8> {
@@ -63,9 +63,7 @@ impl TaskAttach {
         };
         let written = agent.watch(&watch).await.map_err(|error| match error {
             ContainerError::Refused { status: 400, .. } => {
-                anyhow::anyhow!(
-                    "it has no terminal: 'mesolith task log --follow' shows what it writes"
-                )
+                anyhow::anyhow!("the task has no terminal: use 'mesolith task log --follow'")
             }
             error => error.into(),
         })?;

@@ -1,4 +1,4 @@
-//! Our standard streams, while they belong to a program in a container.
+//! Connects stdin, stdout, stderr and the terminal to a process in a container.
 
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::Duration;
@@ -77,7 +77,8 @@ impl Console {
         mut written: Written,
     ) -> anyhow::Result<Parting> {
         let is_ours = self.has_input && self.is_terminal && io::stdin().is_terminal();
-        let _raw = is_ours.then(Raw::enter).transpose().context("taking over the terminal")?;
+        let _raw =
+            is_ours.then(Raw::enter).transpose().context("cannot put the terminal in raw mode")?;
         let (say, said) = mpsc::channel(PIECES);
         let feeding = {
             let agent = agent.clone();
@@ -85,8 +86,9 @@ impl Console {
             tokio::spawn(async move { agent.feed(container_id, said).await })
         };
         let left = self.begin_input(&say, is_ours).await;
-        let mut interrupts = Interrupts::new().context("listening for signals")?;
-        let mut resizes = signal(SignalKind::window_change()).context("listening for signals")?;
+        let mut interrupts = Interrupts::new().context("cannot install signal handlers")?;
+        let mut resizes =
+            signal(SignalKind::window_change()).context("cannot install signal handlers")?;
         let parting = loop {
             tokio::select! {
                 next = written.next() => match next? {

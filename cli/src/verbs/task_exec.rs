@@ -1,4 +1,4 @@
-//! `mesolith task exec`: a command in a task's container.
+//! `mesolith task exec`: runs a command in a task's container.
 
 use std::process::ExitCode;
 
@@ -19,11 +19,10 @@ use crate::exit;
 use crate::say::say;
 
 const EXAMPLES: &str = "\
-One word is run by a shell, several are a program and its arguments. It sees what the task sees: files,
-processes, network, environment; it runs as the task's user, within the task's limits. It ends when this
-command does.
+A single argument is run by a shell; several are a program and its arguments. The command shares the
+task's filesystem, namespaces, environment, user and limits. It is killed when this client exits.
 
-Exit codes: the command's own; 128 and the signal that ended it or us; 125 when nobody knows how it ended.
+Exit codes: the command's status; 128+N after signal N; 125 if the status is unknown.
 
 Examples:
   mesolith task exec my-task 'ls -l; env'
@@ -34,11 +33,11 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TaskExec {
-    /// Let the command read our input
+    /// Forward stdin to the command
     #[arg(long, short)]
     interactive: bool,
 
-    /// Give the command a terminal
+    /// Allocate a TTY
     #[arg(long, short)]
     tty: bool,
 
@@ -46,14 +45,14 @@ pub(crate) struct TaskExec {
     #[arg(long, short, value_name = "NAME")]
     user: Option<String>,
 
-    /// A variable for the command's environment; may be given several times
+    /// Set an environment variable (repeatable)
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variable>,
 
     #[command(flatten)]
     sought: Sought,
 
-    /// The command
+    /// Shell command, or a program and its arguments
     #[arg(
         required = true,
         value_name = "COMMAND",
@@ -68,7 +67,7 @@ impl TaskExec {
         let task = self.sought.task.clone();
         block_on(self.exec())
             .map(ExitCode::from)
-            .with_context(|| format!("running a command in the container of task {task}"))
+            .with_context(|| format!("cannot run a command in the container of task {task}"))
     }
 
     async fn exec(&mut self) -> anyhow::Result<u8> {
@@ -87,7 +86,7 @@ impl TaskExec {
         };
         // It has been launched: 1 would be taken for its own answer.
         Ok(ended.unwrap_or_else(|error| {
-            say(&format!("nobody knows how the command ended: {error:#}"));
+            say(&format!("the command's exit status is unknown: {error:#}"));
             exit::NOT_RUN
         }))
     }
@@ -123,9 +122,9 @@ pub(super) async fn container(sought: &mut Sought) -> anyhow::Result<(Address, C
     let leader = sought.leader();
     let (task, has_ended) = sought.find(&leader).await?;
     if has_ended {
-        bail!("it has ended");
+        bail!("the task has terminated");
     }
-    let id = container_id(&task).context("it does not run yet")?;
+    let id = container_id(&task).context("the task is not running yet")?;
     Ok((address(&leader, &task.agent_id.value).await?, id))
 }
 
@@ -141,7 +140,7 @@ async fn status(agent: &Containers, container_id: ContainerId) -> anyhow::Result
         wait_container: Some(WaitContainer { container_id }),
         ..Call::default()
     };
-    let answer = agent.ask(&call).await.context("asking how the command ended")?;
+    let answer = agent.ask(&call).await.context("cannot wait for the container")?;
     let status = answer.wait_container.and_then(|end| end.exit_status);
     Ok(status.map_or(exit::NOT_RUN, code))
 }

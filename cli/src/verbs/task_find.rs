@@ -1,4 +1,4 @@
-//! Which task a command is about, and where that runs.
+//! Resolves a task id or prefix to the task and its agent's address.
 
 use anyhow::{Context, bail};
 use clap::Args;
@@ -15,11 +15,11 @@ pub(super) struct Sought {
     #[command(flatten)]
     masters: Masters,
 
-    /// The task's framework, where several frameworks have a task of this id
+    /// Framework id, if several frameworks use this task id
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
-    /// The task; if it runs, the beginning of its id is enough
+    /// Task id, or a unique prefix of an active task's id
     #[arg(value_name = "TASK")]
     pub(super) task: String,
 }
@@ -67,7 +67,7 @@ fn choose(wanted: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool)> 
     let frameworks: Vec<_> =
         found.iter().map(|(task, _)| task.framework_id.value.clone()).collect();
     if frameworks.iter().any(|framework| *framework != frameworks[0]) {
-        bail!("frameworks {} each have one; name one with --framework", frameworks.join(", "));
+        bail!("the task id is ambiguous: pass --framework with one of {}", frameworks.join(", "));
     }
     // A task id may be used again once its task has ended: the newest counts.
     Ok(found.swap_remove(found.len() - 1))
@@ -80,13 +80,13 @@ pub(super) async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<A
     let agent = agents
         .into_iter()
         .find(|agent| agent.agent_info.id.as_ref().is_some_and(has_id))
-        .with_context(|| format!("its agent {agent_id} is not there"))?;
+        .with_context(|| format!("agent {agent_id} is not registered"))?;
     // The pid names the address that the agent listens on; its hostname need not resolve here.
     let pid = agent.pid.as_deref().and_then(|pid| pid.split_once('@'));
     if let Some(address) = pid.and_then(|(_, address)| address.parse().ok()) {
         return Ok(address);
     }
-    let port = u16::try_from(agent.agent_info.port()).context("its agent has no valid port")?;
+    let port = u16::try_from(agent.agent_info.port()).context("the agent has an invalid port")?;
     Ok(Address::new(&agent.agent_info.hostname, port))
 }
 
@@ -114,11 +114,11 @@ mod tests {
         check("web", &["web/F"], &["web/F"], Ok(("web", false)));
         check("web", &["web/G"], &["web/F"], Ok(("web", false)));
         check("old", &["older/F"], &["old/F"], Ok(("old", true)));
-        let unknown = "no task 'web' is known in this cluster; did you mean web-1 or web-2?";
+        let unknown = "unknown task 'web' in this cluster; did you mean web-1 or web-2?";
         check("web", &["web-1/F", "web-2/F"], &[], Err(unknown));
-        check("x", &["web/F"], &[], Err("no task 'x' is known in this cluster"));
-        check("", &["web/F"], &[], Err("no task '' is known in this cluster"));
-        let several = "frameworks F, G each have one; name one with --framework";
+        check("x", &["web/F"], &[], Err("unknown task 'x' in this cluster"));
+        check("", &["web/F"], &[], Err("unknown task '' in this cluster"));
+        let several = "the task id is ambiguous: pass --framework with one of F, G";
         check("web", &["web/F", "web/G"], &[], Err(several));
     }
 }

@@ -1,4 +1,4 @@
-//! `mesolith task list`: what runs, and what ran.
+//! `mesolith task list`: active and completed tasks.
 
 use std::process::ExitCode;
 
@@ -14,8 +14,7 @@ use crate::table::{self, Row, or_dash};
 
 const EXAMPLES: &str = "\
 Examples:
-  mesolith task list                       tasks that have not ended
-  mesolith task list --all                 ended ones too, as far as the master keeps them
+  mesolith task list --all
   mesolith task list --json | jq -r '.[].task_id'";
 
 /// List tasks
@@ -25,7 +24,7 @@ pub(crate) struct TaskList {
     #[command(flatten)]
     listing: Listing,
 
-    /// Tasks that have ended too
+    /// Include the completed tasks that the master retains
     #[arg(long, short)]
     all: bool,
 
@@ -61,9 +60,9 @@ impl TaskList {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.listing.leader();
         let response = block_on(async { Ok(leader.operate(Type::GetTasks).await?) })
-            .context("listing tasks")?;
+            .context("cannot list tasks")?;
         let rows = self.rows(response.get_tasks.unwrap_or_default());
-        table::print(&rows, self.listing.json).context("printing tasks")?;
+        table::print(&rows, self.listing.json).context("cannot print tasks")?;
         Ok(ExitCode::SUCCESS)
     }
 

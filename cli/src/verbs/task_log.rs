@@ -1,4 +1,4 @@
-//! `mesolith task log`: what a task has written.
+//! `mesolith task log`: prints a task's stdout and stderr.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -26,14 +26,14 @@ Examples:
   mesolith task log my-task
   mesolith task log --follow my-task";
 
-/// Show what a task has written to its stdout and stderr
+/// Print a task's stdout and stderr
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TaskLog {
     #[command(flatten)]
     sought: Sought,
 
-    /// Go on until the task has ended, or its agent has been away for two minutes
+    /// Follow until the task terminates or its agent is unreachable for two minutes
     #[arg(long, short)]
     follow: bool,
 }
@@ -57,7 +57,7 @@ fn sandbox(agent: Address, task: &Task) -> Sandbox {
 impl TaskLog {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let task = self.sought.task.clone();
-        block_on(self.show()).with_context(|| format!("showing the log of task {task}"))?;
+        block_on(self.show()).with_context(|| format!("cannot read the log of task {task}"))?;
         Ok(ExitCode::SUCCESS)
     }
 

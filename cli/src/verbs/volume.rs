@@ -1,4 +1,4 @@
-//! `mesolith volume`: persistent volumes on agents.
+//! `mesolith volume`: manages persistent volumes.
 
 use std::process::ExitCode;
 
@@ -18,16 +18,16 @@ use crate::client::{self, Leader};
 use crate::table::{self, Row, or_dash};
 
 const EXAMPLES: &str = "\
-A volume is made of disk space that is reserved for a role; what tasks leave in it, later ones find.
+A persistent volume is created from reserved disk space. Its data outlives the tasks that use it.
 
 Examples:
-  mesolith reserve AGENT 'disk:1024' --role eng
+  mesolith reserve AGENT 'disk:2048' --role eng
   mesolith volume create AGENT db-1 --role eng --size 1024 --path data
-  mesolith volume grow AGENT db-1 --by 512                 by more space that is reserved for eng
+  mesolith volume grow AGENT db-1 --by 512
   mesolith volume list
-  mesolith volume destroy AGENT db-1                       with all that is in it";
+  mesolith volume destroy AGENT db-1   # deletes the data";
 
-/// Look at persistent volumes, make them, resize them and destroy them
+/// List, create, resize and destroy persistent volumes
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Volume {
@@ -46,45 +46,45 @@ pub(crate) struct Volume {
 enum Verb {
     /// List volumes
     List {
-        /// The id of one agent; all by default
+        /// Only this agent
         #[arg(value_name = "AGENT")]
         agent_id: Option<String>,
     },
-    /// Make a volume of space that is reserved for a role
+    /// Create a volume from a role's reserved disk space
     Create {
         #[command(flatten)]
         target: Target,
-        /// In MB
+        /// Size in MB
         #[arg(long, value_name = "MB", value_parser = megabytes)]
         size: f64,
-        /// Where tasks find it in their directory; its id by default
+        /// Mount path in the task's sandbox [default: the volume id]
         #[arg(long)]
         path: Option<String>,
-        /// Several tasks may use it at a time
+        /// Allow several tasks to use the volume concurrently
         #[arg(long)]
         shared: bool,
-        /// The disk that it is on, by its root; the one that the agent works on by default
+        /// Root of the PATH or MOUNT disk to use [default: the agent's root disk]
         #[arg(long, value_name = "ROOT")]
         disk: Option<String>,
     },
-    /// Destroy a volume that no task uses, with all that is in it
+    /// Destroy an unused volume and delete its data
     Destroy {
         #[command(flatten)]
         target: Target,
     },
-    /// Add space to a volume that is reserved for its role
+    /// Grow a volume with disk space reserved for its role
     Grow {
         #[command(flatten)]
         target: Target,
-        /// In MB
+        /// Space to add, in MB
         #[arg(long, value_name = "MB", value_parser = megabytes)]
         by: f64,
     },
-    /// Take space from a volume, which stays reserved
+    /// Shrink a volume; the freed space stays reserved
     Shrink {
         #[command(flatten)]
         target: Target,
-        /// In MB
+        /// Space to remove, in MB
         #[arg(long, value_name = "MB", value_parser = megabytes)]
         by: f64,
     },
@@ -93,15 +93,15 @@ enum Verb {
 /// One volume of one agent.
 #[derive(Debug, Args)]
 struct Target {
-    /// The agent's id, as `mesolith agent list` prints it, or its end, such as S0
+    /// Agent id from `mesolith agent list`, or its suffix, such as S0
     #[arg(value_name = "AGENT")]
     agent_id: String,
 
-    /// The volume's id, of which each role on an agent has one at most
+    /// Persistence id, unique per role and agent
     #[arg(value_name = "VOLUME")]
     volume_id: String,
 
-    /// The role; only asked for to make a volume, or where several roles have one of this id
+    /// Role of the volume; required to create one, or if several roles use this id
     #[arg(long)]
     role: Option<String>,
 
@@ -110,8 +110,12 @@ struct Target {
 }
 
 fn megabytes(text: &str) -> Result<f64, String> {
-    let value: f64 = text.parse().map_err(|_| format!("'{text}' is no number of MB"))?;
-    if value > 0.0 && value.is_finite() { Ok(value) } else { Err("must be above 0".to_owned()) }
+    let value: f64 = text.parse().map_err(|_| format!("'{text}' is not a number"))?;
+    if value > 0.0 && value.is_finite() {
+        Ok(value)
+    } else {
+        Err("must be greater than 0".to_owned())
+    }
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -147,8 +151,8 @@ impl Row for VolumeRow {
 impl Volume {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let leader = about(self.masters.leader(), self.verb.agent_id())?;
-        let rows = block_on(self.verb.carry_out(&leader)).context("persistent volumes")?;
-        table::print(&rows, self.json).context("printing volumes")?;
+        let rows = block_on(self.verb.carry_out(&leader)).context("volume command failed")?;
+        table::print(&rows, self.json).context("cannot print volumes")?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -192,7 +196,7 @@ impl Verb {
         let agent_id: v1::AgentId = target.agent_id.as_str().into();
         let mut call = Call::default();
         let r#type = match self {
-            Self::List { .. } => bail!("a listing is no call"),
+            Self::List { .. } => bail!("listing volumes does not send an operation"),
             Self::Create { size, path, shared, disk, .. } => {
                 let path = path.as_ref().unwrap_or(&target.volume_id);
                 let space = space(held, target.known_role()?, *size, disk.as_deref())?;
@@ -226,7 +230,7 @@ impl Verb {
 
 impl Target {
     fn known_role(&self) -> anyhow::Result<&str> {
-        self.role.as_deref().context("give the --role that the space is reserved for")
+        self.role.as_deref().context("creating a volume requires --role")
     }
 
     /// The volume, as the agent has it.
@@ -240,7 +244,9 @@ impl Target {
         let (agent, name) = (&self.agent_id, &self.volume_id);
         match (found.next(), found.next()) {
             (None, _) => bail!("agent {agent} has no volume {name}"),
-            (Some(_), Some(_)) => bail!("several roles have a volume {name} there: give --role"),
+            (Some(_), Some(_)) => {
+                bail!("several roles have a volume {name} on this agent: pass --role")
+            }
             (Some(volume), None) => Ok(Resource { allocation_info: None, ..volume.clone() }),
         }
     }
@@ -258,7 +264,7 @@ fn space(held: &[Resource], role: &str, size: f64, disk: Option<&str>) -> anyhow
     let found = held.iter().find(is_it);
     let found = found.with_context(|| {
         let on = disk.map_or_else(String::new, |root| format!(" on {root}"));
-        format!("no {size} MB of disk{on} in one piece are reserved for {role} and free of volumes")
+        format!("role {role} has no single reservation with {size} MB of unused disk{on}")
     })?;
     Ok(holdings::with_amount(found, size))
 }

@@ -1,4 +1,4 @@
-//! Which events are shown: the filters that `mesolith events` and `mesolith replay log` share.
+//! Event filter flags shared by `mesolith events` and `mesolith replay log`.
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -6,37 +6,37 @@ use replay::{Field, Filter};
 
 /// What help calls these, and `--event`, of which there are more in a journal than masters tell.
 pub(super) const HEADING: &str =
-    "Filters (all have to fit; each may be repeated for one or another)";
+    "Filters (all must match; repeat a flag to match any of its values)";
 
 /// Several flags narrow what is shown; a flag that is given several times widens it.
 #[derive(Debug, Args)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct Wanted {
-    /// Events that name this framework
+    /// Only events of this framework
     #[arg(long, value_name = "ID")]
     framework: Vec<String>,
 
-    /// Events that name this task
+    /// Only events of this task
     #[arg(long, value_name = "ID")]
     task: Vec<String>,
 
-    /// Events that name this agent; the end of its id is enough, such as S0
+    /// Only events of this agent; an id suffix such as S0 is enough
     #[arg(long, value_name = "ID")]
     agent: Vec<String>,
 
-    /// Events that name this role, or one below it
+    /// Only events of this role or its descendants
     #[arg(long)]
     role: Vec<String>,
 
-    /// Events that name this offer; the end of its id is enough, such as O12
+    /// Only events of this offer; an id suffix such as O12 is enough
     #[arg(long, value_name = "ID")]
     offer: Vec<String>,
 
-    /// What was decided on behalf of this principal
+    /// Only events caused by this principal
     #[arg(long)]
     principal: Vec<String>,
 
-    /// What came of these commands, such as Accept
+    /// Only events caused by these commands, such as Accept
     #[arg(long, value_name = "COMMAND,...", value_delimiter = ',', value_parser = PossibleValuesParser::new(replay::cause_names()))]
     cause: Vec<String>,
 }

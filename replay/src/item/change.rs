@@ -1,4 +1,4 @@
-//! One item that is not the same at two moments, as people and programs read it.
+//! One item's difference between two states, as text and JSON.
 
 use std::fmt;
 

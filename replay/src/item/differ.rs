@@ -1,4 +1,4 @@
-//! What is not the same in two states.
+//! Lists a state's items and compares two states.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! What a state is made of: frameworks, agents, tasks and so on, each as names and values that a person can
-//! read. A listing of a state and the difference of two are made of the same.
+//! A state as a list of items (frameworks, agents, tasks and so on) with key-value facts. State
+//! listings and diffs are both built from it.
 
 mod change;
 mod differ;

@@ -1,5 +1,5 @@
-//! What is said of each item in one state. All items of a kind have the same facts in the same order;
-//! those that say nothing are empty.
+//! Describes each item of a state. Items of one kind have the same keys in the same order; absent
+//! values are empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Lines of small journals, whole and in part.
+//! Tests of the event log on complete and pruned journals.
 
 use statemachine::offer::{Decline, Operation};
 use statemachine::operation::Request;
@@ -156,7 +156,7 @@ fn names_that_nothing_has_are_told_with_those_that_look_like_them() {
     let (_dir, journal) = journal();
     assert_eq!(unknown(&journal, &of_task("t1")).expect("a log"), None);
     let unknown = unknown(&journal, &of_task("t")).expect("a log").expect("no such task");
-    let text = "no task 't' is known in this journal; did you mean t1?";
+    let text = "unknown task 't' in this journal; did you mean t1?";
     assert_eq!(unknown.to_string(), text);
     let never = Filter::default().with(Field::Event, ["AgentGone".to_owned()]);
     assert_eq!(super::unknown(&journal, &never).expect("a log"), None, "it may happen yet");

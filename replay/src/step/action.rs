@@ -1,4 +1,4 @@
-//! What a debugger can be told.
+//! Commands of the debugger.
 
 /// Forward or back in time, or in a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

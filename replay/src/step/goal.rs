@@ -1,4 +1,4 @@
-//! What a search looks for.
+//! Search conditions of the debugger.
 
 use statemachine::{State, invariants};
 
@@ -67,8 +67,8 @@ impl std::fmt::Display for Goal {
         match self {
             Self::Event(_, asked, _) => f.write_str(asked),
             Self::Text(text) => write!(f, "'{text}'"),
-            Self::Violation => f.write_str("a violation"),
-            Self::Change(_) => f.write_str("a change of what is watched"),
+            Self::Violation => f.write_str("an invariant violation"),
+            Self::Change(_) => f.write_str("a change of a watched value"),
         }
     }
 }

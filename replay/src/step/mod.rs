@@ -1,5 +1,5 @@
-//! A debugger that goes through a journal, forward and back. It knows nothing of a terminal: it is told what
-//! to do, and says what there is to see.
+//! A debugger that steps forward and backward through a journal. It takes actions and returns
+//! views; the CLI owns the terminal.
 
 mod action;
 mod goal;
@@ -126,7 +126,7 @@ impl Debugger {
             }),
             Action::Answer => self.answer()?,
             Action::Violation => self.run(Goal::Violation),
-            Action::Change if self.watches.is_empty() => self.note("nothing is watched"),
+            Action::Change if self.watches.is_empty() => self.note("no watches are set"),
             Action::Change => self.run(Goal::Change(self.watches.clone())),
             Action::Again(way) => self.begin(way),
             Action::Unwatch => drop(self.watches.pop()),
@@ -244,7 +244,7 @@ impl Debugger {
 
     fn begin(&mut self, way: Way) {
         if self.goal.is_none() {
-            return self.note("nothing was searched for yet");
+            return self.note("no previous search");
         }
         self.search = Some(Search { way, stop: self.stop, is_beyond: true });
     }
@@ -274,7 +274,7 @@ impl Debugger {
         };
         if next.is_none() {
             let where_to = if way == Way::On { "after" } else { "before" };
-            self.note = format!("nothing {where_to} this: {goal}");
+            self.note = format!("no match {where_to} this event: {goal}");
         }
         self.search = next.map(|stop| Search { way, stop, is_beyond: false });
         Ok(())
@@ -284,7 +284,7 @@ impl Debugger {
     fn progress(&self) -> Option<String> {
         let (Some(search), Some(goal)) = (self.search, &self.goal) else { return None };
         let index = self.pages.first_entry(search.stop);
-        Some(format!("searching for {goal}: entry {index} (Esc stops)"))
+        Some(format!("searching for {goal}: entry {index} (Esc cancels)"))
     }
 }
 

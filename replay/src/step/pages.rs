@@ -1,4 +1,4 @@
-//! A journal that is gone through back and forth, event by event, with the state around each.
+//! Caches pages of entries and their starting states for stepping in both directions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

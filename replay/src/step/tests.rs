@@ -83,14 +83,14 @@ fn it_runs_to_what_is_searched_for() {
     assert_eq!(session.act(&[Action::Go(Way::Back, Stride::All)]), "LeaderElected");
     assert_eq!(session.answer(Question::Event, "AgentRegistered"), "AgentRegistered");
     assert_eq!(session.answer(Question::Event, ""), "AgentRegistered", "there is no other");
-    assert_eq!(session.view().note, "nothing after this: event AgentRegistered");
+    assert_eq!(session.view().note, "no match after this event: event AgentRegistered");
 }
 
 #[test]
 fn it_runs_to_the_next_change_of_what_is_watched() {
     let mut session = Session::begin(story(), "0");
     session.act(&[Action::Change]);
-    assert_eq!(session.view().note, "nothing is watched");
+    assert_eq!(session.view().note, "no watches are set");
     session.answer(Question::Watch, "task t1");
     assert_eq!(session.act(&[Action::Change]), "TaskLaunched");
     assert_eq!(session.view().note, "task t1: - → TASK_STAGING");

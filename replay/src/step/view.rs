@@ -1,4 +1,4 @@
-//! What the debugger shows, as text.
+//! The debugger's screen content as text.
 
 use super::Debugger;
 use super::action::Way;
@@ -84,7 +84,7 @@ impl Debugger {
         let leader = self.around.1.cluster.leader;
         let term = line.term;
         Ok(format!(
-            "entry {} of {last}  {time}  {cause}{caller}  master {leader} leads in term {term}",
+            "entry {} of {last}  {time}  {cause}{caller}  leader {leader}, term {term}",
             line.index
         ))
     }

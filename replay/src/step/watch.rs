@@ -1,4 +1,4 @@
-//! Values that are looked at all the time.
+//! Watch expressions of the debugger.
 
 use statemachine::{AgentId, FrameworkId, Role, State, TaskKey};
 
@@ -22,7 +22,7 @@ pub(super) enum Watch {
 /// Why something cannot be watched.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum NoWatch {
-    #[error("'{0}' is none of: agent ID, framework ID, task ID, role NAME")]
+    #[error("invalid watch '{0}': expected agent ID, framework ID, task ID or role NAME")]
     Kind(String),
     #[error(transparent)]
     Unknown(#[from] Unknown),
@@ -37,7 +37,12 @@ impl Watch {
         let whole = |name: &str| format!("{}-{name}", state.cluster.id);
         let unknown = |what, names: Vec<String>| {
             let near = near_ids(name, names.iter().map(|name| &**name), &state.cluster.id);
-            NoWatch::Unknown(Unknown { what, name: name.into(), place: "here".into(), near })
+            NoWatch::Unknown(Unknown {
+                what,
+                name: name.into(),
+                place: "at this event".into(),
+                near,
+            })
         };
         match kind {
             "agent" => {
@@ -136,7 +141,7 @@ mod tests {
             let error = Watch::parse(text, &world.state).expect_err("unknown").to_string();
             assert_eq!(error, expected);
         };
-        check("S0", "'S0' is none of: agent ID, framework ID, task ID, role NAME");
-        check("agent c-S1", "no agent 'c-S1' is known here; did you mean S0?");
+        check("S0", "invalid watch 'S0': expected agent ID, framework ID, task ID or role NAME");
+        check("agent c-S1", "unknown agent 'c-S1' at this event; did you mean S0?");
     }
 }

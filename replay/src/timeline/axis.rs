@@ -1,4 +1,4 @@
-//! Where the marks of an axis are, and what they say.
+//! Computes the ticks and labels of a chart axis.
 
 use statemachine::Time;
 

@@ -1,4 +1,4 @@
-//! A timeline as a picture: SVG, written by hand since it is little text and needs no fonts.
+//! Renders a timeline as SVG.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
@@ -41,7 +41,7 @@ const STATES: [(&str, &str, &[TaskState]); 5] = [
     ("staging or starting", SKY, &[TaskState::Staging, TaskState::Starting]),
     ("being killed", PURPLE, &[TaskState::Killing]),
     ("on unreachable agents", RED, &[TaskState::Unreachable]),
-    ("over, not acknowledged", GREY, &[]),
+    ("terminal, unacknowledged", GREY, &[]),
 ];
 
 impl Timeline {
@@ -85,7 +85,7 @@ impl Chart<'_> {
         let shares = self.line.samples.iter().flat_map(|sample| sample.shares.values());
         let top = shares.copied().fold(0.01, f64::max);
         let percent = |value: f64| format!("{}%", (value * 1000.0).round() / 10.0);
-        let top = self.panel(SHARES, "Share of the cluster that roles use", top, percent)?;
+        let top = self.panel(SHARES, "Dominant share by role", top, percent)?;
         for (place, (role, colour)) in roles.iter().zip(COLOURS).enumerate() {
             let share = |shares: &BTreeMap<Role, f64>| shares.get(role).copied().unwrap_or(0.0);
             let points = self.steps(SHARES, top, |at| share(&self.line.samples[at].shares));
@@ -99,7 +99,7 @@ impl Chart<'_> {
             0 => Ok(()),
             more => {
                 let y = SHARES.0 + LINE * (roles.len() as f64 + 0.5);
-                self.text((LEGEND, y), "start", &format!("and {more} that used less"))
+                self.text((LEGEND, y), "start", &format!("and {more} smaller roles"))
             }
         }
     }
@@ -319,7 +319,7 @@ mod tests {
         let names: Vec<_> = (0..20).map(|number| format!("role-{number}")).collect();
         let svg = line(&names, 2).svg();
         assert_eq!(svg.matches(">role-").count(), ROLES_MAX);
-        assert!(svg.contains("and 12 that used less"), "{svg}");
+        assert!(svg.contains("and 12 smaller roles"), "{svg}");
     }
 
     #[test]

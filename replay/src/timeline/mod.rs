@@ -1,5 +1,4 @@
-//! How the cluster went over a time: what roles had, what tasks did, and what happened to masters and
-//! agents meanwhile.
+//! Samples role shares and task states over a period, with leader changes and agent losses.
 
 mod axis;
 mod chart;

@@ -1,5 +1,5 @@
-//! What a framework does with its offers: it launches what it waits for and fits, oldest first, as many at once as it
-//! ever did, and passes over the rest until it wants something new.
+//! The simulated framework. It launches pending tasks that fit, oldest first, up to its largest
+//! recorded batch, and declines the rest until it has new work.
 
 use std::sync::Arc;
 

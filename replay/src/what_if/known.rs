@@ -1,5 +1,4 @@
-//! What is asked to be other than it was has to be there at some time: a slip of the hand would change nothing, and
-//! nobody would notice.
+//! Rejects unknown agents and roles, so that a typo is not mistaken for a change with no effect.
 
 use std::collections::BTreeSet;
 

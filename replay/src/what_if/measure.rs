@@ -1,4 +1,4 @@
-//! Shares, waiting times and utilisation of a while.
+//! Computes shares, wait times and utilization over a period.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,7 @@
-//! What would have happened under other weights, quotas or allocator settings, or with other agents: what
-//! frameworks wanted is taken from the journal, and the same allocator serves it again.
+//! Simulates a recorded period with different weights, quotas, allocator flags or agents.
 //!
-//! ```text
-//!  journal ──▶ record:   what was wanted, when, and for how long; who came and went
-//!                 │
-//!                 ├─▶ measure: what happened
-//!                 └─▶ simulate ─▶ measure: what would have happened
-//! ```
+//! `record` extracts the demand from the journal, `simulate` serves it with the real allocator, and
+//! `measure` summarizes both the recorded and the simulated outcome.
 
 mod client;
 mod known;
@@ -73,10 +68,10 @@ pub enum WhatIfError {
     #[error(transparent)]
     Unknown(#[from] Unknown),
     /// No time passes between the two moments.
-    #[error("nothing was decided between {0} and {1}")]
+    #[error("no events between {0} and {1}")]
     Nothing(String, String),
     /// The quotas or weights cannot be.
-    #[error("changing weights and quotas: {0}")]
+    #[error("cannot apply the weights and quotas: {0}")]
     Refused(Rejection),
 }
 

@@ -1,5 +1,4 @@
-//! What came from outside while the time that is run again went by: frameworks, agents, and what operators
-//! changed.
+//! Replays external events in the simulation: framework, agent and operator changes.
 
 use statemachine::agent::AgentReregistered;
 use statemachine::framework::{FrameworkResubscribed, FrameworkSubscribed, FrameworkUpdated};

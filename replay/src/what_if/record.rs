@@ -1,4 +1,4 @@
-//! What the journal tells of a time: tasks that were wanted and how long they ran, and who came and went.
+//! Extracts a period's workload from the journal: task demand, run times and membership changes.
 
 use std::collections::BTreeMap;
 

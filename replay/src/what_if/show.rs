@@ -1,4 +1,4 @@
-//! A forecast as text.
+//! Formats a forecast as text.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,11 +14,11 @@ impl fmt::Display for Forecast {
         let mut line = |what: &str, of: &dyn Fn(&Measures) -> String| {
             write!(f, "\n{what:<32}{:>18}{:>18}", of(happened), of(would_have))
         };
-        line("", &|it| if std::ptr::eq(it, happened) { "HAPPENED" } else { "WOULD HAVE" }.into())?;
+        line("", &|it| if std::ptr::eq(it, happened) { "RECORDED" } else { "SIMULATED" }.into())?;
         line("tasks launched", &|it| it.waits.launched.to_string())?;
         line("still waiting at the end", &|it| it.waits.waiting.to_string())?;
-        line("waited, median", &|it| lasted(it.waits.median_ms))?;
-        line("waited, 9 of 10 less than", &|it| lasted(it.waits.p90_ms))?;
+        line("wait time, median", &|it| lasted(it.waits.median_ms))?;
+        line("wait time, p90", &|it| lasted(it.waits.p90_ms))?;
         let shares = happened.shares.iter().chain(&would_have.shares);
         let roles: BTreeSet<&str> = shares.map(|share| share.role.as_str()).collect();
         for role in roles {
@@ -30,8 +30,8 @@ impl fmt::Display for Forecast {
             let waited = |it: &Measures, of: fn(&RoleShare) -> u64| {
                 find(it, role).map_or("-".into(), |share| lasted(of(share)))
             };
-            line("  waited, median", &|it| waited(it, |share| share.waits.median_ms))?;
-            line("  waited, 9 of 10 less than", &|it| waited(it, |share| share.waits.p90_ms))?;
+            line("  wait time, median", &|it| waited(it, |share| share.waits.median_ms))?;
+            line("  wait time, p90", &|it| waited(it, |share| share.waits.p90_ms))?;
         }
         for used in &happened.usage {
             let mean = |it: &Measures| {

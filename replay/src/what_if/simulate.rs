@@ -1,5 +1,5 @@
-//! Runs what was wanted again, in simulated time: from one thing that happens to the next. What masters
-//! decide is decided anew by the real core; what comes from outside happens as it did.
+//! Discrete-event simulation of the recorded workload. The real state machine makes the decisions;
+//! external events occur as recorded.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

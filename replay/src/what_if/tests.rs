@@ -1,4 +1,4 @@
-//! Two roles want more than there is; what they get is compared with what they would have got.
+//! Tests of forecasts for two roles whose demand exceeds capacity.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -134,7 +134,7 @@ fn a_role_that_nobody_has_is_told() {
     let changes = Changes { weights: vec![("aa".into(), 3.0)], ..Changes::default() };
     let span = (Moment::Index(5), Moment::Now);
     let error = what_if(&journal, span, &changes, Settings::default()).expect_err("no such role");
-    assert_eq!(error.to_string(), "no role 'aa' is known from index 5 on; did you mean a?");
+    assert_eq!(error.to_string(), "unknown role 'aa' from index 5 on; did you mean a?");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Where nothing is changed about the same would have happened, whatever became of agents.
+//! A simulation without changes must approximate the recorded outcome, also under agent failures.
 
 use statemachine::agent::{DrainAgent, MarkGone, Register, TaskReport};
 use statemachine::cluster::Tick;

@@ -1,5 +1,5 @@
-//! Since when a framework may have wanted a task. No journal says so; but whoever passes over an offer
-//! with room for a task does not want it yet.
+//! Estimates when a task became pending, which is not journaled: no earlier than the last time its
+//! framework declined an offer that would have fit it.
 
 use std::collections::BTreeMap;
 

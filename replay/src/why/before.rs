@@ -1,4 +1,4 @@
-//! What a framework was offered before it launched a task.
+//! Collects the offers that a framework declined before it launched a task.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Why a task ended, in words.
+//! Explains why a task terminated.
 
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ impl Ending {
     pub(super) fn remove(&mut self, index: u64, at: Time) {
         let is_told = self.last.as_ref().is_some_and(|(_, last)| last.state.is_terminal());
         if !is_told {
-            self.asked = Some((Some(index), "its framework ended"));
+            self.asked = Some((Some(index), "its framework was removed"));
             let reason = Reason::FRAMEWORK_REMOVED;
             self.last = Some((at, Arc::new(Status::by_master(TaskState::Killed, reason, "", at))));
             self.lost = None;
@@ -102,17 +102,18 @@ impl Ending {
         if let Some((first, last)) = self.lost.filter(|_| !self.has_ended()) {
             let state = self.state().map_or("accepted", describer::state);
             return format!(
-                "{state} before entries {first} to {last}, which no file holds: what became of it lies there"
+                "{state} before entries {first} to {last}, which are missing: the outcome \
+                 is unknown"
             );
         }
         let Some((at, last)) = &self.last else {
             let lasts = since(now, self.accepted);
-            return format!("{lasts} after it was accepted, nothing was heard of it yet");
+            return format!("no status update yet, {lasts} after it was accepted");
         };
         let name = describer::state(last.state);
         if !last.state.is_terminal() {
             let lasts = since(now, self.accepted);
-            let asked = self.asked().map(|who| format!("; it is to end: {who}"));
+            let asked = self.asked().map(|who| format!("; a kill is pending: {who}"));
             let asked = asked.unwrap_or_default();
             return format!("{name} at the newest entry, {lasts} after it was accepted{asked}");
         }
@@ -132,12 +133,12 @@ impl Ending {
     fn cause(&self, status: &Status) -> String {
         let reason = status.reason.and_then(describer::reason).and_then(of_reason);
         let unknown = if self.is_recalled {
-            "something killed it of which the history has nothing any more"
+            "it was killed; the cause has been pruned from the history"
         } else {
-            "something on its agent killed it"
+            "it was killed on its agent"
         };
         match status.state {
-            TaskState::Finished => "its work was done".into(),
+            TaskState::Finished => "it completed successfully".into(),
             TaskState::Killed => {
                 let doomed = self.doomed.as_ref().filter(|(at, _)| *at <= status.at);
                 let unhealthy =
@@ -146,10 +147,10 @@ impl Ending {
                 let known = known.or_else(|| doomed.map(|(_, what)| what.clone()));
                 known.unwrap_or_else(|| unhealthy.unwrap_or(unknown).to_owned())
             }
-            TaskState::Gone => "its agent is gone, and it with it".into(),
-            TaskState::GoneByOperator => "an operator declared its agent gone".into(),
+            TaskState::Gone => "its agent is gone".into(),
+            TaskState::GoneByOperator => "an operator marked its agent gone".into(),
             TaskState::Failed => reason.unwrap_or("its command failed").into(),
-            TaskState::Error => reason.unwrap_or("it is not valid").into(),
+            TaskState::Error => reason.unwrap_or("it is invalid").into(),
             _ => reason.unwrap_or("it was lost").into(),
         }
     }
@@ -158,33 +159,35 @@ impl Ending {
 /// What v1's reasons mean for the task; none for those that say no more than the state.
 fn of_reason(name: &str) -> Option<&'static str> {
     let words = match name {
-        "REASON_AGENT_DISCONNECTED" => "its agent was not connected",
+        "REASON_AGENT_DISCONNECTED" => "its agent was disconnected",
         "REASON_AGENT_DRAINING" => "its agent was drained",
         "REASON_AGENT_REMOVED" => "its agent was removed",
         "REASON_AGENT_REMOVED_BY_OPERATOR" => "an operator removed its agent",
-        "REASON_AGENT_REREGISTERED" => "its agent came back and had never heard of it",
+        "REASON_AGENT_REREGISTERED" => "its agent reregistered without it",
         "REASON_AGENT_RESTARTED" => "its agent restarted",
-        "REASON_AGENT_UNKNOWN" => "its agent is not known",
-        "REASON_CONTAINER_LAUNCH_FAILED" => "its container could not be started",
-        "REASON_CONTAINER_LIMITATION" => "it went beyond a limit of its container",
-        "REASON_CONTAINER_LIMITATION_DISK" => "it used more disk than it had",
-        "REASON_CONTAINER_LIMITATION_MEMORY" => "it used more memory than it had",
-        "REASON_CONTAINER_PREEMPTED" => "its agent took back what it had lent out",
-        "REASON_CONTAINER_UPDATE_FAILED" => "its container could not be changed",
+        "REASON_AGENT_UNKNOWN" => "its agent is unknown",
+        "REASON_CONTAINER_LAUNCH_FAILED" => "its container failed to launch",
+        "REASON_CONTAINER_LIMITATION" => "it exceeded a container limit",
+        "REASON_CONTAINER_LIMITATION_DISK" => "it exceeded its disk limit",
+        "REASON_CONTAINER_LIMITATION_MEMORY" => "it exceeded its memory limit",
+        "REASON_CONTAINER_PREEMPTED" => "its revocable resources were preempted",
+        "REASON_CONTAINER_UPDATE_FAILED" => "its container could not be updated",
         "REASON_EXECUTOR_REGISTRATION_TIMEOUT" => "its executor did not register in time",
-        "REASON_EXECUTOR_REREGISTRATION_TIMEOUT" => "its executor did not come back in time",
-        "REASON_EXECUTOR_TERMINATED" => "its executor ended",
-        "REASON_EXECUTOR_UNREGISTERED" => "its executor was not there",
-        "REASON_FRAMEWORK_REMOVED" => "its framework ended",
-        "REASON_INVALID_OFFERS" => "the offers it was to run on were not valid",
-        "REASON_MAX_COMPLETION_TIME_REACHED" => "it ran for longer than it was allowed to",
-        "REASON_RESOURCES_UNKNOWN" => "its agent does not have what it was to use",
-        "REASON_TASK_GROUP_INVALID" => "its group is not valid",
-        "REASON_TASK_GROUP_UNAUTHORIZED" => "its framework may not run a task of its group",
+        "REASON_EXECUTOR_REREGISTRATION_TIMEOUT" => "its executor did not reregister in time",
+        "REASON_EXECUTOR_TERMINATED" => "its executor terminated",
+        "REASON_EXECUTOR_UNREGISTERED" => "its executor was not registered",
+        "REASON_FRAMEWORK_REMOVED" => "its framework was removed",
+        "REASON_INVALID_OFFERS" => "its offers were invalid",
+        "REASON_MAX_COMPLETION_TIME_REACHED" => "it exceeded its max_completion_time",
+        "REASON_RESOURCES_UNKNOWN" => "its resources are unknown to the agent",
+        "REASON_TASK_GROUP_INVALID" => "its task group is invalid",
+        "REASON_TASK_GROUP_UNAUTHORIZED" => {
+            "its framework is not authorized to launch a task of its group"
+        }
         "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED" => "its health checks failed",
-        "REASON_TASK_INVALID" => "it is not valid",
-        "REASON_TASK_UNAUTHORIZED" => "its framework may not run it",
-        "REASON_TASK_KILLED_DURING_LAUNCH" => "it was killed before it had started",
+        "REASON_TASK_INVALID" => "it is invalid",
+        "REASON_TASK_UNAUTHORIZED" => "its framework is not authorized to launch it",
+        "REASON_TASK_KILLED_DURING_LAUNCH" => "it was killed during launch",
         _ => return None,
     };
     Some(words)
@@ -199,7 +202,7 @@ mod tests {
         let at = Time(1000);
         let killed = Status::by_master(TaskState::Killed, Reason::RECONCILIATION, "", at);
         for (healthy, expected) in [
-            (None, "TASK_KILLED after 1s, because something on its agent killed it"),
+            (None, "TASK_KILLED after 1s, because it was killed on its agent"),
             (Some(false), "TASK_KILLED after 1s, because its health checks failed"),
         ] {
             let mut ending = Ending::default();

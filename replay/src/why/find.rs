@@ -1,4 +1,4 @@
-//! Where tasks were launched.
+//! Finds the launches of a task in the journal.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,7 +127,7 @@ pub(crate) fn last(
         && !names.values().any(is_asked)
     {
         let near = names.into_values().collect();
-        let place = format!("to have launched a task '{task}'");
+        let place = format!("for task '{task}'");
         return Err(Unknown { what: "framework", name: asked.into(), place, near }.into());
     }
     names.retain(|_, name| is_asked(name));

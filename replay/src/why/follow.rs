@@ -1,4 +1,4 @@
-//! What happens to a task from its launch on, and to those whom it depends on.
+//! Collects the events of a task and of its agent, executor and framework from the launch on.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::describer;
 use crate::moment;
 use crate::names::Names;
 
-const ASKED_TO_KILL: &str = "its framework asked to kill it";
+const ASKED_TO_KILL: &str = "its framework requested a kill";
 
 /// Follows one task.
 #[derive(Debug)]
@@ -64,7 +64,8 @@ impl<'a> Follower<'a> {
         });
         for id in accepted.flatten() {
             let Some(offer) = state.offers.get(id) else { continue };
-            let what = format!("it was offered {}: {}", names.offer(*id), offer.resources);
+            let what =
+                format!("its framework received offer {}: {}", names.offer(*id), offer.resources);
             if let Some((index, at)) = observer.made.get(id) {
                 self.step(Some(*index), *at, None, what);
             }
@@ -114,7 +115,7 @@ impl<'a> Follower<'a> {
             self.recalled(killed, at, ASKED_TO_KILL.into());
         }
         if task.kill.is_some() {
-            self.ending.ask(killed, "its framework asked for that");
+            self.ending.ask(killed, "its framework requested a kill");
         }
         if task.completed_at.is_some() {
             self.ending.acknowledge();
@@ -196,7 +197,7 @@ impl<'a> Follower<'a> {
         self.ending.begin(place.at);
         if let Event::TaskRefused(event) = event {
             self.ending.note(place.at, &event.status);
-            return "its framework accepted, and it was refused".into();
+            return "its framework accepted the offer; the master rejected the task".into();
         }
         if let Event::GroupLaunched(event) = event {
             let ids = event.tasks.iter().map(|task| &task.id);
@@ -209,11 +210,11 @@ impl<'a> Follower<'a> {
             _ => false,
         };
         let executor = self.launch.executor.as_ref().map(|executor| {
-            let starts = if first { "which starts with it" } else { "which runs already" };
+            let starts = if first { "newly started" } else { "already running" };
             format!(", for executor {executor}, {starts}")
         });
         format!(
-            "its framework accepted, and it was launched on {agent}{}",
+            "its framework accepted the offer; launched on {agent}{}",
             executor.unwrap_or_default()
         )
     }
@@ -240,15 +241,15 @@ impl<'a> Follower<'a> {
                 Some(format!("its framework acknowledged {}", describer::state(state)))
             }
             Event::TaskKillRequested(event) if event.key == self.key => {
-                self.ending.ask(Some(place.index), "its framework asked for that");
+                self.ending.ask(Some(place.index), "its framework requested a kill");
                 Some(ASKED_TO_KILL.into())
             }
             Event::ExecutorShutdownRequested(event) if self.is_executor(&event.key) => {
                 self.ending.ask(Some(place.index), "its framework shut its executor down");
-                Some("its framework asked to shut its executor down".into())
+                Some("its framework requested an executor shutdown".into())
             }
             Event::ExecutorEnded(event) if self.is_executor(&event.key) => {
-                Some(format!("its executor ended, with wait status {}", event.status))
+                Some(format!("its executor exited with wait status {}", event.status))
             }
             Event::AgentDraining(event) if Some(event.id) == self.launch.agent => {
                 self.ending.ask(Some(place.index), "its agent was drained");
@@ -264,15 +265,15 @@ impl<'a> Follower<'a> {
                 Some(format!("master {} became leader, in term {}", event.leader, event.term))
             }
             Event::FrameworkResubscribed(event) if event.id == id => {
-                Some("its framework subscribed again".into())
+                Some("its framework resubscribed".into())
             }
             Event::FrameworkDisconnected(event) if event.id == id => {
                 let left = left(event.until, place.at);
-                Some(format!("its framework is not connected any more{left}"))
+                Some(format!("its framework disconnected{left}"))
             }
             Event::FrameworkRemoved(event) if event.id == id => {
                 self.ending.remove(place.index, place.at);
-                Some("its framework ended, and its tasks with it".into())
+                Some("its framework was removed, which kills its tasks".into())
             }
             _ => None,
         }
@@ -283,18 +284,20 @@ fn of_agent(event: &Event, agent: AgentId, place: Place<'_>) -> Option<String> {
     let words = match event {
         Event::AgentDisconnected(event) if event.id == agent => {
             let left = left(event.until, place.at);
-            return Some(format!("its agent is not connected any more{left}"));
+            return Some(format!("its agent disconnected{left}"));
         }
-        Event::AgentReregistered(event) if event.id == agent => "its agent came back",
-        Event::AgentUnreachable(event) if event.id == agent => "its agent is unreachable",
-        Event::AgentUnregistered(event) if event.id == agent => "its agent left for good",
-        Event::AgentGone(event) if event.id == agent => "its agent was declared gone",
+        Event::AgentReregistered(event) if event.id == agent => "its agent reregistered",
+        Event::AgentUnreachable(event) if event.id == agent => "its agent was marked unreachable",
+        Event::AgentUnregistered(event) if event.id == agent => "its agent unregistered",
+        Event::AgentGone(event) if event.id == agent => "its agent was marked gone",
         Event::AgentDeactivated(event) if event.id == agent => "its agent was deactivated",
         Event::AgentReactivated(event) if event.id == agent => "its agent was reactivated",
         Event::AgentDrained(event) if event.id == agent => "its agent is drained",
         Event::AgentsSpared(event) if event.agents.contains(&agent) => match event.why {
-            Spared::Recovery => "its agent is not given up yet: too many have not come back",
-            Spared::Rate => "its agent is not given up yet: others were not long ago",
+            Spared::Recovery => {
+                "removal of its agent is deferred by --recovery-agent-removal-limit"
+            }
+            Spared::Rate => "removal of its agent is deferred by --agent-removal-rate-limit",
         },
         _ => return None,
     };
@@ -306,7 +309,7 @@ fn left(until: Time, now: Time) -> String {
     if until <= now {
         return String::new();
     }
-    format!("; it has {} to come back", since(until, now))
+    format!("; it has {} to reconnect", since(until, now))
 }
 
 /// `TASK_RUNNING, says its executor (REASON_X): message`.
@@ -318,10 +321,10 @@ fn update(status: &Status, at: Time) -> String {
     };
     let reason = status.reason.and_then(describer::reason).map(|reason| format!(" ({reason})"));
     let late = at.since_ms(status.at);
-    let late = (late >= LATE_MS).then(|| format!("; that was {} ago then", lasted(late)));
+    let late = (late >= LATE_MS).then(|| format!("; generated {} earlier", lasted(late)));
     let [reason, late] = [reason, late].map(Option::unwrap_or_default);
     let message = said(status);
-    format!("{}, says {source}{reason}{message}{late}", describer::state(status.state))
+    format!("{} from {source}{reason}{message}{late}", describer::state(status.state))
 }
 
 /// From here on it is said how long an update was under way.

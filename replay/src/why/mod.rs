@@ -1,5 +1,5 @@
-//! The life of a task, told from its journal: what its framework passed over before, how it came to
-//! where it ran, each hop with the time it took, and why it ended.
+//! Reconstructs a task's history: earlier declined offers, the launch, each update with its
+//! latency, and the cause of termination.
 
 mod before;
 mod ending;
@@ -123,7 +123,7 @@ pub enum WhyError {
     #[error(transparent)]
     Ask(#[from] AskError),
     /// Several frameworks did.
-    #[error("several frameworks launched a task '{task}': say which of {}", frameworks.join(", "))]
+    #[error("task id '{task}' is ambiguous: pass --framework with one of {}", frameworks.join(", "))]
     Ambiguous {
         /// Its id.
         task: String,

@@ -1,4 +1,4 @@
-//! Tasks of whose life the history lacks a part. The state after that may still know of them.
+//! Recovers a task's history from snapshots when its entries are pruned or missing.
 
 use std::sync::Arc;
 

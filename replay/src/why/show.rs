@@ -1,4 +1,4 @@
-//! A life as text.
+//! Formats a task's history as text.
 
 use std::fmt;
 
@@ -27,7 +27,9 @@ impl fmt::Display for Life {
         }
         match &self.before {
             Some(before) => write!(f, "\n{before}\n")?,
-            None => f.write_str("\nits launch is not in the history; of that only what the state still said is known\n\n")?,
+            None => f.write_str(
+                "\nthe launch is not in the history; earlier steps come from a snapshot\n\n",
+            )?,
         }
         self.steps.iter().try_for_each(|step| writeln!(f, "{step}"))?;
         write!(f, "\n{}", self.ending)
@@ -37,15 +39,18 @@ impl fmt::Display for Life {
 impl fmt::Display for Before {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { offers, declined, from, declined_lately, declined_with_room, .. } = self;
-        write!(f, "before it, its framework had {offers} offers and declined {declined}")?;
+        write!(
+            f,
+            "before the launch, its framework received {offers} offers and declined {declined}"
+        )?;
         if *declined_lately > 0 {
             if declined_lately < declined {
                 write!(f, ", {declined_lately} of them from entry {from} on")?;
             }
-            write!(f, "; {declined_with_room} of these had room for the task:")?;
+            write!(f, "; {declined_with_room} of these fit the task:")?;
         }
         for passed in &self.last {
-            let room = if passed.had_room { "had room" } else { "too small" };
+            let room = if passed.had_room { "fits" } else { "too small" };
             let (offer, agent) = (&passed.offer_id, &passed.agent_id);
             write!(f, "\n{:>8}  {offer} of {agent}: {} ({room})", passed.index, passed.resources)?;
         }
@@ -60,7 +65,7 @@ impl fmt::Display for Step {
         write!(f, "{index:>8}  {}  {after:<10}  {}", self.time, self.what)?;
         // all others speak for the framework or the agent that the line names
         let Some(origin) = &self.origin else { return Ok(()) };
-        f.write_str(" [an operator")?;
+        f.write_str(" [operator")?;
         if let Some(principal) = &self.principal {
             f.write_str(", ")?;
             word(f, principal)?;

@@ -1,4 +1,4 @@
-//! Lives of tasks whose end is known.
+//! Tests of task histories.
 
 use bytes::Bytes;
 use statemachine::agent::{Cause, Disconnect, DrainAgent};
@@ -72,14 +72,17 @@ fn a_life_is_told_from_the_offer_to_the_last_acknowledgement() {
     assert!(offered.ends_with(": cpus:4;mem:512"), "{offered}");
     let expected = [
         (offered, None),
-        ("its framework accepted, and it was launched on c-S1", Some(10)),
-        ("TASK_RUNNING, says the master (REASON_COMMAND_EXECUTOR_FAILED): reported", Some(10)),
+        ("its framework accepted the offer; launched on c-S1", Some(10)),
+        ("TASK_RUNNING from the master (REASON_COMMAND_EXECUTOR_FAILED): reported", Some(10)),
         ("its framework acknowledged TASK_RUNNING", Some(10)),
-        ("TASK_FINISHED, says the master (REASON_COMMAND_EXECUTOR_FAILED): reported", Some(10)),
+        ("TASK_FINISHED from the master (REASON_COMMAND_EXECUTOR_FAILED): reported", Some(10)),
         ("its framework acknowledged TASK_FINISHED", Some(10)),
     ];
     assert_eq!(steps, expected);
-    assert_eq!(life.ending, "TASK_FINISHED after 30ms, because its work was done: reported");
+    assert_eq!(
+        life.ending,
+        "TASK_FINISHED after 30ms, because it completed successfully: reported"
+    );
     let before = life.before.as_ref().expect("its launch is in the history");
     let found = (before.declined, before.declined_lately, before.declined_with_room);
     assert_eq!(found, (3, 3, 1), "{before:?}");
@@ -102,7 +105,7 @@ fn the_end_has_a_reason() {
         tape.step_by("ops", "Kill", |world| _ = world.must(kill));
         report(tape, framework, TaskState::Killed, 2);
     };
-    check(kill, "TASK_KILLED after 40ms, because its framework asked for that at 14: reported");
+    check(kill, "TASK_KILLED after 40ms, because its framework requested a kill at 14: reported");
     let drain = |tape: &mut Tape, framework| {
         let drain = DrainAgent { agent: AgentId(1), max_grace_ns: None, mark_gone: false };
         tape.step("DrainAgent", |world| world.must(drain));
@@ -112,7 +115,7 @@ fn the_end_has_a_reason() {
     let teardown = |tape: &mut Tape, framework| {
         tape.step("Teardown", |world| world.must(Teardown { framework }));
     };
-    check(teardown, "TASK_KILLED after 30ms, because its framework ended at 14");
+    check(teardown, "TASK_KILLED after 30ms, because its framework was removed at 14");
 }
 
 /// semantics 263
@@ -143,8 +146,8 @@ fn a_task_that_is_killed_with_its_group_says_who_failed() {
 #[test]
 fn only_who_has_time_left_to_come_back_is_said_to() {
     for (cause, expected) in [
-        (Cause::Closed, "its agent is not connected any more; it has 10m to come back"),
-        (Cause::Silent, "its agent is not connected any more"),
+        (Cause::Closed, "its agent disconnected; it has 10m to reconnect"),
+        (Cause::Silent, "its agent disconnected"),
     ] {
         let (mut tape, _) = launched();
         tape.step("DisconnectAgent", |world| {
@@ -165,10 +168,7 @@ fn a_refused_task_says_why() {
     tape.step("Allocate", World::allocate);
     launch(&mut tape, framework, "cpus:2;mem:32");
     let life = told(tape);
-    assert!(
-        life.ending.starts_with("TASK_ERROR after 0s, because it is not valid: Total"),
-        "{life}"
-    );
+    assert!(life.ending.starts_with("TASK_ERROR after 0s, because it is invalid: Total"), "{life}");
 }
 
 /// Its launch has left the history, and a state that still knew of it has not.
@@ -193,8 +193,8 @@ fn what_is_left_of_a_life_is_told() {
     let steps: Vec<_> = life.steps.iter().map(|it| (it.index.is_some(), &*it.what)).collect();
     let expected = [
         (false, "it was launched on c-S1"),
-        (false, "TASK_RUNNING, says the master (REASON_COMMAND_EXECUTOR_FAILED): reported"),
-        (true, "TASK_FINISHED, says the master (REASON_COMMAND_EXECUTOR_FAILED): reported"),
+        (false, "TASK_RUNNING from the master (REASON_COMMAND_EXECUTOR_FAILED): reported"),
+        (true, "TASK_FINISHED from the master (REASON_COMMAND_EXECUTOR_FAILED): reported"),
         (true, "its framework acknowledged TASK_FINISHED"),
     ];
     assert_eq!(steps, expected, "{life}");
@@ -230,7 +230,7 @@ fn a_life_goes_on_behind_a_gap() {
     let ending = |journal: &Journal| why(journal, "t", None, Moment::Now).expect("known").ending;
     let told = ending(&journal);
     assert!(told.starts_with("TASK_KILLED after "), "{told}");
-    assert!(told.ends_with("because its framework asked for that: reported"), "{told}");
+    assert!(told.ends_with("because its framework requested a kill: reported"), "{told}");
 
     // without that state nobody knows
     let archive = dir.path().join("archive");
@@ -245,7 +245,8 @@ fn a_life_goes_on_behind_a_gap() {
     }
     let journal = Journal::open_with(dir.path(), &[archive]).expect("a journal");
     let expected = format!(
-        "TASK_RUNNING before entries {first} to {last}, which no file holds: what became of it lies there"
+        "TASK_RUNNING before entries {first} to {last}, which are missing: the outcome is \
+         unknown"
     );
     assert_eq!(ending(&journal), expected);
 }
@@ -281,12 +282,12 @@ fn which_task_is_meant_has_to_be_clear() {
     let journal = Journal::open(dir.path()).expect("a journal");
     let ask = |task: &str, framework| why(&journal, task, framework, Moment::Now);
     let error = ask("t", None).expect_err("two frameworks").to_string();
-    let expected = "several frameworks launched a task 't': say which of c-0000, c-0001";
+    let expected = "task id 't' is ambiguous: pass --framework with one of c-0000, c-0001";
     assert_eq!(error, expected);
     assert_eq!(ask("t", Some("0001")).expect("one").framework_id, "c-0001");
     let error = ask("tt", None).expect_err("no such task");
     assert!(matches!(error, WhyError::Unknown(_)), "{error}");
     let error = ask("t", Some("c-0002")).expect_err("no such framework").to_string();
-    let expected = "no framework 'c-0002' is known to have launched a task 't'; did you mean c-0000 or c-0001?";
+    let expected = "unknown framework 'c-0002' for task 't'; did you mean c-0000 or c-0001?";
     assert_eq!(error, expected);
 }

@@ -1,4 +1,4 @@
-//! `mesolith replay compare`: whether masters tell the same history.
+//! `mesolith replay compare`: checks that several journals agree.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use clap::Args;
 use super::source::Source;
 
 const EXAMPLES: &str = "\
-Journals are compared up to the end of the shortest. The exit code is 0 if they tell the same, and 1 if not.
+Compares up to the end of the shortest journal. Exits with 0 if the journals agree, 1 if they diverge.
 
 Example:
   mesolith replay compare master-1 master-2 master-3";
@@ -20,7 +20,7 @@ pub(super) struct Compare {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// Those of other masters
+    /// Work directories of the other masters
     #[arg(required = true, value_name = "DIR")]
     others: Vec<PathBuf>,
 
@@ -31,12 +31,12 @@ pub(super) struct Compare {
 
 /// Not all tell the same.
 #[derive(Debug, thiserror::Error)]
-#[error("the histories part at {0}")]
+#[error("the journals diverge at entry {0}")]
 pub(super) struct Parted(u64);
 
 /// They have nothing in common.
 #[derive(Debug, thiserror::Error)]
-#[error("no entry is in all of them")]
+#[error("the journals have no entry in common")]
 pub(super) struct Apart;
 
 impl Compare {
@@ -44,7 +44,7 @@ impl Compare {
         let mut journals = vec![self.source.open_whole()?];
         for other in &self.others {
             let journal = replay::Journal::open_with(other, &self.source.archive);
-            journals.push(journal.with_context(|| format!("comparing with {}", other.display()))?);
+            journals.push(journal.with_context(|| format!("cannot open {}", other.display()))?);
         }
         let compared = replay::compare(&journals)?;
         let text = if self.json { serde_json::to_string(&compared)? } else { compared.to_string() };

@@ -1,4 +1,4 @@
-//! `mesolith replay diff`: what changed between two moments.
+//! `mesolith replay diff`: compares the state at two points.
 
 use std::io::{self, BufWriter, Write};
 
@@ -11,7 +11,7 @@ use super::source::Source;
 use crate::table;
 
 const EXAMPLES: &str = "\
-+ is new, - is gone, ~ differs.
+Markers: + added, - removed, ~ changed.
 
 Examples:
   mesolith replay diff DIR 1200 now
@@ -23,10 +23,10 @@ pub(super) struct Diff {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// One moment: an index, a time such as 2026-11-20T14:02:03Z (UTC), or now
+    /// First point: an index, a UTC time such as 2026-11-20T14:02:03Z, or now
     before: Moment,
 
-    /// Another
+    /// Second point
     #[arg(default_value = "now")]
     after: Moment,
 

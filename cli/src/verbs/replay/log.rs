@@ -1,4 +1,4 @@
-//! `mesolith replay log`: every event, a line each.
+//! `mesolith replay log`: prints one line per event.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -31,34 +31,34 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Log {
-    /// Where to begin: an index, or a time such as 2026-11-20T14:02:03Z (UTC)
+    /// Start at this index or UTC time, such as 2026-11-20T14:02:03Z
     #[arg(long, value_name = "INDEX|TIME", value_parser = Moment::beginning)]
     from: Option<Moment>,
 
-    /// Where to end: an index, or a time; that is still shown
+    /// Stop after this index or time
     #[arg(long, value_name = "INDEX|TIME", conflicts_with = "follow")]
     to: Option<Moment>,
 
-    /// Only the last so many events of those
+    /// Print only the last COUNT matching events
     #[arg(long, value_name = "COUNT")]
     last: Option<usize>,
 
-    /// Go on with what a running master commits, until interrupted
+    /// Keep printing events as a running master commits them
     #[arg(long, short)]
     follow: bool,
 
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long, conflicts_with = "csv")]
     json: bool,
 
-    /// Print comma-separated values, with a heading
+    /// Print CSV with a header row
     #[arg(long)]
     csv: bool,
 
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// Events of these names, such as `TaskLaunched`
+    /// Only these event kinds, such as `TaskLaunched`
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = wanted::HEADING,
           value_parser = PossibleValuesParser::new(replay::event_names()))]
     event: Vec<String>,
@@ -108,7 +108,7 @@ impl Log {
         } else {
             // what it has lost has been said
             if journal.lost().is_none() {
-                say("the journal holds nothing yet");
+                say("the journal is empty");
             }
             0..=0
         };
@@ -143,7 +143,7 @@ impl Log {
         }
         // unless that has been said
         if printer.is_unused() && journal.first() > 1 && start >= journal.first() {
-            say(&format!("what happened before entry {} has left the history", journal.first()));
+            say(&format!("entries before {} have been pruned", journal.first()));
         }
         Ok(place)
     }
@@ -175,14 +175,17 @@ impl Log {
                 Newer::Nothing => continue,
                 Newer::Journal(journal) => journal,
                 Newer::Awaited(missing) => {
-                    say(&format!("waiting for {} to come to an archive", entries(&missing)));
+                    say(&format!("waiting for {} to be archived", entries(&missing)));
                     continue;
                 }
             };
             let Some(committed) = journal.committed() else { continue };
             let missing = journal.missing(place.next()..=committed);
             if !missing.is_empty() {
-                say(&format!("missed {}: no file that is given holds them", entries(&missing)));
+                say(&format!(
+                    "missed {}: not found in the journal or its archives",
+                    entries(&missing)
+                ));
                 *has_missed = true;
             }
             let mut log = place.go_on(&journal, committed)?;
@@ -207,18 +210,18 @@ fn say_what_is_unknown(journal: &Journal, from: u64, filter: &Filter) {
         return;
     }
     if from < first {
-        say(&format!("what happened before entry {first} has left the history"));
+        say(&format!("entries before {first} have been pruned"));
     }
     let asks_whose = filter
         .asked()
         .any(|(field, _)| matches!(field, Field::Framework | Field::Agent | Field::Role));
     match journal.extent() {
         Ok(extent) if asks_whose && from <= extent.first => say(&format!(
-            "up to entry {} it is not known whose the offers were that were made before entry {first}",
+            "up to entry {}, filters may miss offers that were made before entry {first}",
             extent.first
         )),
         Ok(_) => {}
-        Err(error) => say(&format!("{}. Some names are not known", chain(&error.into()))),
+        Err(error) => say(&format!("{}. Some ids cannot be resolved", chain(&error.into()))),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `mesolith replay`: what a master's journal says.
+//! `mesolith replay`: dispatches to the journal inspection commands.
 
 mod compare;
 mod diff;
@@ -27,10 +27,10 @@ use crate::exit;
 use crate::say::{chain, say};
 
 const EXAMPLES: &str = "\
-DIR is a master's work directory, or a copy of it. The master may be running; nothing is ever written.
+DIR is a master's work directory or a copy of it. Replay never writes, so the master may be running.
 
-Exit codes: 0 all is well; 1 the journal is damaged; 2 there is no journal that can be read, or nothing of the
-name or at the moment that is asked for, or wrong usage.
+Exit codes: 0 success; 1 the journal is corrupt; 2 no readable journal, an unknown name, a point
+outside the history, or a usage error.
 
 Examples:
   mesolith replay log /var/lib/mesolith --task t1
@@ -39,7 +39,7 @@ Examples:
   mesolith replay diff DIR 1200 now
   mesolith replay verify DIR";
 
-/// Read a master's journal: every decision that was ever taken
+/// Inspect, verify and replay a master's journal
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Replay {
@@ -49,27 +49,27 @@ pub(crate) struct Replay {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Print every event, one a line: index, time, command, event, and what it touches
+    /// Print one line per event: index, time, command, event kind and fields
     Log(Box<log::Log>),
-    /// Print one entry whole, and what it changed
+    /// Print one entry in full, with the state changes it caused
     Show(show::Show),
-    /// Print the cluster as it was at any moment
+    /// Print the cluster state at an index or time
     State(state::State),
-    /// Print what changed between two moments
+    /// Print the state changes between two points
     Diff(diff::Diff),
-    /// Go through it in the terminal, forward and back, with the state around each event
+    /// Step forward and backward through events in an interactive debugger
     Step(step::Step),
-    /// Draw what went on: shares of roles, tasks by state, changes of leader and lost agents
+    /// Draw an SVG chart of role shares, task states, leader changes and agent losses
     Timeline(timeline::Timeline),
-    /// Check the hash chain, fold all events again, check invariants and compare with snapshots
+    /// Verify the hash chain, replay all events, and check invariants and snapshots
     Verify(verify::Verify),
-    /// Say whether several masters tell the same history, or where they part
+    /// Check that several masters' journals agree, or find where they diverge
     Compare(compare::Compare),
-    /// Run what was wanted again under other weights, quotas or flags, or with other agents
+    /// Simulate a recorded period with different weights, quotas, flags or agents
     WhatIf(Box<what_if::WhatIf>),
-    /// Tell the life of a task: offers before it, each hop with its latency, and why it ended
+    /// Print a task's history: declined offers, each update with its latency, and why it terminated
     Why(why::Why),
-    /// Say what stood between a framework and offers of each agent
+    /// Explain, per agent, why a framework did or did not receive offers at a past point
     WhyNot(Box<why_not::Question>),
 }
 

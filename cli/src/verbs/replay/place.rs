@@ -1,4 +1,4 @@
-//! Where a state lies in the journal.
+//! Formats a position in the journal.
 
 use std::fmt;
 

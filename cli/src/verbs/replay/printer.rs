@@ -1,4 +1,4 @@
-//! Lines of the log on stdout: for people, for programs, and for spreadsheets.
+//! Prints log lines as text, JSON or CSV.
 
 use std::io::{self, BufWriter, Stdout, Write};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `mesolith replay show`: one entry whole, and what it changed.
+//! `mesolith replay show`: prints one entry and its state changes.
 
 use std::io::{self, BufWriter, Write};
 
@@ -21,7 +21,7 @@ pub(super) struct Show {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// The entry
+    /// Index of the entry
     index: u64,
 
     /// Print one JSON object
@@ -43,7 +43,7 @@ fn write(out: &mut impl Write, shown: Shown) -> io::Result<()> {
     let cluster = &shown.cluster_id;
     writeln!(out, "cluster {cluster} {}", Place::from(&shown))?;
     for record in shown.records {
-        let cause = record.cause.unwrap_or_else(|| "the journal itself".into());
+        let cause = record.cause.unwrap_or_else(|| "internal Raft entry".into());
         let by = record.principal.map(|name| format!(" by {}", name.escape_debug()));
         let from = record.origin.map(|address| format!(" from {address}"));
         let [by, from] = [by, from].map(Option::unwrap_or_default);
@@ -58,10 +58,10 @@ fn write(out: &mut impl Write, shown: Shown) -> io::Result<()> {
             }
         }
     }
-    writeln!(out, "\nwhat it changed")?;
+    writeln!(out, "\nstate changes")?;
     match shown.changes {
         Some(changes) => write_grouped(out, changes, cluster)?,
-        None => writeln!(out, "\nnot known: the history begins here")?,
+        None => writeln!(out, "\nunknown: no earlier state is retained")?,
     }
     out.flush()
 }

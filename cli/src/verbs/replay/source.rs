@@ -1,4 +1,4 @@
-//! Which journal a verb of `mesolith replay` reads.
+//! Opens the journal and archives for a `replay` command, skipping corrupt segments.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ pub(super) struct Source {
     /// A master's work directory, or a copy of it
     dir: PathBuf,
 
-    /// Where a master of the quorum has put what it keeps no longer (--journal-archive-dir); may be given again
+    /// Also read this --journal-archive-dir of any master of the cluster (repeatable)
     #[arg(long, value_name = "DIR")]
     pub(super) archive: Vec<PathBuf>,
 }
@@ -86,12 +86,12 @@ fn say_lost(journal: &Journal) {
 
 fn say_left(error: &anyhow::Error, journal: &Journal) {
     let end = journal.last().unwrap_or(0);
-    say(&format!("{}. What is left is read, up to entry {end}", chain(error)));
+    say(&format!("{}. Reading the remaining entries, up to {end}", chain(error)));
 }
 
 impl fmt::Display for Source {
     /// What is being done with it, for errors.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "reading the journal in {}", self.dir.display())
+        write!(f, "cannot replay the journal in {}", self.dir.display())
     }
 }

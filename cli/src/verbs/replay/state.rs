@@ -1,4 +1,4 @@
-//! `mesolith replay state`: the cluster as it was at any moment.
+//! `mesolith replay state`: prints the cluster state at any point.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
@@ -14,42 +14,42 @@ use crate::table;
 
 const EXAMPLES: &str = "\
 Examples:
-  mesolith replay state DIR                                    what is there now
+  mesolith replay state DIR
   mesolith replay state DIR --at 2026-11-20T14:02:03Z --agent S0
   mesolith replay state DIR --at 1200 --json | jq '.get_state.get_tasks.tasks[].task_id.value'";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct State {
-    /// When: an index, a time such as 2026-11-20T14:02:03Z (UTC), or now
+    /// Index, UTC time such as 2026-11-20T14:02:03Z, or now
     #[arg(long, value_name = "INDEX|TIME", default_value = "now")]
     at: Moment,
 
-    /// One framework, and what is its
+    /// Only this framework and its tasks, executors and offers
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
-    /// One task
+    /// Only this task
     #[arg(long, value_name = "ID")]
     task: Option<String>,
 
-    /// One agent, and what is on it; the end of its id is enough, such as S0
+    /// Only this agent and the items on it; an id suffix such as S0 is enough
     #[arg(long, value_name = "ID")]
     agent: Option<String>,
 
-    /// One role with those below it, and what is in them
+    /// Only this role and its descendants
     #[arg(long)]
     role: Option<String>,
 
-    /// One offer; the end of its id is enough, such as O12
+    /// Only this offer; an id suffix such as O12 is enough
     #[arg(long, value_name = "ID")]
     offer: Option<String>,
 
-    /// What is over, too, as far as the master still knew it
+    /// Include the completed tasks and frameworks that the master retained
     #[arg(long, short)]
     all: bool,
 
-    /// Print what a master would have answered to `GET_STATE`, which has what is over
+    /// Print a v1 `GET_STATE` response, which includes completed items
     #[arg(long, conflicts_with = "all")]
     json: bool,
 

@@ -1,4 +1,4 @@
-//! `mesolith replay timeline`: a picture of what went on.
+//! `mesolith replay timeline`: writes an SVG chart of a period.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,15 +12,15 @@ use crate::say::say;
 
 #[derive(Debug, Args)]
 pub(super) struct Timeline {
-    /// Where it begins: an index or a time in UTC [default: where the history does]
+    /// Start at this index or UTC time [default: the start of the history]
     #[arg(long, value_name = "INDEX|TIME", value_parser = Moment::beginning)]
     from: Option<Moment>,
 
-    /// Where it ends
+    /// End at this index or UTC time
     #[arg(long, value_name = "INDEX|TIME", default_value = "now")]
     to: Moment,
 
-    /// The picture: a file that ends in .svg
+    /// Output file; the name must end in .svg
     #[arg(long, value_name = "FILE", value_parser = picture)]
     out: PathBuf,
 
@@ -31,7 +31,7 @@ pub(super) struct Timeline {
 fn picture(text: &str) -> Result<PathBuf, &'static str> {
     let path = PathBuf::from(text);
     let is_svg = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("svg"));
-    if is_svg { Ok(path) } else { Err("pictures are SVG, so the name has to end in .svg") }
+    if is_svg { Ok(path) } else { Err("the file name must end in .svg") }
 }
 
 impl Timeline {
@@ -42,9 +42,9 @@ impl Timeline {
         };
         let timeline = journal.timeline(from, self.to)?;
         for (first, last) in timeline.gaps.iter().map(|gap| gap.entries) {
-            say(&format!("no file holds entries {first} to {last}: what went on then is left out"));
+            say(&format!("no file holds entries {first} to {last}: that period is omitted"));
         }
         let written = fs::write(&self.out, timeline.svg());
-        written.with_context(|| format!("writing {}", self.out.display()))
+        written.with_context(|| format!("cannot write {}", self.out.display()))
     }
 }

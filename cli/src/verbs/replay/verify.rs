@@ -1,4 +1,4 @@
-//! `mesolith replay verify`: whether a journal is sound.
+//! `mesolith replay verify`: checks a journal's integrity.
 
 use std::io::{self, Write};
 

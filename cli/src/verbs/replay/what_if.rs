@@ -1,5 +1,4 @@
-//! `mesolith replay what-if`: what would have happened under other weights, quotas or flags, or with
-//! other agents.
+//! `mesolith replay what-if`: simulates a period with different weights, quotas, flags or agents.
 
 use std::io::{self, Write};
 
@@ -15,17 +14,15 @@ use crate::say::say;
 const ADDED_MAX: usize = 10_000;
 
 const EXAMPLES: &str = "\
-What frameworks wanted between two moments is served again by the same allocator, in simulated time, and
-compared with what happened. A task is wanted since its framework may have wanted it, and runs for as long
-as it did. Without any change the two columns show how close the simulation comes.
-
-Masters' flags are in no journal: those that bear on offers are taken from here, with the defaults that
-masters have.
+Replays the recorded workload through the real allocator in simulated time. Each task is pending
+from the earliest time consistent with the journal, and runs as long as it really did. Run it without
+changes to see the simulation's error. Master flags are not journaled: pass any allocator flags that
+differed from the defaults.
 
 Examples:
   mesolith replay what-if DIR --from 2026-11-20T14:00:00Z --to 2026-11-20T15:00:00Z --weight eng=3
   mesolith replay what-if DIR --from 1200 --limit 'batch=cpus:16' --guarantee 'eng=cpus:8;mem:8192'
-  mesolith replay what-if DIR --from 1200 --add-agent '4*cpus:8;mem:16384' --without-agent 8c1d…-S3";
+  mesolith replay what-if DIR --from 1200 --add-agent '4*cpus:8;mem:16384' --without-agent S3";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -33,31 +30,31 @@ pub(super) struct WhatIf {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// First moment: the state after an entry, or the one that a time begins with
+    /// Start after this index, or at this UTC time
     #[arg(long, value_name = "MOMENT", value_parser = Moment::beginning)]
     from: Moment,
 
-    /// Last moment
+    /// End at this index or UTC time
     #[arg(long, value_name = "MOMENT", default_value = "now")]
     to: Moment,
 
-    /// What a role weighs
+    /// Override a role's weight (repeatable)
     #[arg(long, value_name = "ROLE=WEIGHT")]
     weight: Vec<Weights>,
 
-    /// What is kept for a role; nothing after '=' for nothing
+    /// Override a role's quota guarantee; an empty value removes it (repeatable)
     #[arg(long, value_name = "ROLE=QUANTITIES", value_parser = of_role)]
     guarantee: Vec<(String, Amounts)>,
 
-    /// The most that a role may have; nothing after '=' for no limit
+    /// Override a role's quota limit; an empty value removes it (repeatable)
     #[arg(long, value_name = "ROLE=QUANTITIES", value_parser = of_role)]
     limit: Vec<(String, Amounts)>,
 
-    /// An agent that is not there; what ran on it is wanted elsewhere
+    /// Remove an agent and reschedule its tasks (repeatable)
     #[arg(long, value_name = "ID")]
     without_agent: Vec<String>,
 
-    /// An agent that is there as well, or several that are alike
+    /// Add one agent, or COUNT identical agents, with these resources (repeatable)
     #[arg(long, value_name = "[COUNT*]QUANTITIES", value_parser = agents)]
     add_agent: Vec<(usize, Amounts)>,
 
@@ -70,7 +67,7 @@ pub(super) struct WhatIf {
 }
 
 fn of_role(text: &str) -> Result<(String, Amounts), String> {
-    let (role, amounts) = text.split_once('=').ok_or("it is not of the form role=quantities")?;
+    let (role, amounts) = text.split_once('=').ok_or("expected ROLE=QUANTITIES")?;
     role::validate(role).map_err(|error| error.to_string())?;
     Ok((role.to_owned(), quantities(amounts).map_err(|error| error.to_string())?))
 }
@@ -78,7 +75,7 @@ fn of_role(text: &str) -> Result<(String, Amounts), String> {
 fn agents(text: &str) -> Result<(usize, Amounts), String> {
     let (count, has) = text.split_once('*').unwrap_or(("1", text));
     let count = count.trim().parse().ok().filter(|count| (1..=ADDED_MAX).contains(count));
-    let count = count.ok_or_else(|| format!("the count is a number from 1 to {ADDED_MAX}"))?;
+    let count = count.ok_or_else(|| format!("the count must be from 1 to {ADDED_MAX}"))?;
     Ok((count, quantities(has).map_err(|error| error.to_string())?))
 }
 
@@ -98,7 +95,7 @@ impl WhatIf {
         for (first, last) in
             journal.gaps().filter(|(_, last)| asked.contains(last) && *last < begin)
         {
-            say(&format!("no file holds entries {first} to {last}: it begins behind them"));
+            say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
         let text = if self.json { serde_json::to_string(&forecast)? } else { forecast.to_string() };
         Ok(writeln!(io::stdout(), "{text}")?)

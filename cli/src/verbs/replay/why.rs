@@ -1,4 +1,4 @@
-//! `mesolith replay why`: the life of a task.
+//! `mesolith replay why`: prints a task's history.
 
 use std::io::{self, Write};
 
@@ -19,14 +19,14 @@ pub(super) struct Why {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// The task's id
+    /// Task id
     task: String,
 
-    /// Id of its framework, where several have had such a task
+    /// Framework id, if several frameworks used this task id
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
-    /// The task that had this id last at an index or a time
+    /// Select the last launch of this task id up to an index or UTC time
     #[arg(long, value_name = "MOMENT", default_value = "now")]
     at: Moment,
 

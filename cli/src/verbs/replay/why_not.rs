@@ -1,4 +1,4 @@
-//! `mesolith replay why-not`: why a framework was offered what it was, and no more.
+//! `mesolith replay why-not`: explains missing offers at a past point.
 
 use clap::Args;
 use master::config::{AllocationFlags, quantities};
@@ -8,13 +8,13 @@ use super::source::Source;
 use crate::verbs::framework_explain;
 
 const EXAMPLES: &str = "\
-The allocator runs again on the state of that moment. Masters' flags are in no journal: those that bear on
-offers are taken from here, with the defaults that masters have.
+Runs the allocator on the state at that point. Master flags are not journaled: pass any allocator
+flags that differed from the defaults.
 
 Examples:
-  mesolith replay why-not DIR --framework 3f0c…-0002 --at 2026-11-20T14:02:03Z
-  mesolith replay why-not DIR --framework 3f0c…-0002 --role eng --needs 'cpus:4;mem:1024' --at 1200
-  mesolith replay why-not DIR --task web-1 --at 1200      why it was not launched then";
+  mesolith replay why-not DIR --framework 0002 --at 2026-11-20T14:02:03Z
+  mesolith replay why-not DIR --framework 0002 --role eng --needs 'cpus:4;mem:1024' --at 1200
+  mesolith replay why-not DIR --task web-1 --at 1200   # why it had not launched yet";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -22,31 +22,31 @@ pub(super) struct Question {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// Id of the framework; that of the task by default
+    /// Framework id [default: the framework of --task]
     #[arg(long, value_name = "ID", required_unless_present = "task")]
     framework: Option<String>,
 
-    /// This role of it only
+    /// Only this role
     #[arg(long)]
     role: Option<String>,
 
-    /// This agent only, by its id or its host's name
+    /// Only this agent, by id or hostname
     #[arg(long, value_name = "ID")]
     agent: Option<String>,
 
-    /// What an offer would have had to have, such as 'cpus:4;mem:1024'
+    /// Resources that an offer must contain, such as 'cpus:4;mem:1024'
     #[arg(long, value_name = "QUANTITIES", value_parser = quantities)]
     needs: Option<Amounts>,
 
-    /// What this task used, which was launched at any time, and for its role
+    /// Take the role and resources from this task, whenever it was launched
     #[arg(long, value_name = "ID", conflicts_with_all = ["needs", "role"])]
     task: Option<String>,
 
-    /// An index or a time
+    /// Index or UTC time
     #[arg(long, value_name = "MOMENT", default_value = "now")]
     at: Moment,
 
-    /// Print the whole answer, a JSON object, instead of a table
+    /// Print the full explanation as JSON
     #[arg(long)]
     json: bool,
 

@@ -1,4 +1,4 @@
-//! What each key does: one table, for the debugger and for its help.
+//! Key bindings of the debugger, and the help generated from them.
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use replay::{Action, Question, Stride, Way};
@@ -10,27 +10,27 @@ const fn key(c: char) -> KeyCode {
 /// Keys, what they do, and how that is said.
 pub(super) const KEYS: &[(&[KeyCode], Action, &str)] = &[
     (&[KeyCode::Down, key('j')], Action::Go(Way::On, Stride::Event), "next event"),
-    (&[KeyCode::Up, key('k')], Action::Go(Way::Back, Stride::Event), "event before"),
+    (&[KeyCode::Up, key('k')], Action::Go(Way::Back, Stride::Event), "previous event"),
     (&[KeyCode::Right, key('l')], Action::Go(Way::On, Stride::Entry), "next entry"),
-    (&[KeyCode::Left, key('h')], Action::Go(Way::Back, Stride::Entry), "entry before"),
-    (&[KeyCode::PageDown, key(' ')], Action::Go(Way::On, Stride::Screen), "a screen on"),
-    (&[KeyCode::PageUp, key('b')], Action::Go(Way::Back, Stride::Screen), "a screen back"),
+    (&[KeyCode::Left, key('h')], Action::Go(Way::Back, Stride::Entry), "previous entry"),
+    (&[KeyCode::PageDown, key(' ')], Action::Go(Way::On, Stride::Screen), "page down"),
+    (&[KeyCode::PageUp, key('b')], Action::Go(Way::Back, Stride::Screen), "page up"),
     (&[KeyCode::Home, key('g')], Action::Go(Way::Back, Stride::All), "first event"),
     (&[KeyCode::End, key('G')], Action::Go(Way::On, Stride::All), "last event"),
     (&[key(':')], Action::Ask(Question::Moment), "go to an index or a time"),
     (&[key('t')], Action::Ask(Question::Task), "run to the next event of a task"),
     (&[key('e')], Action::Ask(Question::Event), "run to the next event of a kind"),
-    (&[key('/')], Action::Ask(Question::Text), "search for a text"),
-    (&[key('v')], Action::Violation, "run to the next violation of an invariant"),
+    (&[key('/')], Action::Ask(Question::Text), "search for text"),
+    (&[key('v')], Action::Violation, "run to the next invariant violation"),
     (&[key('w')], Action::Ask(Question::Watch), "watch a value: agent S0, task web-1, role eng"),
     (&[key('c')], Action::Change, "run to the next change of a watched value"),
-    (&[key('u')], Action::Unwatch, "watch the last one no more"),
-    (&[key('n')], Action::Again(Way::On), "the same again"),
-    (&[key('N')], Action::Again(Way::Back), "the same, backwards"),
-    (&[KeyCode::Tab], Action::Look(Way::On), "look around: changes, frameworks, agents, tasks, …"),
-    (&[KeyCode::BackTab], Action::Look(Way::Back), "the same, backwards"),
-    (&[key(']')], Action::Scroll(Way::On), "scroll what is below down"),
-    (&[key('[')], Action::Scroll(Way::Back), "scroll it up"),
+    (&[key('u')], Action::Unwatch, "remove the last watch"),
+    (&[key('n')], Action::Again(Way::On), "repeat the search"),
+    (&[key('N')], Action::Again(Way::Back), "repeat the search backward"),
+    (&[KeyCode::Tab], Action::Look(Way::On), "next pane: changes, frameworks, agents, tasks, …"),
+    (&[KeyCode::BackTab], Action::Look(Way::Back), "previous pane"),
+    (&[key(']')], Action::Scroll(Way::On), "scroll the lower pane down"),
+    (&[key('[')], Action::Scroll(Way::Back), "scroll the lower pane up"),
     (&[key('?')], Action::Help, "this help"),
     (&[KeyCode::Esc], Action::Stop, "stop a search, close the help"),
     (&[key('q')], Action::Quit, "quit"),

@@ -1,4 +1,4 @@
-//! `mesolith replay step`: a debugger that goes through the journal, forward and back.
+//! `mesolith replay step`: the debugger's terminal loop.
 
 mod keys;
 mod screen;
@@ -19,7 +19,7 @@ const TURN: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(super) struct Step {
-    /// Where to begin: an index, a time such as 2026-11-20T14:02:03Z (UTC), or now
+    /// Start at this index, UTC time such as 2026-11-20T14:02:03Z, or now
     #[arg(long, value_name = "INDEX|TIME", default_value = "now", value_parser = Moment::beginning)]
     at: Moment,
 
@@ -30,12 +30,12 @@ pub(super) struct Step {
 impl Step {
     pub(super) fn print(&self) -> anyhow::Result<()> {
         if !io::stdout().is_terminal() || !io::stdin().is_terminal() {
-            anyhow::bail!("step needs a terminal; log and show do not");
+            anyhow::bail!("step requires a terminal; use log or show instead");
         }
         let mut at = self.at;
         self.source.read(self.source.open()?, |journal| {
             let debugger = Debugger::new(journal, at)?;
-            let debugger = debugger.context("nothing was decided yet")?;
+            let debugger = debugger.context("the journal has no events")?;
             let mut terminal = ratatui::try_init()?;
             let ended = run(&mut terminal, debugger, &mut at);
             ratatui::restore();

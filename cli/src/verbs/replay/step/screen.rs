@@ -1,4 +1,4 @@
-//! Draws what the debugger shows.
+//! Draws the debugger's screen.
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -16,7 +16,7 @@ const WATCHES: u16 = 44;
 
 /// What is said while there is nothing else to say.
 const KEYS: &str =
-    "↓↑ event  →← entry  : go to  t task  / search  w watch  Tab look around  ? all keys  q quit";
+    "↓↑ event  →← entry  : go to  t task  / search  w watch  Tab next pane  ? all keys  q quit";
 
 /// From above: title, events, what is below them, foot.
 fn parts(area: Rect) -> [Rect; 4] {
@@ -65,9 +65,9 @@ fn draw_below(frame: &mut Frame<'_>, view: &View, area: Rect) {
 
 fn listed_lines(listed: &Listed) -> (String, Vec<String>) {
     match listed {
-        Listed::Changes(changes) => ("what it changed".to_owned(), changes.clone()),
+        Listed::Changes(changes) => ("state changes".to_owned(), changes.clone()),
         Listed::Things(kind, things, cluster) => {
-            let name = format!("{} after it: {}", kind.plural(), things.len());
+            let name = format!("{} after the event: {}", kind.plural(), things.len());
             let table = listing(things.clone(), cluster);
             (name, table.lines().map(str::to_owned).collect())
         }
@@ -126,7 +126,7 @@ mod tests {
             "entry 7 of 9",
             "6 OffersMade",
             "7 TaskLaunched",
-            &line("what it changed", 60),
+            &line("state changes", 60),
             "+ task_id=t1",
             "found",
         ];
@@ -134,7 +134,7 @@ mod tests {
         let watched =
             Watched { name: "task t1".into(), value: "B".into(), before: Some("A".into()) };
         let watched = View { watches: vec![watched], ..view() };
-        let title = format!("{} {}", line("what it changed", 15), line("watched", 44));
+        let title = format!("{} {}", line("state changes", 15), line("watched", 44));
         let expected = [
             "entry 7 of 9",
             "6 OffersMade",
