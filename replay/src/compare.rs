@@ -3,26 +3,25 @@
 
 use std::fmt;
 
-use ::journal::{Entry, Hash};
+use history::journal::{Journal, JournalError};
+use history::log::log;
+use journal::{Entry, Hash};
 use serde::Serialize;
-
-use crate::journal::{Journal, JournalError};
-use crate::log::log;
 
 /// What several journals have in common.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Compared {
+pub struct Comparison {
     /// How far each goes, in the order in which they were given.
-    pub journals: Vec<Reach>,
+    pub journals: Vec<JournalBounds>,
     /// First and last entry that all of them have; none if there is no such entry.
     pub shared: Option<(u64, u64)>,
     /// The first entry that is not the same in all of them.
-    pub parting: Option<Parting>,
+    pub parting: Option<Divergence>,
 }
 
 /// How far one journal goes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Reach {
+pub struct JournalBounds {
     /// Where it lies.
     pub dir: String,
     /// Whose it is; empty as long as the cluster has no id.
@@ -37,7 +36,7 @@ pub struct Reach {
 
 /// Where histories part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Parting {
+pub struct Divergence {
     /// The entry.
     pub index: u64,
     /// Whether they may have parted before, where not all of them go back to.
@@ -61,9 +60,9 @@ pub struct Side {
 ///
 /// # Errors
 /// When an entry that is looked at cannot be read.
-pub fn compare(journals: &[Journal]) -> Result<Compared, JournalError> {
+pub fn compare(journals: &[Journal]) -> Result<Comparison, JournalError> {
     let bounds: Vec<_> = journals.iter().map(|journal| journal.reader.bounds()).collect();
-    let reach = |(journal, bounds): (&Journal, &::journal::Bounds)| Reach {
+    let reach = |(journal, bounds): (&Journal, &::journal::Bounds)| JournalBounds {
         dir: journal.dir().display().to_string(),
         cluster_id: journal.cluster_id(),
         first: bounds.first,
@@ -79,11 +78,15 @@ pub fn compare(journals: &[Journal]) -> Result<Compared, JournalError> {
         Some((first, last)) => parting(journals, first, last)?,
         None => None,
     };
-    Ok(Compared { journals: journals.iter().zip(&bounds).map(reach).collect(), shared, parting })
+    Ok(Comparison { journals: journals.iter().zip(&bounds).map(reach).collect(), shared, parting })
 }
 
 /// The first entry in which they differ: from there on all do.
-fn parting(journals: &[Journal], first: u64, last: u64) -> Result<Option<Parting>, JournalError> {
+fn parting(
+    journals: &[Journal],
+    first: u64,
+    last: u64,
+) -> Result<Option<Divergence>, JournalError> {
     if is_same(journals, last)? {
         return Ok(None);
     }
@@ -107,7 +110,7 @@ fn parting(journals: &[Journal], first: u64, last: u64) -> Result<Option<Parting
         let lines = log(journal, differs..=differs)?.map(|line| line.map(|line| line.to_string()));
         sides.push(Side { dirs: vec![dir], hash, lines: lines.collect::<Result<_, _>>()? });
     }
-    Ok(Some(Parting { index: differs, or_earlier: differs == first && first > 0, sides }))
+    Ok(Some(Divergence { index: differs, or_earlier: differs == first && first > 0, sides }))
 }
 
 fn is_same(journals: &[Journal], index: u64) -> Result<bool, JournalError> {
@@ -122,13 +125,13 @@ fn hash(journal: &Journal, index: u64) -> Result<Hash, JournalError> {
     Ok(entry.map(|entry| entry.hash).unwrap_or_default())
 }
 
-impl Compared {
+impl Comparison {
     fn has_one_cluster(&self) -> bool {
         self.journals.windows(2).all(|pair| pair[0].cluster_id == pair[1].cluster_id)
     }
 }
 
-impl fmt::Display for Compared {
+impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.shared, &self.parting) {
             _ if !self.has_one_cluster() => {
@@ -138,7 +141,7 @@ impl fmt::Display for Compared {
             (Some((first, last)), None) => write!(f, "same history from {first} to {last}")?,
             (_, Some(parting)) => write!(f, "{parting}")?,
         }
-        for Reach { dir, cluster_id, first, last, committed } in &self.journals {
+        for JournalBounds { dir, cluster_id, first, last, committed } in &self.journals {
             let number = |it: &Option<u64>| it.map_or("nothing".into(), |it| it.to_string());
             let (last, committed) = (number(last), number(committed));
             write!(f, "\n  {dir}: {first} to {last}, known to be committed up to {committed}")?;
@@ -150,7 +153,7 @@ impl fmt::Display for Compared {
     }
 }
 
-impl fmt::Display for Parting {
+impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let earlier = if self.or_earlier {
             " or earlier (older entries are not available in every journal)"
@@ -169,7 +172,7 @@ impl fmt::Display for Parting {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Step, story, written};
+    use history::testing::{Step, story, written};
 
     /// Compares journals whose batch with this number, if any, was decided a little later.
     fn check(altered: &[Option<usize>], parts: bool) {
@@ -201,7 +204,7 @@ mod tests {
 
     #[test]
     fn journals_of_several_clusters_are_told_to_be_so() {
-        let reach = |cluster_id: &str| Reach {
+        let reach = |cluster_id: &str| JournalBounds {
             dir: "d".into(),
             cluster_id: cluster_id.into(),
             first: 0,
@@ -210,7 +213,7 @@ mod tests {
         };
         let check = |others: &str, expected: &str| {
             let journals = vec![reach("a"), reach(others)];
-            let text = Compared { journals, shared: Some((0, 1)), parting: None }.to_string();
+            let text = Comparison { journals, shared: Some((0, 1)), parting: None }.to_string();
             assert_eq!(text.lines().next(), Some(expected));
         };
         check("a", "same history from 0 to 1");

@@ -3,19 +3,18 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use history::facts::Facts;
+use history::item::{Change, changes};
+use history::journal::{Journal, JournalError};
+use history::line::Line;
+use history::log::log;
+use history::messages::{self, EmbeddedMessage};
+use history::moment::{self, Moment};
+use history::names::Names;
+use history::past::PastError;
+use history::renderer::{LineRenderer, Place};
 use serde::Serialize;
 use statemachine::{Batch, State};
-
-use crate::facts::Facts;
-use crate::item::{Change, changes};
-use crate::journal::{Journal, JournalError};
-use crate::line::Line;
-use crate::log::log;
-use crate::messages::{self, Said};
-use crate::moment::{self, Moment};
-use crate::names::Names;
-use crate::past::PastError;
-use crate::teller::{Place, Teller};
 
 /// One entry.
 #[derive(Clone, Debug, Serialize)]
@@ -29,14 +28,14 @@ pub struct Shown {
     /// Whether it is known to be committed: if not, it may never have taken effect.
     pub committed: bool,
     /// What came of each command, in order.
-    pub records: Vec<Told>,
+    pub records: Vec<ShownRecord>,
     /// What differs after it; none when too little of the history is left to know.
     pub changes: Option<Vec<Change>>,
 }
 
 /// What came of one command.
 #[derive(Clone, Debug, Serialize)]
-pub struct Told {
+pub struct ShownRecord {
     /// Name of the command.
     pub cause: Option<Arc<str>>,
     /// On whose behalf.
@@ -44,12 +43,12 @@ pub struct Told {
     /// The address that it came from, if an operator asked for it.
     pub origin: Option<Arc<str>>,
     /// What happened.
-    pub events: Vec<ToldEvent>,
+    pub events: Vec<ShownEvent>,
 }
 
 /// An event with all it says.
 #[derive(Clone, Debug, Serialize)]
-pub struct ToldEvent {
+pub struct ShownEvent {
     /// Its name.
     pub event: Cow<'static, str>,
     /// What it says.
@@ -57,7 +56,7 @@ pub struct ToldEvent {
     pub facts: Facts,
     /// What frameworks or agents said in their own words.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub messages: Vec<Said>,
+    pub messages: Vec<EmbeddedMessage>,
 }
 
 /// One entry with everything it says, and what it changed.
@@ -81,21 +80,21 @@ pub fn show(journal: &Journal, index: u64) -> Result<Shown, PastError> {
         Some(Err(PastError::Outside { .. })) => None,
         Some(Err(error)) => return Err(error),
     };
-    let (mut teller, after, changes) = if let Some(before) = before {
+    let (mut renderer, after, changes) = if let Some(before) = before {
         let mut after = before.clone();
         batch.apply(&mut after);
         let changes = changes(&before, &after);
-        (Teller::after(&before), after, Some(changes))
+        (LineRenderer::after(&before), after, Some(changes))
     } else {
         let newest = journal.base(u64::MAX)?.map(|base| base.state).unwrap_or_default();
-        (Teller::knowing(Names::anywhere(journal)?), newest, None)
+        (LineRenderer::knowing(Names::anywhere(journal)?), newest, None)
     };
     let cluster_id = after.cluster.id.to_string();
     let at = batch.at;
     let place = Place { index, term: 0, committed };
     let records = batch.records.into_iter().map(|record| {
         let messages: Vec<_> = record.events.iter().map(messages::of).collect();
-        let lines = teller.tell(place, &Batch { at, records: vec![record] });
+        let lines = renderer.tell(place, &Batch { at, records: vec![record] });
         told(lines.into_iter().zip(messages).collect())
     });
     let records = records.collect();
@@ -103,23 +102,23 @@ pub fn show(journal: &Journal, index: u64) -> Result<Shown, PastError> {
     Ok(Shown { index, cluster_id, time, committed, records, changes })
 }
 
-fn told(lines: Vec<(Line, Vec<Said>)>) -> Told {
+fn told(lines: Vec<(Line, Vec<EmbeddedMessage>)>) -> ShownRecord {
     let first = lines.first().map(|(line, _)| line);
     let [cause, principal, origin] = first.map_or([const { None }; 3], |line| {
         [&line.cause, &line.principal, &line.origin].map(Clone::clone)
     });
-    let events = lines.into_iter().map(|(line, messages)| ToldEvent {
+    let events = lines.into_iter().map(|(line, messages)| ShownEvent {
         event: line.event,
         facts: line.facts,
         messages,
     });
-    Told { cause, principal, origin, events: events.collect() }
+    ShownRecord { cause, principal, origin, events: events.collect() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Step, story, written};
+    use history::testing::{Step, story, written};
 
     #[test]
     fn an_entry_is_shown_with_what_it_changed() {

@@ -2,20 +2,19 @@
 
 use std::path::PathBuf;
 
-use ::journal::ReadError;
+use history::decoded::Decoded;
+use history::hex;
+use history::journal::{Journal, JournalError, MARK};
+use history::past::Past;
+use history::renderer::Place;
+use history::snapshot::Base;
+use journal::ReadError;
 use serde::Serialize;
 use statemachine::{State, invariants};
 
-use crate::base::Base;
-use crate::decoded::Decoded;
-use crate::hex;
-use crate::journal::{Journal, JournalError, MARK};
-use crate::past::Past;
-use crate::teller::Place;
-
 /// A journal without a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Sound {
+pub struct VerifyReport {
     /// First entry that is still there.
     pub first: u64,
     /// Last entry.
@@ -89,7 +88,7 @@ impl VerifyError {
 ///
 /// # Errors
 /// The first fault, by index and file.
-pub fn verify(journal: &Journal) -> Result<Sound, VerifyError> {
+pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
     let snapshots = journal.reader.verify_files().map_err(JournalError::from)?;
     let bounds = journal.reader.bounds();
     let mut fold = Fold::new(journal.oldest()?);
@@ -131,7 +130,7 @@ pub fn verify(journal: &Journal) -> Result<Sound, VerifyError> {
     if !cluster.is_empty() && **cluster != *journal.cluster_id() {
         return Err(VerifyError::Foreign(journal.dir().join(MARK), cluster.to_string()));
     }
-    Ok(Sound {
+    Ok(VerifyReport {
         first: bounds.first,
         last: fold.next.saturating_sub(1),
         gaps: journal.gaps().collect(),
@@ -194,17 +193,17 @@ fn compare(state: &State, base: Option<Base>, index: u64) -> Result<(), Found> {
 mod tests {
     use std::sync::Arc;
 
-    use ::journal::testing::files;
     use bytes::Bytes;
+    use journal::testing::files;
     use statemachine::task::{TaskLaunched, TaskUpdated};
     use statemachine::testing::resources;
     use statemachine::{AgentId, Batch, Reason, Record, Status, TaskKey, TaskState, Time};
 
     use super::*;
-    use crate::log::log;
-    use crate::testing::{Step, Tape, lacking, name_cluster, story, with_newest_state, written};
+    use history::log::log;
+    use history::testing::{Step, Tape, lacking, name_cluster, story, with_newest_state, written};
 
-    fn check(steps: Vec<Step>) -> Result<Sound, VerifyError> {
+    fn check(steps: Vec<Step>) -> Result<VerifyReport, VerifyError> {
         let dir = written(steps);
         verify(&Journal::open(dir.path()).expect("a journal"))
     }

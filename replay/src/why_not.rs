@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use history::explanation::{WhyNot, explain};
+use history::journal::Journal;
+use history::moment::Moment;
 use protocol::explanation::Explanation;
 use statemachine::quota::Amounts;
 use statemachine::resources::{Resources, Scalar, Value};
 use statemachine::{Context, Settings};
 
-use crate::explanation::{WhyNot, explain};
-use crate::journal::Journal;
-use crate::moment::Moment;
 use crate::why::{WhyError, find, recall};
 
 /// Runs the allocator again on the state of that moment. `settings` are the leader's flags, which are in
@@ -75,7 +75,7 @@ mod tests {
     use statemachine::testing::World;
 
     use super::*;
-    use crate::testing::Tape;
+    use history::testing::Tape;
 
     /// The verdict on the only agent, at each index.
     fn check(asked: impl Fn(&Journal) -> WhyNot, expected: &[&str]) {

@@ -96,7 +96,7 @@ impl JournalFlags {
             prune_on_low_space: self.journal_prune_on_low_space,
             min_free_bytes: self.journal_min_free_bytes,
             archive_dir: self.journal_archive_dir.clone(),
-            subjects: replay::SUBJECTS,
+            subjects: history::SUBJECTS,
             segment_bytes: self.journal_segment_bytes,
             snapshot_bytes: self.journal_snapshot_bytes,
             snapshot_entries: self.journal_snapshot_entries,
@@ -137,7 +137,7 @@ mod tests {
     fn without_flags_the_journal_is_as_it_is_by_itself() {
         let settings = parse(&[]).expect("flags").journal.settings(Path::new("d"), 2);
         let expected =
-            journal::Config { subjects: replay::SUBJECTS, ..journal::Config::new("d", 2) };
+            journal::Config { subjects: history::SUBJECTS, ..journal::Config::new("d", 2) };
         assert_eq!(format!("{settings:?}"), format!("{expected:?}"));
     }
 

@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use history::JournalError;
 use journal::{Journal, ReadError};
 use protocol::v1::{self, MasterInfo, master_info};
-use replay::JournalError;
 use statemachine::{Command, Rejection, Reply, Session, Time};
 use tokio::sync::Semaphore;
 
@@ -65,9 +65,9 @@ impl Master {
 
     /// What its journal's files have, from where nothing is missing before the entry `from`, and up to `to` at least. Takes
     /// a while.
-    pub(crate) fn past(&self, from: u64, to: u64) -> Result<replay::Journal, JournalError> {
+    pub(crate) fn past(&self, from: u64, to: u64) -> Result<history::Journal, JournalError> {
         let first = self.journal.status().first_index.max(from);
-        let journal = replay::Journal::open_since(&self.config.work_dir, first)?;
+        let journal = history::Journal::open_since(&self.config.work_dir, first)?;
         match journal.last() {
             // what comes after nothing leaves no gap
             last if last < Some(to) => {

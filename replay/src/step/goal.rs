@@ -1,12 +1,12 @@
 //! Search conditions of the debugger.
 
+use history::filter::{Field, Filter};
+use history::journal::{Journal, JournalError};
+use history::subjects::IndexKey;
 use statemachine::{State, invariants};
 
 use super::pages::Page;
 use super::watch::Watch;
-use crate::filter::{Field, Filter};
-use crate::journal::{Journal, JournalError};
-use crate::subjects::Thing;
 
 /// Something that an event can be.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Goal {
 
     /// An event that names a task. The journal's index tells where there are some.
     pub(super) fn task(journal: &Journal, name: &str) -> Result<Self, JournalError> {
-        let entries = journal.about(Thing::Task(&name.into()))?;
+        let entries = journal.about(IndexKey::Task(&name.into()))?;
         Ok(Self::Event(filter(Field::Task, name), format!("task {name}"), Some(entries)))
     }
 

@@ -7,17 +7,17 @@ mod pages;
 mod view;
 mod watch;
 
+use history::filter::Field;
+use history::item::{Kind, rows};
+use history::journal::Journal;
+use history::line::Line;
+use history::moment::Moment;
+use history::past::PastError;
 use statemachine::State;
 
 use self::goal::Goal;
 use self::pages::{Pages, Stop};
 use self::watch::Watch;
-use crate::filter::Field;
-use crate::item::{Kind, rows};
-use crate::journal::Journal;
-use crate::line::Line;
-use crate::moment::Moment;
-use crate::past::PastError;
 
 pub use action::{Action, Question, Stride, Way};
 pub use view::{Listed, View, Watched};

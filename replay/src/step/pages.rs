@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use history::batches::Next;
+use history::journal::Journal;
+use history::line::Line;
+use history::past::{Past, PastError};
+use history::renderer::{LineRenderer, Place};
 use statemachine::{Batch, Event, State, Time, apply};
 
 use super::action::Way;
-use crate::batches::Next;
-use crate::journal::Journal;
-use crate::line::Line;
-use crate::past::{Past, PastError};
-use crate::teller::{Place, Teller};
 
 /// Entries of a page.
 const ENTRIES: u64 = 256;
@@ -275,16 +275,16 @@ impl Pages {
     }
 
     fn read(&self, page: u64, Past { index, state }: Past) -> Result<Page, PastError> {
-        let mut teller = Teller::after(&state);
+        let mut renderer = LineRenderer::after(&state);
         let (mut behind, mut batches, mut lines) = (BTreeMap::new(), Vec::new(), Vec::new());
         for next in self.journal.next_after(index, self.begin(page + 1) - 1) {
             match next? {
                 Next::Batch(place, batch) => {
-                    lines.extend(teller.tell(place, &batch));
+                    lines.extend(renderer.tell(place, &batch));
                     batches.push((place, batch));
                 }
                 Next::Behind(_, past) => {
-                    teller = Teller::after(&past.state);
+                    renderer = LineRenderer::after(&past.state);
                     behind.insert(lines.len(), past.state);
                 }
             }
@@ -298,8 +298,8 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::moment::Moment;
-    use crate::testing::{Step, Tape, story, with_gap, written};
+    use history::moment::Moment;
+    use history::testing::{Step, Tape, story, with_gap, written};
 
     /// The story, and after it more entries than a page has.
     fn long() -> (TempDir, Pages) {

@@ -1,8 +1,8 @@
+use history::testing::{Step, story, written};
 use statemachine::Batch;
 use tempfile::TempDir;
 
 use super::*;
-use crate::testing::{Step, story, written};
 
 /// A debugger that somebody uses, and where its journal lies.
 struct Session {

@@ -1,13 +1,14 @@
 //! The debugger's screen content as text.
 
+use history::facts::Facts;
+use history::item::{Kind, changes, rows};
+use history::line::{Caller, Line};
+use history::moment;
+use history::past::PastError;
+
 use super::Debugger;
 use super::action::Way;
 use super::pages::Stop;
-use crate::facts::Facts;
-use crate::item::{Kind, changes, rows};
-use crate::line::{Caller, Line};
-use crate::moment;
-use crate::past::PastError;
 
 /// Everything on the screen.
 #[derive(Clone, Debug, Default, PartialEq)]

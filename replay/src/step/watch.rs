@@ -1,10 +1,9 @@
 //! Watch expressions of the debugger.
 
+use history::describer;
+use history::suggest::{Unknown, near_ids};
+use history::timeline::shares;
 use statemachine::{AgentId, FrameworkId, Role, State, TaskKey};
-
-use crate::describer;
-use crate::near::{Unknown, near_ids};
-use crate::timeline::shares;
 
 /// A value of the state.
 #[derive(Clone, Debug, PartialEq, Eq)]

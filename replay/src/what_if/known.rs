@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use history::explanation::agent_named;
+use history::filter::Field;
+use history::past::Past;
+use history::suggest::{Unknown, near_ids};
 use statemachine::{AgentId, Event, Role};
 
 use super::Changes;
 use super::record::Record;
-use crate::explanation::agent_named;
-use crate::filter::Field;
-use crate::near::{Unknown, near_ids};
-use crate::past::Past;
 
 /// The agents of these ids: some come later.
 pub(super) fn agents(

@@ -12,19 +12,17 @@ mod show;
 mod simulate;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod unchanged;
+
 mod wishes;
 
+use history::journal::{Journal, JournalError};
+use history::moment::{self, Moment};
+use history::past::{Past, PastError};
+use history::suggest::Unknown;
 use serde::Serialize;
 use statemachine::quota::{Amounts, Quota};
 use statemachine::resources::Quantities;
 use statemachine::{AgentId, FrameworkId, Rejection, Role, Settings, TaskKey, Time};
-
-use crate::journal::{Journal, JournalError};
-use crate::moment::{self, Moment};
-use crate::near::Unknown;
-use crate::past::{Past, PastError};
 
 pub use self::measure::{Measures, RoleShare, Use, Waits};
 

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use ::journal::{Kind, ReadError};
+use history::decoded::Decoded;
+use history::journal::{Journal, JournalError};
+use history::moment::Moment;
+use history::past::Past;
+use journal::{Kind, ReadError};
 use statemachine::resources::{Quantities, Resources};
 use statemachine::{
     AgentId, Batch, Connection, Event, FrameworkId, OfferId, Role, State, TaskKey, TaskState, Time,
 };
 
-use super::wishes::Wishes;
+use super::wishes::DemandEstimator;
 use super::{Run, Totals, WhatIfError};
-use crate::decoded::Decoded;
-use crate::journal::{Journal, JournalError};
-use crate::moment::Moment;
-use crate::past::Past;
 use crate::why_not::amounts;
 
 /// What happened between two moments.
@@ -75,7 +75,7 @@ pub(super) fn read(
 struct Reading {
     state: State,
     record: Record,
-    wishes: Wishes,
+    wishes: DemandEstimator,
     /// When the offers on the table were made, as far as that is known.
     made: BTreeMap<OfferId, Time>,
     /// The runs that tasks belong to, and how many of each hold something.
@@ -92,7 +92,7 @@ impl Reading {
         let record = Record { from, to: from, last: index, runs, totals, events, at_once };
         let mut reading = Self {
             record,
-            wishes: Wishes::default(),
+            wishes: DemandEstimator::default(),
             made: BTreeMap::new(),
             runs: BTreeMap::new(),
             holding: Vec::new(),

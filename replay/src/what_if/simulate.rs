@@ -51,7 +51,7 @@ pub(super) fn simulate(
 
 /// What is to come.
 #[derive(Clone, Copy, Debug)]
-enum Happening {
+enum ScheduledEvent {
     /// A recorded event, by its place.
     Event(usize),
     /// A run is wanted.
@@ -67,7 +67,7 @@ pub(super) struct Simulation<'a> {
     pub(super) record: &'a Record,
     pub(super) runs: Vec<Run>,
     totals: Totals,
-    agenda: BTreeMap<Time, Vec<Happening>>,
+    agenda: BTreeMap<Time, Vec<ScheduledEvent>>,
     /// For each run since when it runs, and for how long from then on.
     spans: Vec<(Time, Option<u64>)>,
     pub(super) waiting: BTreeMap<(FrameworkId, Role), VecDeque<usize>>,
@@ -106,17 +106,17 @@ impl<'a> Simulation<'a> {
             record,
         };
         for (place, (at, _)) in record.events.iter().enumerate() {
-            simulation.plan(*at, Happening::Event(place));
+            simulation.plan(*at, ScheduledEvent::Event(place));
         }
         for (place, run) in record.runs.iter().enumerate() {
             match &run.known {
-                None => simulation.plan(run.wanted, Happening::Wanted(place)),
+                None => simulation.plan(run.wanted, ScheduledEvent::Wanted(place)),
                 // its agent was unreachable and did not bring it back
                 Some(_) if run.held.is_empty() => {}
                 Some(key) => {
                     simulation.running.insert(key.clone(), place);
                     if let Some(ended) = run.ended() {
-                        simulation.plan(ended, Happening::Over(place));
+                        simulation.plan(ended, ScheduledEvent::Over(place));
                     }
                 }
             }
@@ -124,7 +124,7 @@ impl<'a> Simulation<'a> {
         simulation
     }
 
-    fn plan(&mut self, at: Time, happening: Happening) {
+    fn plan(&mut self, at: Time, happening: ScheduledEvent) {
         self.agenda.entry(at).or_default().push(happening);
     }
 
@@ -183,7 +183,7 @@ impl<'a> Simulation<'a> {
     pub(super) fn want_rest(&mut self, run: usize) {
         let (began, left) = &mut self.spans[run];
         *left = left.map(|ms| ms.saturating_sub(self.now.since_ms(*began)));
-        self.plan(self.now, Happening::Wanted(run));
+        self.plan(self.now, ScheduledEvent::Wanted(run));
     }
 
     pub(super) fn fold(&mut self, event: impl Into<Event>) {
@@ -203,19 +203,19 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn happen(&mut self, happening: ScheduledEvent) {
         match happening {
-            Happening::Event(place) => {
+            ScheduledEvent::Event(place) => {
                 let record = self.record;
                 self.take(&record.events[place].1);
             }
-            Happening::Wanted(place) => {
+            ScheduledEvent::Wanted(place) => {
                 let Run { framework, role, .. } = &self.runs[place];
                 let (framework, role) = (*framework, role.clone());
                 self.waiting.entry((framework, role.clone())).or_default().push_back(place);
                 self.fold(RolesRevived { framework, roles: vec![role] });
             }
-            Happening::Over(place) => {
+            ScheduledEvent::Over(place) => {
                 let (key, (began, lasts)) = (self.key(place), self.spans[place]);
                 // it may have begun anew meanwhile
                 let is_over = lasts.is_some_and(|ms| began.after_ms(ms) <= self.now);
@@ -276,7 +276,7 @@ impl<'a> Simulation<'a> {
             self.runs[*place].hold(self.now);
             self.spans[*place].0 = self.now;
             if let Some(lasts) = self.spans[*place].1 {
-                self.plan(self.now.after_ms(lasts), Happening::Over(*place));
+                self.plan(self.now.after_ms(lasts), ScheduledEvent::Over(*place));
             }
             if let Some(waiting) = self.waiting.get_mut(client) {
                 waiting.retain(|it| it != place);

@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
+use history::journal::Journal;
+use history::moment::Moment;
+use history::testing::{Tape, with_gap};
 use statemachine::agent::{Register, TaskReport};
 use statemachine::offer::{Accept, Decline, Offer, Operation};
 use statemachine::resources::Name;
@@ -11,9 +14,6 @@ use statemachine::{FrameworkId, OfferId, Settings, TaskState};
 use tempfile::TempDir;
 
 use super::{Changes, Forecast, what_if};
-use crate::journal::Journal;
-use crate::moment::Moment;
-use crate::testing::{Tape, with_gap};
 use crate::why_not::amounts;
 
 /// How many steps are recorded.

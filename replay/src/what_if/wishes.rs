@@ -11,43 +11,43 @@ const REACTION_MS: u64 = 1000;
 
 /// What frameworks are known not to have wanted.
 #[derive(Debug, Default)]
-pub(super) struct Wishes {
-    clients: BTreeMap<(FrameworkId, Role), Wish>,
+pub(super) struct DemandEstimator {
+    clients: BTreeMap<(FrameworkId, Role), Demand>,
 }
 
 #[derive(Debug, Default)]
-struct Wish {
+struct Demand {
     /// When it first asked for offers.
     since: Time,
     /// What it could have used since; each later one is smaller than those before it somewhere.
-    passed: Vec<Passed>,
+    passed: Vec<DeclinedOffer>,
     /// What it left of the offer that it launched something on last, unless it has asked for offers since.
     left: Option<Quantities>,
 }
 
 #[derive(Debug)]
-struct Passed {
+struct DeclinedOffer {
     left: Quantities,
     /// When it did not use that; or, once it has asked for offers again, when it first did.
     at: Time,
     has_asked: bool,
 }
 
-impl Wish {
+impl Demand {
     fn pass(&mut self, left: Quantities, at: Time) {
         self.passed.retain(|earlier| !left.covers(&earlier.left));
-        self.passed.push(Passed { left, at, has_asked: false });
+        self.passed.push(DeclinedOffer { left, at, has_asked: false });
     }
 }
 
-impl Wishes {
-    fn of(&mut self, framework: FrameworkId, role: &Role) -> &mut Wish {
+impl DemandEstimator {
+    fn of(&mut self, framework: FrameworkId, role: &Role) -> &mut Demand {
         self.clients.entry((framework, role.clone())).or_default()
     }
 
     /// A framework asks for offers for a role, for which it wanted none before.
     pub(super) fn begin(&mut self, framework: FrameworkId, role: &Role, at: Time) {
-        *self.of(framework, role) = Wish { since: at, ..Wish::default() };
+        *self.of(framework, role) = Demand { since: at, ..Demand::default() };
     }
 
     /// It asks again. What it waits for already it has wanted since it first asked.
@@ -98,7 +98,7 @@ mod tests {
     fn check(needs: &str, offered: u64, expected: u64) {
         let (framework, role) = (FrameworkId(0), Role::from("a"));
         let quantities = |text: &str| Quantities::of(&resources(text));
-        let mut wishes = Wishes::default();
+        let mut wishes = DemandEstimator::default();
         wishes.begin(framework, &role, Time(1000));
         wishes.pass(framework, &role, Time(2000), quantities("cpus:4"));
         wishes.pass(framework, &role, Time(3000), quantities("cpus:1"));
@@ -119,12 +119,12 @@ mod tests {
     fn whoever_asks_again_while_it_waits_has_waited_since_it_first_asked() {
         let (framework, role) = (FrameworkId(0), Role::from("a"));
         let quantities = |text: &str| Quantities::of(&resources(text));
-        let check = |wishes: &Wishes, needs: &str, expected: u64| {
+        let check = |wishes: &DemandEstimator, needs: &str, expected: u64| {
             let now = Time(9000);
             let since = wishes.since((framework, &role), &quantities(needs), now, now);
             assert_eq!(since, Time(expected), "{needs}");
         };
-        let mut wishes = Wishes::default();
+        let mut wishes = DemandEstimator::default();
         wishes.begin(framework, &role, Time(1000));
         wishes.pass(framework, &role, Time(1500), quantities("cpus:4"));
         for at in [2000, 3000] {

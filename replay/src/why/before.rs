@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use history::names::Names;
 use statemachine::resources::{Quantities, Resources};
 use statemachine::{Batch, Event, FrameworkId, OfferId, State, Time};
 
-use super::{Before, Passed};
-use crate::names::Names;
+use super::{Before, DeclinedOffer};
 
 /// How many declined offers are named.
 const NAMED: usize = 3;
@@ -62,7 +62,7 @@ impl Observer {
         if self.before.last.len() == NAMED {
             self.before.last.remove(0);
         }
-        self.before.last.push(Passed {
+        self.before.last.push(DeclinedOffer {
             index,
             offer_id: names.offer(id),
             agent_id: names.agent(offer.agent),

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use history::describer;
 use statemachine::{Reason, Status, TaskState, Time};
 
 use super::{said, since};
-use crate::describer;
 
 /// What is known of a task's end while its life is followed.
 #[derive(Clone, Debug, Default)]

@@ -3,16 +3,16 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use history::filter::Field;
+use history::journal::{Journal, JournalError};
+use history::moment::Moment;
+use history::subjects::IndexKey;
+use history::suggest::{Unknown, near};
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 use statemachine::{AgentId, Event, ExecutorId, FrameworkId, Role, State, Time};
 
 use super::WhyError;
-use crate::filter::Field;
-use crate::journal::{Journal, JournalError};
-use crate::moment::Moment;
-use crate::near::{Unknown, near};
-use crate::subjects::Thing;
 
 /// A task was launched, or refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl From<&Task> for Launch {
 /// Every launch of a task with this id, whichever framework's, in order.
 fn launches(journal: &Journal, task: &str) -> Result<Vec<Launch>, JournalError> {
     let mut found = Vec::new();
-    for index in journal.about(Thing::Task(&task.into()))? {
+    for index in journal.about(IndexKey::Task(&task.into()))? {
         let Some(batch) = journal.batch(index)? else { continue };
         let events = batch.records.iter().flat_map(|record| &record.events);
         found.extend(events.filter_map(|event| launch(event, task, index, batch.at)));

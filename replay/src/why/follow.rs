@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use history::describer;
+use history::moment;
+use history::names::Names;
 use statemachine::agent::Spared;
 use statemachine::task::Task;
 use statemachine::{
@@ -14,9 +17,6 @@ use super::ending::Ending;
 use super::find::Launch;
 use super::recall::tasks;
 use super::{Step, lasted, said, since};
-use crate::describer;
-use crate::moment;
-use crate::names::Names;
 
 const ASKED_TO_KILL: &str = "its framework requested a kill";
 

@@ -10,26 +10,26 @@ mod show;
 #[cfg(test)]
 mod tests;
 
+use history::explanation::AskError;
+use history::journal::{Journal, JournalError};
+use history::moment::Moment;
+use history::names::Names;
+use history::past::PastError;
+use history::renderer::Place;
+use history::suggest::Unknown;
 use serde::Serialize;
 use statemachine::{State, Status, TaskKey, Time};
 
 use self::before::Observer;
 use self::find::{Found, Launch};
 use self::follow::Follower;
-use crate::explanation::AskError;
-use crate::journal::{Journal, JournalError};
-use crate::moment::Moment;
-use crate::names::Names;
-use crate::near::Unknown;
-use crate::past::PastError;
-use crate::teller::Place;
 
 /// How many entries before the launch are looked through for offers that its framework passed over.
 const LOOK_BACK: u64 = 10_000;
 
 /// A task's life.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Life {
+pub struct TaskHistory {
     /// The task.
     pub task_id: String,
     /// Its framework.
@@ -71,12 +71,12 @@ pub struct Before {
     /// Those of them that had room for the task.
     pub declined_with_room: u64,
     /// The last ones.
-    pub last: Vec<Passed>,
+    pub last: Vec<DeclinedOffer>,
 }
 
 /// An offer that was declined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Passed {
+pub struct DeclinedOffer {
     /// Where.
     pub index: u64,
     /// The offer.
@@ -147,7 +147,7 @@ pub fn why(
     task: &str,
     framework: Option<&str>,
     at: Moment,
-) -> Result<Life, WhyError> {
+) -> Result<TaskHistory, WhyError> {
     let found = match find::last(journal, task, framework, at) {
         Err(WhyError::Unknown(unknown)) => {
             return recall::tell(journal, task, framework, at)?.ok_or(WhyError::Unknown(unknown));
@@ -157,10 +157,10 @@ pub fn why(
     let Found { launch, framework, launches } = found;
     let key = TaskKey { framework: launch.framework, task: task.into() };
     let told = tell(journal, &launch, &key)?;
-    Ok(Life { framework_id: framework, launches, ..told })
+    Ok(TaskHistory { framework_id: framework, launches, ..told })
 }
 
-fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<Life, WhyError> {
+fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<TaskHistory, WhyError> {
     let earliest = journal.extent()?.first.min(launch.index.saturating_sub(1));
     let mut from = launch.index.saturating_sub(LOOK_BACK).max(earliest);
     if let Some((_, last)) = journal.gaps().filter(|(_, last)| *last < launch.index).last() {
@@ -197,8 +197,8 @@ fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<Life, WhyEr
             break;
         }
     }
-    let life = Life::new(key, launch, &past.state, &names);
-    Ok(Life {
+    let life = TaskHistory::new(key, launch, &past.state, &names);
+    Ok(TaskHistory {
         before: Some(observer.before),
         ending: follower.ending(now),
         steps: follower.steps,
@@ -206,7 +206,7 @@ fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<Life, WhyEr
     })
 }
 
-impl Life {
+impl TaskHistory {
     /// Who it is, in a state that knows its agent.
     fn new(key: &TaskKey, launch: &Launch, state: &State, names: &Names) -> Self {
         let agent = launch.agent.and_then(|id| state.agents.get(&id));

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use ::journal::ReadError;
+use history::filter::Field;
+use history::journal::{Journal, JournalError};
+use history::moment::Moment;
+use history::names::Names;
+use history::past::{Past, PastError};
+use history::placements;
+use history::subjects::IndexKey;
+use journal::ReadError;
 use statemachine::task::Task;
 use statemachine::{Event, State, TaskKey, Time};
 
 use super::find::{Found, Launch};
 use super::follow::Follower;
-use super::{Life, WhyError};
-use crate::filter::Field;
-use crate::homes;
-use crate::journal::{Journal, JournalError};
-use crate::moment::Moment;
-use crate::names::Names;
-use crate::past::{Past, PastError};
-use crate::subjects::Thing;
+use super::{TaskHistory, WhyError};
 
 /// As much of its life as is left; none if nothing is.
 pub(super) fn tell(
@@ -23,7 +23,7 @@ pub(super) fn tell(
     task: &str,
     framework: Option<&str>,
     at: Moment,
-) -> Result<Option<Life>, WhyError> {
+) -> Result<Option<TaskHistory>, WhyError> {
     for past in starts(journal, at)? {
         if let Some(life) = tell_from(journal, &past, task, framework)? {
             return Ok(Some(life));
@@ -91,11 +91,11 @@ fn tell_from(
     past: &Past,
     task: &str,
     framework: Option<&str>,
-) -> Result<Option<Life>, WhyError> {
+) -> Result<Option<TaskHistory>, WhyError> {
     let (mut names, mut now) = (Names::of(&past.state), past.state.cluster.now);
     let Some(last) = newest(&past.state, &names, task, framework)? else { return Ok(None) };
     let launch = Launch::from(last);
-    let life = Life::new(&last.key, &launch, &past.state, &names);
+    let life = TaskHistory::new(&last.key, &launch, &past.state, &names);
     let mut follower = Follower::new(last.key.clone(), &launch);
     follower.recall(last, killed(journal, &last.key, past.index)?, &names);
     for decided in journal.batches(past.index + 1..=u64::MAX) {
@@ -113,7 +113,7 @@ fn tell_from(
         follower.follow(place.index, &batch, &names);
         now = now.max(batch.at);
     }
-    Ok(Some(Life { ending: follower.ending(now), steps: follower.steps, ..life }))
+    Ok(Some(TaskHistory { ending: follower.ending(now), steps: follower.steps, ..life }))
 }
 
 /// The task of this id that a state knows of and that was launched last, of one framework if it is named.
@@ -138,7 +138,7 @@ fn newest<'a>(
 
 /// The first entry up to `end` that is left and asks to kill the task.
 fn killed(journal: &Journal, key: &TaskKey, end: u64) -> Result<Option<u64>, JournalError> {
-    for index in journal.about(Thing::Task(&key.task))? {
+    for index in journal.about(IndexKey::Task(&key.task))? {
         let batch = if index <= end { journal.batch(index)? } else { None };
         let mut events = batch.iter().flat_map(|it| &it.records).flat_map(|it| &it.events);
         if events.any(|event| matches!(event, Event::TaskKillRequested(it) if it.key == *key)) {
@@ -150,5 +150,5 @@ fn killed(journal: &Journal, key: &TaskKey, end: u64) -> Result<Option<u64>, Jou
 
 /// All tasks of this id that a state knows of, those that are over among them.
 pub(super) fn tasks<'a>(state: &'a State, id: &str) -> Vec<&'a Arc<Task>> {
-    homes::tasks(state).filter(|task| &*task.key.task == id).collect()
+    placements::tasks(state).filter(|task| &*task.key.task == id).collect()
 }

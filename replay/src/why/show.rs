@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use super::{Before, Life, Step, lasted};
-use crate::line::word;
+use history::line::word;
 
-impl fmt::Display for Life {
+use super::{Before, Step, TaskHistory, lasted};
+
+impl fmt::Display for TaskHistory {
     /// Who it was, what came before, each step on a line, and the end.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("task ")?;

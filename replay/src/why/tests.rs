@@ -1,6 +1,9 @@
 //! Tests of task histories.
 
 use bytes::Bytes;
+use history::journal::Journal;
+use history::moment::Moment;
+use history::testing::{Step, Tape, with_gap, written_with};
 use statemachine::agent::{Cause, Disconnect, DrainAgent};
 use statemachine::framework::Teardown;
 use statemachine::offer::{Accept, Decline, Operation};
@@ -8,11 +11,8 @@ use statemachine::task::{ExecutorSpec, GroupSpec, Kill};
 use statemachine::testing::{World, command_task, resources};
 use statemachine::{AgentId, FrameworkId, TaskState};
 
-use super::{Life, WhyError, why};
+use super::{TaskHistory, WhyError, why};
 use crate::WhyNot;
-use crate::journal::Journal;
-use crate::moment::Moment;
-use crate::testing::{Step, Tape, with_gap, written_with};
 
 /// A framework that declined offers, one of which had room, and launched task `t`.
 fn launched() -> (Tape, FrameworkId) {
@@ -54,7 +54,7 @@ fn report(tape: &mut Tape, framework: FrameworkId, state: TaskState, number: u8)
     tape.step("Acknowledge", |world| world.acknowledge(framework, "t", number));
 }
 
-fn told(tape: Tape) -> Life {
+fn told(tape: Tape) -> TaskHistory {
     let dir = tape.written();
     let journal = Journal::open(dir.path()).expect("a journal");
     why(&journal, "t", None, Moment::Now).expect("it was launched")

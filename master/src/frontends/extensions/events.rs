@@ -15,13 +15,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use history::{Field, Filter, Journal, JournalError, Line, LineRenderer, Place, log};
 use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use journal::Committed;
-use replay::{Field, Filter, Journal, JournalError, Line, Place, Teller, log};
 use statemachine::Batch;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -96,7 +96,7 @@ fn read(query: &str) -> Result<Wish, String> {
         .flat_map(|names| names.split(',').map(str::to_owned).collect::<Vec<_>>())
         .filter(|name| !name.is_empty())
         .collect();
-    let is_known = |name: &str| replay::decision_names().any(|known| known == name);
+    let is_known = |name: &str| history::decision_names().any(|known| known == name);
     if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
         return Err(format!("unknown event '{unknown}'"));
     }
@@ -150,7 +150,7 @@ impl Listener {
         let mut applied = self.master.committed.listen();
         let frozen = self.master.committed.load();
         let mut last = frozen.index;
-        let mut teller = Teller::after(&frozen.state);
+        let mut teller = LineRenderer::after(&frozen.state);
         drop(frozen);
         if let Some(from) = from.filter(|from| *from <= last) {
             self.tell_past(from, last).await?;
@@ -217,7 +217,7 @@ impl Listener {
     }
 }
 
-fn lines(teller: &mut Teller, entry: &Committed) -> Result<Vec<Line>, Ended> {
+fn lines(teller: &mut LineRenderer, entry: &Committed) -> Result<Vec<Line>, Ended> {
     // it was decoded when it was applied
     let batch = Batch::decode(&entry.payload).map_err(|_| Ended)?;
     Ok(teller.tell(Place { index: entry.index, term: entry.term, committed: true }, &batch))

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use history::WhyNot;
 use http::Response;
 use http::request::Parts;
-use replay::WhyNot;
 use statemachine::Context;
 
 use crate::config::clock;
@@ -33,7 +33,7 @@ pub(crate) async fn answer(
     let subject = format!("/explain?{query} at {}", seen.index());
     let write = move || {
         let context = Context { now: clock::wall(), seed: 0, principal: None, settings };
-        to_vec(&replay::explain(asked.state(), &context, &question))
+        to_vec(&history::explain(asked.state(), &context, &question))
     };
     Ok(seen.mark(json(read::text(master, subject, write).await?)))
 }

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use history::{JournalError, Moment, Past, PastError};
 use http::header::HeaderName;
 use http::{HeaderMap, Response};
 use prost::Message;
 use protocol::media::ContentType;
 use protocol::recordio;
 use protocol::v1::master::{Event, event};
-use replay::{JournalError, Moment, Past, PastError};
 use statemachine::{Batch, Effect, apply};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -91,7 +91,7 @@ pub(crate) async fn answer(
     // whoever asks for the beginning learns where that is
     let is_later = past.index > after.index;
     let after = if is_later { Position { index: past.index, events: None } } else { after };
-    let teller = Teller { past, after, content_type, rights };
+    let teller = LineRenderer { past, after, content_type, rights };
     let (sender, receiver) = mpsc::channel(RECORDS_MAX);
     let listener = Listener { master: master.clone(), sender, _permit: permit };
     tokio::spawn(listener.run(teller));
@@ -135,7 +135,7 @@ async fn past(master: &Arc<Master>, after: Position) -> Result<Past, ApiError> {
 struct Ended;
 
 /// Tells what operators hear of one entry after another.
-struct Teller {
+struct LineRenderer {
     /// Up to where all is told.
     past: Past,
     /// What the client knows.
@@ -144,7 +144,7 @@ struct Teller {
     rights: Rights,
 }
 
-impl Teller {
+impl LineRenderer {
     /// Folds an entry; what it says that the client does not know, a record each.
     fn tell(&mut self, index: u64, batch: &Batch) -> Vec<Bytes> {
         let mut effects = Vec::new();
@@ -227,7 +227,7 @@ struct Listener {
 }
 
 impl Listener {
-    async fn run(self, mut teller: Teller) {
+    async fn run(self, mut teller: LineRenderer) {
         if self.sender.send(teller.subscribed()).await.is_err() {
             return;
         }
@@ -238,7 +238,7 @@ impl Listener {
     }
 
     /// Tells all from there until entries come too fast.
-    async fn listen(&self, mut teller: Teller) -> Result<Teller, Ended> {
+    async fn listen(&self, mut teller: LineRenderer) -> Result<LineRenderer, Ended> {
         // before it is known what is applied, so that nothing lies between
         let mut applied = self.master.committed.listen();
         let newest = self.master.committed.load().index;
@@ -288,9 +288,9 @@ mod tests {
 
     use super::*;
 
-    fn teller(after: &str, content_type: ContentType) -> Teller {
+    fn teller(after: &str, content_type: ContentType) -> LineRenderer {
         let after = after.parse().expect("a position");
-        Teller {
+        LineRenderer {
             past: Past { index: 0, state: statemachine::State::default() },
             after,
             content_type,

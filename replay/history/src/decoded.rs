@@ -1,0 +1,166 @@
+//! Decodes entries in order, with read-ahead threads for long ranges.
+
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver};
+use std::{thread, vec};
+
+use ::journal::{Entries, Entry, Kind, ReadError, Reader};
+use statemachine::{Batch, Time};
+
+use crate::journal::{Journal, JournalError};
+use crate::renderer::Place;
+
+/// How many entries a thread takes at a time.
+const CHUNK: u64 = 1024;
+/// How many threads there are at most: more are faster than anybody folds.
+const THREADS: usize = 4;
+/// How many chunks of each may wait.
+const WAITING: usize = 2;
+
+/// An entry, and the batch in it.
+#[derive(Debug)]
+pub struct Decoded {
+    pub place: Place,
+    pub kind: Kind,
+    /// Without records for entries of the journal's own.
+    pub batch: Batch,
+}
+
+type Item = Result<Decoded, JournalError>;
+
+/// Ends after the first error that is no gap.
+#[derive(Debug)]
+pub enum Decoding<'a> {
+    /// One after another.
+    Here(&'a Reader, Entries<'a>),
+    /// With the help of others.
+    Ahead(Ahead),
+    /// Something could not be read.
+    Failed,
+}
+
+/// Chunks that threads decode in turn.
+#[derive(Debug)]
+pub struct Ahead {
+    reader: Arc<Reader>,
+    /// What is in no chunk that has been taken.
+    rest: Range<u64>,
+    threads: Vec<Receiver<Vec<Item>>>,
+    chunk: vec::IntoIter<Item>,
+}
+
+impl Journal {
+    /// What the entries in `range` hold, as far as they are there.
+    pub fn decoded(&self, range: RangeInclusive<u64>) -> Decoding<'_> {
+        let end = self.last().map_or(0, |last| last.min(*range.end()) + 1);
+        let count = end.saturating_sub(*range.start());
+        let is_whole = *range.start() >= self.first() && self.reader.gaps().is_empty();
+        if self.reads_ahead && count > CHUNK && is_whole {
+            return Decoding::Ahead(Ahead::new(&self.reader, *range.start()..end));
+        }
+        Decoding::Here(&self.reader, self.reader.entries(range))
+    }
+}
+
+impl Ahead {
+    fn new(reader: &Arc<Reader>, range: Range<u64>) -> Self {
+        let count = thread::available_parallelism().map_or(1, |it| it.get().min(THREADS)) as u64;
+        let threads = (0..count).map(|place| {
+            let (sender, receiver) = mpsc::sync_channel(WAITING);
+            let (reader, range) = (Arc::clone(reader), range.clone());
+            let decode = move || {
+                let mut from = range.start + place * CHUNK;
+                while from < range.end {
+                    // nobody waits when enough has been read
+                    if sender.send(decode_chunk(&reader, from, range.end)).is_err() {
+                        break;
+                    }
+                    from += count * CHUNK;
+                }
+            };
+            // what a thread does not do is done by whoever waits for it
+            drop(thread::Builder::new().name("decode".into()).spawn(decode));
+            receiver
+        });
+        let threads = threads.collect();
+        Self { reader: Arc::clone(reader), rest: range, threads, chunk: Vec::new().into_iter() }
+    }
+
+    fn next(&mut self) -> Option<Item> {
+        while self.chunk.as_slice().is_empty() && !self.rest.is_empty() {
+            let Range { start, end } = self.rest;
+            let chunk = self.threads[0].recv();
+            self.threads.rotate_left(1);
+            let chunk = chunk.unwrap_or_else(|_| decode_chunk(&self.reader, start, end));
+            self.chunk = chunk.into_iter();
+            self.rest.start = end.min(start + CHUNK);
+        }
+        self.chunk.next()
+    }
+}
+
+impl Iterator for Decoding<'_> {
+    type Item = Item;
+
+    fn next(&mut self) -> Option<Item> {
+        let next = match self {
+            Self::Here(reader, entries) => Some(decode(reader, entries.next()?)),
+            Self::Ahead(ahead) => ahead.next(),
+            Self::Failed => None,
+        };
+        if matches!(&next, Some(Err(error)) if !error.is_gap()) {
+            *self = Self::Failed;
+        }
+        next
+    }
+}
+
+fn decode_chunk(reader: &Reader, start: u64, end: u64) -> Vec<Item> {
+    // with the one before it, which the first is chained to
+    let before = start.saturating_sub(1).max(reader.bounds().first);
+    let entries = reader.entries(before..end.min(start + CHUNK));
+    let is_before = |entry: &Entry| entry.index < start;
+    let entries = entries.filter(|entry| !entry.as_ref().is_ok_and(is_before));
+    entries.map(|entry| decode(reader, entry)).collect()
+}
+
+fn decode(reader: &Reader, entry: Result<Entry, ReadError>) -> Item {
+    let Entry { index, term, kind, payload, .. } = entry?;
+    let batch = match kind {
+        Kind::Normal => Batch::decode(&payload),
+        Kind::Blank | Kind::Membership => Ok(Batch { at: Time(0), records: Vec::new() }),
+    };
+    let batch = batch.map_err(|source| JournalError::Batch { index, source })?;
+    let committed = reader.bounds().committed.is_some_and(|committed| index <= committed);
+    Ok(Decoded { place: Place { index, term, committed }, kind, batch })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Step, story, written};
+
+    /// What helpers decode is what is decoded without them, and so is what is damaged.
+    #[test]
+    fn helpers_change_nothing() {
+        let mut batches = story();
+        let last = batches[batches.len() - 1].clone();
+        batches.extend((0..CHUNK * 5).map(|_| last.clone()));
+        let dir = written(batches.into_iter().map(Step::Batch).collect());
+        let here = Journal::open(dir.path()).expect("a journal");
+        let ahead = Journal::open_with(dir.path(), &[]).expect("a journal");
+        let end = here.last().expect("entries");
+        let all = |journal: &Journal, range: RangeInclusive<u64>| -> Vec<_> {
+            let decoded = journal.decoded(range).map(|it| it.expect("sound"));
+            decoded.map(|it| (it.place, it.kind, it.batch)).collect()
+        };
+        for range in [0..=u64::MAX, 7..=end, 1..=CHUNK, 1..=CHUNK + 1, 3..=2 * CHUNK + 2, end..=end]
+        {
+            assert_eq!(all(&here, range.clone()), all(&ahead, range.clone()), "{range:?}");
+        }
+        assert!(matches!(ahead.decoded(0..=u64::MAX), Decoding::Ahead(_)));
+        let mut some = ahead.decoded(0..=u64::MAX);
+        assert!(some.next().is_some(), "and whoever helps ends when nobody reads on");
+    }
+}

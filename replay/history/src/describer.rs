@@ -1,0 +1,162 @@
+//! Builder for the ordered key-value facts that describe an event or a state item.
+
+use protocol::v1::{TaskState as WireState, task_status};
+use statemachine::maintenance::Machine;
+use statemachine::operation::Conversion;
+use statemachine::{
+    AgentId, ExecutorKey, FrameworkId, OfferId, Reason, Role, Status, TaskKey, TaskState, Time,
+};
+
+use crate::facts::{Fact, Facts};
+use crate::hex;
+use crate::moment;
+use crate::names::Names;
+
+/// Facts so far, and the wire ids for more.
+pub(crate) struct Describer<'a> {
+    pub(crate) names: &'a Names,
+    pub(crate) facts: Facts,
+}
+
+impl<'a> Describer<'a> {
+    pub(crate) fn new(names: &'a Names) -> Self {
+        Self { names, facts: Facts::default() }
+    }
+
+    pub(crate) fn with(mut self, name: &'static str, fact: Fact) -> Self {
+        self.facts.0.push((name.into(), fact));
+        self
+    }
+
+    pub(crate) fn text(self, name: &'static str, text: impl Into<String>) -> Self {
+        self.with(name, Fact::Text(text.into()))
+    }
+
+    pub(crate) fn optional(self, name: &'static str, text: Option<&str>) -> Self {
+        match text {
+            Some(text) => self.text(name, text),
+            None => self,
+        }
+    }
+
+    /// Our numbers are counts and terms; none comes near the limit.
+    pub(crate) fn number(self, name: &'static str, number: u64) -> Self {
+        self.with(name, Fact::Number(i64::try_from(number).unwrap_or(i64::MAX)))
+    }
+
+    pub(crate) fn list(self, name: &'static str, list: Vec<String>) -> Self {
+        if list.is_empty() { self } else { self.with(name, Fact::List(list)) }
+    }
+
+    pub(crate) fn machines<'m>(self, machines: impl IntoIterator<Item = &'m Machine>) -> Self {
+        let names = machines.into_iter().map(|it| match &*it.hostname {
+            "" => it.ip.to_string(),
+            hostname => format!("{hostname} {}", it.ip).trim_end().to_owned(),
+        });
+        self.list("machine_ids", names.collect())
+    }
+
+    pub(crate) fn time(self, name: &'static str, time: Time) -> Self {
+        self.text(name, moment::text(time))
+    }
+
+    pub(crate) fn roles(self, name: &'static str, roles: &[Role]) -> Self {
+        self.list(name, roles.iter().map(ToString::to_string).collect())
+    }
+
+    pub(crate) fn framework(self, id: FrameworkId) -> Self {
+        let name = self.names.framework(id);
+        self.text("framework_id", name)
+    }
+
+    pub(crate) fn agent(self, id: AgentId) -> Self {
+        let name = self.names.agent(id);
+        self.text("agent_id", name)
+    }
+
+    pub(crate) fn agents(self, id: Option<AgentId>) -> Self {
+        match id {
+            Some(id) => self.agent(id),
+            None => self,
+        }
+    }
+
+    pub(crate) fn offers(self, ids: &[OfferId]) -> Self {
+        let names = ids.iter().map(|id| self.names.offer(*id)).collect();
+        self.list("offer_ids", names)
+    }
+
+    /// Whose offers these were, as far as that is known.
+    pub(crate) fn whose(self, ids: &[OfferId]) -> Self {
+        let names = self.names;
+        let found: Vec<_> = ids.iter().filter_map(|id| names.offered.find(*id)).collect();
+        let roles = found.iter().filter_map(|(_, _, role)| role.map(ToString::to_string));
+        self.list("framework_ids", distinct(found.iter().map(|it| names.framework(it.0))))
+            .list("agent_ids", distinct(found.iter().map(|it| names.agent(it.1))))
+            .list("roles", distinct(roles))
+    }
+
+    pub(crate) fn task(self, key: &TaskKey) -> Self {
+        self.text("task_id", &*key.task).framework(key.framework)
+    }
+
+    /// Where a task runs, if that is known.
+    pub(crate) fn home(self, key: &TaskKey) -> Self {
+        match self.names.placements.find(key) {
+            Some((agent, role)) => self.agent(agent).text("role", &**role),
+            None => self,
+        }
+    }
+
+    pub(crate) fn executor(self, key: &ExecutorKey) -> Self {
+        let executor = self.text("executor_id", &*key.executor);
+        executor.framework(key.framework).agent(key.agent)
+    }
+
+    pub(crate) fn uuid(self, bytes: &[u8; 16]) -> Self {
+        self.text("uuid", hex::text(bytes))
+    }
+
+    pub(crate) fn wait_status(self, status: i32) -> Self {
+        self.with("wait_status", Fact::Number(status.into()))
+    }
+
+    pub(crate) fn status(self, status: &Status) -> Self {
+        let source = task_status::Source::try_from(status.source as i32);
+        let said = self
+            .text("state", state(status.state))
+            .optional("source", source.ok().map(|source| source.as_str_name()))
+            .optional("reason", status.reason.and_then(reason));
+        let said = match &status.update {
+            Some(update) => said.uuid(&update.0),
+            None => said,
+        };
+        said.optional("message", status.message.as_deref())
+    }
+}
+
+pub(crate) fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
+    let names: std::collections::BTreeSet<String> = names.collect();
+    names.into_iter().collect()
+}
+
+/// The v1 name: the numbers are the same.
+pub fn state(state: TaskState) -> &'static str {
+    WireState::try_from(state as i32).map_or("TASK_UNKNOWN", |state| state.as_str_name())
+}
+
+/// The v1 name, if v1 has such a reason.
+pub fn reason(reason: Reason) -> Option<&'static str> {
+    task_status::Reason::try_from(reason.0).ok().map(|reason| reason.as_str_name())
+}
+
+pub(crate) fn operation(kind: Conversion) -> &'static str {
+    match kind {
+        Conversion::Reserve => "RESERVE",
+        Conversion::Unreserve => "UNRESERVE",
+        Conversion::Create => "CREATE",
+        Conversion::Destroy => "DESTROY",
+        Conversion::Grow => "GROW_VOLUME",
+        Conversion::Shrink => "SHRINK_VOLUME",
+    }
+}

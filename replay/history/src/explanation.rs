@@ -1,0 +1,188 @@
+//! Explains the allocator's decisions for one framework, on a live or a replayed state.
+
+use std::sync::Arc;
+
+use protocol::explanation::{AgentExplanation, Explanation, RoleExplanation};
+use statemachine::agent::Agent;
+use statemachine::allocator::{Question, RoleAnswer, Verdict, explain as ask};
+use statemachine::framework::Framework;
+use statemachine::quota::Amounts;
+use statemachine::{AgentId, Context, State, Time};
+
+use crate::filter::Field;
+use crate::moment::text;
+use crate::suggest::{Unknown, near, near_ids};
+
+/// Why a question makes no sense.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AskError {
+    /// It names something that is not there.
+    #[error(transparent)]
+    Unknown(#[from] Unknown),
+    /// It is about a framework that is offered nothing any more.
+    #[error("framework '{framework}' was removed at {}", text(*.since))]
+    Over {
+        /// Its id.
+        framework: Arc<str>,
+        /// When it ended.
+        since: Time,
+    },
+}
+
+/// The question as people ask it, with ids as they are on the wire.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WhyNot {
+    /// Of whom.
+    pub framework: String,
+    /// For which of its roles; none for all.
+    pub role: Option<String>,
+    /// On which agent, by its id or its host's name; none for all.
+    pub agent: Option<String>,
+    /// What an offer would have to have, beside the usual minimum.
+    pub needs: Amounts,
+}
+
+impl WhyNot {
+    /// The same with the core's ids.
+    ///
+    /// # Errors
+    /// When `state`, which is that of `place` (such as `at index 7`), does not know one of them, or the framework is over.
+    pub fn question(&self, state: &State, place: &str) -> Result<Question, AskError> {
+        let unknown = |what, name: &str, known: &mut dyn Iterator<Item = &str>| Unknown {
+            what,
+            name: name.into(),
+            place: place.into(),
+            near: near_ids(name, known, &state.cluster.id),
+        };
+        let is_asked =
+            |it: &&Arc<Framework>| Field::Framework.is_asked(&self.framework, &it.wire_id);
+        let framework = state.frameworks.values().find(is_asked).ok_or_else(|| {
+            let mut over = state.completed_frameworks.iter().rev();
+            if let Some(over) = over.find(|it| is_asked(&&it.framework)) {
+                return AskError::Over {
+                    framework: over.framework.wire_id.clone(),
+                    since: over.ended_at,
+                };
+            }
+            let mut known = state.frameworks.values().map(|it| &*it.wire_id);
+            unknown("framework", &self.framework, &mut known).into()
+        })?;
+        let roles = &framework.description.roles;
+        if let Some(role) = self.role.as_ref().filter(|role| !roles.contains(&role.as_str().into()))
+        {
+            let near = near(role, roles.iter().map(|role| &**role));
+            let place = format!("of framework '{}' {place}", self.framework);
+            return Err(Unknown { what: "role", name: role.clone(), place, near }.into());
+        }
+        let agent = self.agent.as_ref().map(|text| {
+            let is_known = |agent: &AgentId| {
+                state.agents.contains_key(agent) || state.gone_agents.contains_key(agent)
+            };
+            let known = agent_named(state, text).filter(is_known);
+            // answers call agents by the names of their hosts
+            let is_named = |agent: &&Arc<Agent>| *agent.description.hostname == **text;
+            let mut named = state.agents.values().filter(is_named).map(|agent| agent.id);
+            let only = || named.next().filter(|_| named.next().is_none());
+            known.or_else(only).ok_or_else(|| {
+                let all: Vec<_> = state.agents.keys().map(|id| state.agent_text(*id)).collect();
+                unknown("agent", text, &mut all.iter().map(String::as_str))
+            })
+        });
+        Ok(Question {
+            framework: framework.id,
+            role: self.role.as_deref().map(Into::into),
+            agent: agent.transpose()?,
+            needs: self.needs.clone(),
+        })
+    }
+}
+
+/// The agent of this id, of which what follows the cluster's is enough, whether or not it is there.
+pub fn agent_named(state: &State, text: &str) -> Option<AgentId> {
+    let whole = || format!("{}-{text}", state.cluster.id);
+    state.parse_agent(text).or_else(|| state.parse_agent(&whole()))
+}
+
+/// Runs the allocator on the state as it is, and says what stands between a framework and each agent.
+pub fn explain(state: &State, context: &Context, question: &Question) -> Explanation {
+    let framework = state.frameworks.get(&question.framework);
+    let agent = |id: AgentId, verdict: &Verdict| AgentExplanation {
+        agent_id: state.agent_text(id),
+        hostname: state
+            .agents
+            .get(&id)
+            .map_or_else(String::new, |it| it.description.hostname.to_string()),
+        verdict: verdict.name().into(),
+        message: verdict.words(state, question.framework, context.now),
+    };
+    // the allocator has never heard of it
+    let gone = question.agent.and_then(|id| Some((id, state.gone_agents.get(&id)?)));
+    let gone = gone.map(|(id, gone)| AgentExplanation {
+        agent_id: state.agent_text(id),
+        hostname: gone.hostname.to_string(),
+        verdict: "GONE".into(),
+        message: format!("an operator marked the agent gone at {}", text(gone.at)),
+    });
+    let role = |answer: RoleAnswer| RoleExplanation {
+        role: answer.role.to_string(),
+        obstacle: answer.standing.words().map(Into::into),
+        share: answer.share,
+        weight: state.weights.get(&answer.role).copied().unwrap_or(1000) as f64 / 1000.0,
+        agents: answer.agents.iter().map(|(id, it)| agent(*id, it)).chain(gone.clone()).collect(),
+    };
+    let has_none = framework.is_some_and(|it| it.description.roles.is_empty());
+    Explanation {
+        obstacle: has_none.then(|| "the framework is not subscribed to any role".into()),
+        framework_id: framework.map(|it| it.wire_id.to_string()).unwrap_or_default(),
+        roles: ask(state, context, question).into_iter().map(role).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use statemachine::testing::World;
+
+    use super::*;
+
+    fn asked(framework: &str, role: Option<&str>, agent: Option<&str>) -> WhyNot {
+        let (role, agent) = (role.map(Into::into), agent.map(Into::into));
+        WhyNot { framework: framework.into(), role, agent, needs: Amounts::new() }
+    }
+
+    fn check(asked: &WhyNot, expected: &str) {
+        let mut world = World::new();
+        world.agent("cpus:4;mem:512");
+        world.framework(&["eng"]);
+        let found = asked.question(&world.state, "at index 7").map(|question| {
+            let settings = Arc::default();
+            let context = Context { now: world.now, seed: 0, principal: None, settings };
+            let explanation = explain(&world.state, &context, &question);
+            let role = explanation.roles.first().expect("a role");
+            let agent = role.agents.first().expect("an agent");
+            format!("{} {} {}", role.role, agent.agent_id, agent.verdict)
+        });
+        assert_eq!(found.unwrap_or_else(|unknown| unknown.to_string()), expected);
+    }
+
+    #[test]
+    fn who_is_over_is_not_unknown() {
+        let mut world = World::new();
+        let framework = world.framework(&["eng"]);
+        world.must(statemachine::framework::Teardown { framework });
+        let question = asked("c-0000", None, None).question(&world.state, "at index 7");
+        assert_eq!(question, Err(AskError::Over { framework: "c-0000".into(), since: world.now }));
+    }
+
+    #[test]
+    fn what_is_asked_by_name_is_answered_by_name() {
+        check(&asked("c-0000", None, None), "eng c-S0 NEXT");
+        check(&asked("0000", Some("eng"), Some("S0")), "eng c-S0 NEXT");
+        check(&asked("0000", Some("eng"), Some("node")), "eng c-S0 NEXT");
+        let expected = "unknown framework 'c-000' at index 7; did you mean 0000?";
+        check(&asked("c-000", None, None), expected);
+        let expected = "unknown role 'en' of framework 'c-0000' at index 7; did you mean eng?";
+        check(&asked("c-0000", Some("en"), None), expected);
+        let expected = "unknown agent 'c-S1' at index 7; did you mean S0?";
+        check(&asked("c-0000", None, Some("c-S1")), expected);
+    }
+}

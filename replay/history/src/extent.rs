@@ -1,0 +1,189 @@
+//! Finds the bounds of the retained history, and maps times to entry indexes.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use ::journal::ReadError;
+use statemachine::Time;
+
+use crate::journal::{Journal, JournalError};
+use crate::moment::{self, Moment};
+use crate::past::PastError;
+
+/// Where a history begins and ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// First entry after which the state can be known.
+    pub first: u64,
+    /// Newest entry; none while there is nothing.
+    pub last: Option<u64>,
+    /// When the last decisions up to either were taken, if any was.
+    pub times: Option<(Time, Time)>,
+}
+
+impl fmt::Display for Extent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(last) = self.last else { return f.write_str("is empty") };
+        let time = |time: Option<Time>| {
+            time.map_or_else(String::new, |time| format!(" ({})", moment::text(time)))
+        };
+        let (begin, end) = self.times.unzip();
+        write!(f, "goes from entry {}{} to entry {last}{}", self.first, time(begin), time(end))
+    }
+}
+
+impl Journal {
+    /// Where its history begins and ends.
+    ///
+    /// # Errors
+    /// When something cannot be read.
+    pub fn extent(&self) -> Result<Extent, JournalError> {
+        if self.is_whole() {
+            return self.extent_of_entries();
+        }
+        let oldest = self.oldest_base()?;
+        self.extent_from(oldest.index, Some(oldest.state.cluster.now))
+    }
+
+    /// Where the entries begin and end that can be read, if only without a state.
+    fn extent_of_entries(&self) -> Result<Extent, JournalError> {
+        let first = self.first();
+        let begin = self.next_time(first, self.last().map_or(first, |last| last + 1))?;
+        self.extent_from(first, begin.map(|(_, begin)| begin))
+    }
+
+    fn extent_from(&self, first: u64, begin: Option<Time>) -> Result<Extent, JournalError> {
+        let (kept, last) = (self.first(), self.last());
+        let end = last.map_or(kept, |last| last + 1);
+        let mut times = begin.map(|begin| (begin, begin));
+        // entries of the journal's own have no time: the last batch before them does
+        let mut index = end;
+        while let (Some((begin, _)), true) = (times, index > kept) {
+            index -= 1;
+            if let Some(batch) = self.batch(index)? {
+                times = Some((begin, batch.at));
+                break;
+            }
+        }
+        Ok(Extent { first, last, times })
+    }
+
+    /// The entries from one moment to another, both included. What is not there yet may be asked for.
+    ///
+    /// # Errors
+    /// When the history ends before `from` or begins after `to`, no file holds anything between them, or something cannot
+    /// be read.
+    pub fn range(&self, from: Moment, to: Moment) -> Result<RangeInclusive<u64>, PastError> {
+        let end = self.last().map_or(self.first(), |last| last + 1);
+        let begin = match from {
+            Moment::Index(index) => index,
+            Moment::Time(time) => match self.first_since(time)? {
+                // what has left the history since then is asked for, too
+                first if first == self.first() && self.begins_after(time).unwrap_or(true) => {
+                    first.saturating_sub(1)
+                }
+                first => first,
+            },
+            Moment::Now => end,
+        };
+        let last = match to {
+            Moment::Index(index) => Some(index),
+            Moment::Time(time) => self.first_since(time.after_ms(1))?.checked_sub(1),
+            Moment::Now => Some(u64::MAX),
+        };
+        if let Moment::Time(time) = to
+            && last.is_none_or(|last| last < begin)
+        {
+            // nothing happened between the two, or nobody knows
+            self.last_until(time)?;
+        }
+        let in_gap =
+            |(first, end): &(u64, u64)| *first <= begin && last.is_some_and(|it| it <= *end);
+        if let Some((first, last)) = self.gaps().find(in_gap) {
+            return Err(JournalError::from(ReadError::Gap { first, last }).into());
+        }
+        match last {
+            _ if begin >= end && from != Moment::Now => Err(self.not_there(from)),
+            Some(last) if last >= self.first() => Ok(begin..=last),
+            _ => Err(self.not_there(to)),
+        }
+    }
+
+    /// That a moment is not one after the newest entry.
+    ///
+    /// # Errors
+    /// It is, or the journal cannot be read.
+    pub fn reached(&self, moment: Moment) -> Result<(), PastError> {
+        let end = self.last().map_or(self.first(), |last| last + 1);
+        let is_reached = match moment {
+            Moment::Index(index) => index < end,
+            Moment::Time(_) => {
+                let since = self.first_since(moment.begin())?;
+                self.next_time(since, end)?.is_some()
+            }
+            Moment::Now => true,
+        };
+        if is_reached { Ok(()) } else { Err(self.outside(moment)) }
+    }
+
+    /// That there is no state at a moment, and where there are some.
+    pub fn outside(&self, moment: Moment) -> PastError {
+        outside(moment, self.extent())
+    }
+
+    /// That there is no entry at a moment, and where there are some.
+    pub fn not_there(&self, moment: Moment) -> PastError {
+        outside(moment, self.extent_of_entries())
+    }
+
+    /// The first entry that was decided at this time or later; the one to come if there is none.
+    pub fn first_since(&self, time: Time) -> Result<u64, JournalError> {
+        let mut low = self.first();
+        let mut high = self.last().map_or(low, |last| last + 1);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.next_time(middle, high)? {
+                Some((index, at)) if at < time => low = index + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    /// Whether the oldest state that is left is of a later time.
+    pub fn begins_after(&self, time: Time) -> Result<bool, JournalError> {
+        Ok(!self.is_whole() && time < self.oldest_base()?.state.cluster.now)
+    }
+
+    /// The last entry that was decided up to this time, if there is one.
+    ///
+    /// # Errors
+    /// When it may lie in a gap, or something cannot be read.
+    pub(crate) fn last_until(&self, time: Time) -> Result<Option<u64>, JournalError> {
+        let since = self.first_since(time.after_ms(1))?;
+        if let Some((first, last)) = self.gaps().find(|(_, last)| since <= *last)
+            && self.next_time(since, first)?.is_none()
+        {
+            return Err(ReadError::Gap { first, last }.into());
+        }
+        Ok(since.checked_sub(1))
+    }
+
+    /// The first entry of these that was decided at some time, and that time.
+    fn next_time(&self, from: u64, end: u64) -> Result<Option<(u64, Time)>, JournalError> {
+        let gaps = self.reader.gaps();
+        for index in (from..end).filter(|index| !gaps.iter().any(|gap| gap.contains(index))) {
+            if let Some(batch) = self.batch(index)? {
+                return Ok(Some((index, batch.at)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn outside(moment: Moment, extent: Result<Extent, JournalError>) -> PastError {
+    match extent {
+        Ok(extent) => PastError::Outside { asked: moment.to_string(), extent },
+        Err(error) => error.into(),
+    }
+}

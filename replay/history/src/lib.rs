@@ -1,0 +1,51 @@
+//! Read-only access to a master's journal, stopped or live: the event log, the state at any index or
+//! time, and the index that finds a task's entries.
+//!
+//! The master serves `/events` and `/explain` with this crate. The `replay` crate builds the analysis
+//! tools on it.
+
+pub mod batches;
+pub mod decoded;
+pub mod describer;
+pub mod explanation;
+mod extent;
+pub mod facts;
+pub mod filter;
+mod follow;
+pub mod hex;
+pub mod item;
+pub mod journal;
+pub mod line;
+pub mod log;
+pub mod messages;
+pub mod moment;
+pub mod names;
+mod offer_state;
+mod offered;
+pub mod past;
+pub mod placements;
+pub mod renderer;
+pub mod snapshot;
+pub mod subjects;
+pub mod suggest;
+mod task_state;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod timeline;
+
+pub use explanation::{AskError, WhyNot, explain};
+pub use extent::Extent;
+pub use facts::{Fact, Facts};
+pub use filter::{Field, Filter};
+pub use follow::{Follow, Newer};
+pub use item::{Change, Kind, changes, rows};
+pub use journal::{Journal, JournalError};
+pub use line::{Line, cause_names, decision_names, event_names, steers};
+pub use log::{Bookmark, Log, last, log, offer_number, search, unknown};
+pub use messages::EmbeddedMessage;
+pub use moment::{Moment, NoMoment, text as moment_text};
+pub use past::{Past, PastError};
+pub use renderer::{LineRenderer, Place};
+pub use subjects::{IndexKey, SUBJECTS};
+pub use suggest::{Unknown, near};
+pub use timeline::{Gap, Sample, Timeline};

@@ -1,0 +1,188 @@
+//! One line of the event log: an event or an internal Raft entry.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use statemachine::{Command, Event};
+
+use crate::facts::{Fact, Facts};
+
+/// Names of entries of the journal's own.
+pub(crate) const BLANK: &str = "JournalBlank";
+pub(crate) const MEMBERSHIP: &str = "JournalMembership";
+
+/// All names that events can have which masters tell.
+pub fn decision_names() -> impl Iterator<Item = &'static str> {
+    Event::KINDS.iter().map(|(_, name)| *name)
+}
+
+/// All names that events of the log can have.
+pub fn event_names() -> impl Iterator<Item = &'static str> {
+    decision_names().chain([BLANK, MEMBERSHIP])
+}
+
+/// All names that the causes of events can have.
+pub fn cause_names() -> impl Iterator<Item = &'static str> {
+    Command::NAMES.iter().copied()
+}
+
+/// What happened at one place of the journal. As JSON, one object with these fields and the facts'.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Line {
+    /// Position of the entry; the events of one batch share it.
+    pub index: u64,
+    /// Raft term of the entry.
+    pub term: u64,
+    /// Whether the entry is known to be committed: the newest ones of a master that died may not be.
+    pub committed: bool,
+    /// When it was decided, UTC; none for entries of the journal's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Arc<str>>,
+    /// Command that it comes from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Arc<str>>,
+    /// On whose behalf, as the request said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub principal: Option<Arc<str>>,
+    /// The address that it came from, if an operator asked for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Arc<str>>,
+    /// Name of the event; `JournalBlank` and `JournalMembership` for entries of the journal's own.
+    pub event: Cow<'static, str>,
+    /// What it says.
+    #[serde(flatten)]
+    pub facts: Facts,
+}
+
+impl fmt::Display for Line {
+    /// Index, time, cause (for whom, and from where), event, and the facts as `name=value`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>8}  ", self.index)?;
+        if let (Some(time), Some(cause)) = (&self.time, &self.cause) {
+            for part in [&**time, "  ", &**cause] {
+                f.write_str(part)?;
+            }
+            write!(f, "{}  ", Caller(self))?;
+        }
+        f.write_str(&self.event)?;
+        for (name, fact) in &self.facts.0 {
+            for part in ["  ", &**name, "="] {
+                f.write_str(part)?;
+            }
+            match fact {
+                Fact::Number(number) => write!(f, "{number}")?,
+                Fact::Text(text) => word(f, text)?,
+                Fact::List(list) => words(f, list)?,
+            }
+        }
+        if !self.committed {
+            write!(f, "  (not known to be committed)")?;
+        }
+        Ok(())
+    }
+}
+
+/// Who asked for what a line tells, and from where, behind a space; nothing if it does not say.
+#[derive(Debug)]
+pub struct Caller<'a>(pub &'a Line);
+
+impl fmt::Display for Caller<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(principal) = &self.0.principal {
+            f.write_str(" by ")?;
+            word(f, principal)?;
+        }
+        match &self.0.origin {
+            Some(origin) => write!(f, " from {origin}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Text from outside must not break the line, or look like another fact.
+pub fn word(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+    if is_plain(text) { f.write_str(text) } else { write!(f, "{text:?}") }
+}
+
+fn words(f: &mut fmt::Formatter<'_>, list: &[String]) -> fmt::Result {
+    let Some((first, others)) = list.split_first().filter(|_| list.iter().all(|it| is_plain(it)))
+    else {
+        return word(f, &list.join(","));
+    };
+    f.write_str(first)?;
+    others.iter().try_for_each(|other| {
+        f.write_str(",")?;
+        f.write_str(other)
+    })
+}
+
+/// Whether a character does something to a terminal, or turns the order of others around.
+pub fn steers(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn is_plain(text: &str) -> bool {
+    let plain = |c: char| !c.is_whitespace() && !steers(c) && c != '"';
+    // most text is, and bytes are looked at faster
+    let is_usual = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
+    !text.is_empty() && (is_usual || text.chars().all(plain))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(facts: Vec<(&'static str, Fact)>) -> Line {
+        Line {
+            index: 7,
+            term: 2,
+            committed: true,
+            time: Some("T".into()),
+            cause: Some("Accept".into()),
+            principal: None,
+            origin: None,
+            event: "TaskLaunched".into(),
+            facts: Facts(facts.into_iter().map(|(name, fact)| (name.into(), fact)).collect()),
+        }
+    }
+
+    #[test]
+    fn a_line_reads_from_left_to_right() {
+        let shown = line(vec![
+            ("task_id", Fact::Text("t1".into())),
+            ("offer_ids", Fact::List(vec!["a".into(), "b".into()])),
+        ]);
+        let expected = "       7  T  Accept  TaskLaunched  task_id=t1  offer_ids=a,b";
+        assert_eq!(shown.to_string(), expected);
+        let by = Line { principal: Some("ops".into()), committed: false, ..line(vec![]) };
+        let expected = "       7  T  Accept by ops  TaskLaunched  (not known to be committed)";
+        assert_eq!(by.to_string(), expected);
+        let from = Line { origin: Some("10.0.0.7".into()), ..by };
+        assert!(from.to_string().contains("Accept by ops from 10.0.0.7  TaskLaunched"), "{from}");
+    }
+
+    #[test]
+    fn text_from_outside_cannot_break_a_line() {
+        let shown = line(vec![("message", Fact::Text("a\nb state=x".into()))]).to_string();
+        assert!(shown.ends_with(r#"message="a\nb state=x""#), "{shown}");
+        let turned = line(vec![("message", Fact::Text("a\u{202e}b".into()))]).to_string();
+        assert!(turned.ends_with(r#"message="a\u{202e}b""#), "{turned}");
+    }
+
+    #[test]
+    fn a_line_is_one_flat_object() {
+        let json = serde_json::to_string(&line(vec![("status", Fact::Number(-1))]));
+        let expected = r#"{"index":7,"term":2,"committed":true,"time":"T","cause":"Accept","event":"TaskLaunched","status":-1}"#;
+        assert_eq!(json.expect("plain data"), expected);
+        let facts = vec![
+            ("task_id", Fact::Text("t".into())),
+            ("status", Fact::Number(-1)),
+            ("offer_ids", Fact::List(vec!["o".into()])),
+        ];
+        let line = line(facts);
+        let again = serde_json::from_str(&serde_json::to_string(&line).expect("plain data"));
+        assert_eq!(again.ok(), Some(line), "in the same order");
+    }
+}

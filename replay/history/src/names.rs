@@ -1,0 +1,124 @@
+//! Maps the numeric ids in events to the ids of the v1 API.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use statemachine::{AgentId, Event, FrameworkId, OfferId, State};
+
+use crate::journal::{Journal, JournalError};
+use crate::offered::OfferOwners;
+use crate::placements::Placements;
+use crate::snapshot::Base;
+
+/// What is known of ids at one place of the journal.
+#[derive(Clone, Debug, Default)]
+pub struct Names {
+    cluster: Option<Arc<str>>,
+    frameworks: BTreeMap<FrameworkId, Arc<str>>,
+    /// Number that the next offer gets; offers are numbered by the fold alone. None when the beginning
+    /// of the journal is gone and so is every state from before what is left.
+    next_offer: Option<u64>,
+    pub(crate) placements: Placements,
+    pub(crate) offered: OfferOwners,
+}
+
+impl Names {
+    /// Those at the very beginning.
+    pub(crate) fn at_start() -> Self {
+        Self { next_offer: Some(0), ..Self::default() }
+    }
+
+    /// Those of a state, for what comes right after it.
+    pub fn of(state: &State) -> Self {
+        let (placements, offered) = (Placements::of(state), OfferOwners::of(state));
+        Self { next_offer: Some(state.cluster.offers), placements, offered, ..Self::later(state) }
+    }
+
+    /// What a later state tells of what came before it.
+    pub(crate) fn later(state: &State) -> Self {
+        let frameworks = state.framework_ids.iter();
+        Self {
+            cluster: Some(state.cluster.id.clone()).filter(|id| !id.is_empty()),
+            frameworks: frameworks.map(|(wire_id, id)| (*id, wire_id.clone())).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// What is known at the end of a journal, for any place in it.
+    pub fn anywhere(journal: &Journal) -> Result<Self, JournalError> {
+        if let Some(names) = journal.names.get() {
+            return Ok(names.clone());
+        }
+        let newest = journal.base(u64::MAX)?;
+        let since = newest.as_ref().map_or(0, |base| base.index + 1).max(journal.first());
+        let mut names = newest.map(|base| Self::later(&base.state)).unwrap_or_default();
+        for batch in journal.batches_left(since..=u64::MAX) {
+            let (_, batch) = batch?;
+            let events = batch.records.iter().flat_map(|record| &record.events);
+            events.for_each(|event| names.learn(event));
+        }
+        // whoever reads from the beginning on learns of tasks and offers itself, except where something is missing
+        (names.placements, names.offered) = Default::default();
+        for Base { state, .. } in journal.bases_behind_gaps()?.into_iter().rev() {
+            names = names.behind(Placements::before(&state), OfferOwners::of(&state));
+        }
+        Ok(journal.names.get_or_init(|| names).clone())
+    }
+
+    /// With tasks and offers of an earlier place, which count for more.
+    pub(crate) fn behind(self, placements: Placements, offered: OfferOwners) -> Self {
+        Self {
+            placements: placements.or(self.placements),
+            offered: offered.or(self.offered),
+            ..self
+        }
+    }
+
+    /// Takes in an event that has been shown.
+    pub fn learn(&mut self, event: &Event) {
+        self.placements.learn(event);
+        let (first, made) = match event {
+            Event::OffersMade(made) => (made.first, made.offers.len()),
+            Event::InverseOffersMade(made) => (made.first, made.offers.len()),
+            _ => (None, 0),
+        };
+        self.offered.learn(event, first.or(self.next_offer.map(OfferId)));
+        if let Some(next) = &mut self.next_offer {
+            *next += made as u64;
+        }
+        if let Event::LeaderElected(elected) = event {
+            self.cluster = Some(elected.cluster.clone());
+        }
+        if let Event::FrameworkSubscribed(subscribed) = event {
+            let wire_id = subscribed.wire_id.clone();
+            self.frameworks.insert(subscribed.id, wire_id);
+        }
+    }
+
+    /// A framework that an event itself names is known only from there on.
+    pub fn framework(&self, id: FrameworkId) -> String {
+        let known = self.frameworks.get(&id);
+        known.map_or_else(|| format!("framework {id}"), ToString::to_string)
+    }
+
+    pub fn agent(&self, id: AgentId) -> String {
+        self.numbered('S', id.0.into())
+    }
+
+    pub fn offer(&self, id: OfferId) -> String {
+        self.numbered('O', id.0)
+    }
+
+    /// The offers that an event makes; newer events name the first themselves.
+    pub(crate) fn next_offers(&self, first: Option<OfferId>, count: usize) -> Vec<String> {
+        let first = first.map(|id| id.0).or(self.next_offer);
+        let ids = first.map(|next| next..next + count as u64);
+        ids.into_iter().flatten().map(|number| self.offer(OfferId(number))).collect()
+    }
+
+    /// An id that is made of the cluster's (semantics 57).
+    fn numbered(&self, letter: char, number: u64) -> String {
+        let cluster = self.cluster.as_deref().unwrap_or("?");
+        format!("{cluster}-{letter}{number}")
+    }
+}

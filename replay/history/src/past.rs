@@ -1,0 +1,203 @@
+//! Reconstructs the cluster state at an index or a time.
+
+use ::journal::ReadError;
+use statemachine::{Batch, State};
+
+use crate::decoded::Decoded;
+use crate::extent::Extent;
+use crate::journal::{Journal, JournalError};
+use crate::moment::Moment;
+use crate::snapshot::Base;
+
+/// The state at one moment.
+#[derive(Clone, Debug)]
+pub struct Past {
+    /// The last entry that is in it.
+    pub index: u64,
+    /// The state after that entry.
+    pub state: State,
+}
+
+/// Why there is no state for a moment.
+#[derive(Debug, thiserror::Error)]
+pub enum PastError {
+    /// The journal cannot be read.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The moment is not in what the journal holds.
+    #[error("{asked} is outside of the history, which {extent}")]
+    Outside {
+        /// The moment that was asked for.
+        asked: String,
+        /// Where the history begins and ends.
+        extent: Extent,
+    },
+    /// Two moments are not in order.
+    #[error("{to} comes before {from}")]
+    Reversed {
+        /// The one that was to be first.
+        from: Moment,
+        /// The one that was to be last.
+        to: Moment,
+    },
+}
+
+impl Journal {
+    /// The state at a moment: the newest snapshot before it, and the entries after that.
+    ///
+    /// # Errors
+    /// When the moment is outside of the history, which is said, or something cannot be read.
+    pub fn past(&self, moment: Moment) -> Result<Past, PastError> {
+        self.reached(moment)?;
+        let at_most = match moment {
+            Moment::Index(index) => Some(index),
+            Moment::Time(time) => self.last_until(time)?,
+            Moment::Now => Some(u64::MAX),
+        };
+        let base = at_most.map(|index| self.base_before(index)).transpose()?.flatten();
+        let (Some(at_most), Some(mut past)) = (at_most, base) else {
+            self.check_bases(at_most.unwrap_or(0))?;
+            return Err(self.outside(moment));
+        };
+        for decoded in self.decoded(past.index.saturating_add(1)..=at_most) {
+            let Decoded { place, batch, .. } = decoded?;
+            batch.apply(&mut past.state);
+            past.index = place.index;
+        }
+        // a time before the first decision, or the oldest state that is left, lies outside, too
+        let cluster = &past.state.cluster;
+        let is_before = |time| time < cluster.now || cluster.events.0 == 0;
+        if matches!(moment, Moment::Time(time) if is_before(time)) {
+            Err(self.outside(moment))
+        } else {
+            Ok(past)
+        }
+    }
+
+    /// The oldest state that the entries which are left can be folded into.
+    ///
+    /// # Errors
+    /// When there is none, or it cannot be read.
+    pub fn oldest(&self) -> Result<Past, JournalError> {
+        if self.is_whole() {
+            return Ok(Past { index: 0, state: State::default() });
+        }
+        self.oldest_base().map(|Base { index, state }| Past { index, state })
+    }
+
+    /// The state after an entry; if something is missing there, the oldest one from behind that.
+    pub fn past_or_next(&self, index: u64) -> Result<Past, PastError> {
+        match self.past(Moment::Index(index)) {
+            Err(PastError::Journal(JournalError::Read(ReadError::Gap { last, .. }))) => {
+                Ok(self.past_behind(last)?)
+            }
+            past => past,
+        }
+    }
+
+    /// The oldest state behind a gap that ends with an entry.
+    pub fn past_behind(&self, last: u64) -> Result<Past, JournalError> {
+        self.base_behind(last).map(|Base { index, state }| Past { index, state })
+    }
+
+    /// The newest state to fold from that is not after an entry.
+    fn base_before(&self, index: u64) -> Result<Option<Past>, JournalError> {
+        let base = self.base(index)?.filter(|base| base.index + 1 >= self.first());
+        let past = base.map(|Base { index, state }| Past { index, state });
+        Ok(past.or_else(|| self.is_whole().then(|| Past { index: 0, state: State::default() })))
+    }
+
+    /// The batch of one entry, if it holds one.
+    pub fn batch(&self, index: u64) -> Result<Option<Batch>, JournalError> {
+        Ok(self.batches(index..=index).next().transpose()?.map(|(_, batch)| batch))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use statemachine::Time;
+
+    use super::*;
+    use crate::testing::{Step, Tape, lacking, story, with_newest_state, written};
+
+    /// The state at each index, with and without a snapshot in the way, is the fold up to there.
+    #[test]
+    fn the_past_is_the_fold_up_to_there() {
+        for snapshot_after in [None, Some(4)] {
+            let batches = story();
+            let mut steps: Vec<_> = batches.iter().cloned().map(Step::Batch).collect();
+            if let Some(place) = snapshot_after {
+                steps.insert(place, Step::Snapshot);
+            }
+            let dir = written(steps);
+            let journal = Journal::open(dir.path()).expect("a journal");
+            let mut state = State::default();
+            for index in 0..=journal.last().expect("entries") {
+                if let Some(batch) = journal.batch(index).expect("sound") {
+                    batch.apply(&mut state);
+                }
+                let past = journal.past(Moment::Index(index)).expect("inside of the history");
+                assert_eq!((past.index, past.state), (index, state.clone()));
+            }
+            assert_eq!(journal.past(Moment::Now).expect("now").state, state);
+        }
+    }
+
+    /// Nothing of the history that can be folded lies before it.
+    #[test]
+    fn the_oldest_state_is_that_with_which_the_history_begins() {
+        let batches = Tape::of_agents().batches();
+        for dir in [with_newest_state(&batches), lacking(&batches, 0..1).0] {
+            let journal = Journal::open(dir.path()).expect("a journal");
+            let Past { index, state } = journal.oldest().expect("a state");
+            assert!(index > 0 && index == journal.extent().expect("readable").first);
+            assert_eq!(state, journal.past(Moment::Index(index)).expect("inside").state);
+        }
+        let dir = written(story().into_iter().map(Step::Batch).collect());
+        let oldest = Journal::open(dir.path()).expect("a journal").oldest().expect("a state");
+        assert_eq!((oldest.index, oldest.state), (0, State::default()));
+    }
+
+    #[test]
+    fn what_is_outside_says_what_is_inside() {
+        let dir = written(story().into_iter().map(Step::Batch).collect());
+        let journal = Journal::open(dir.path()).expect("a journal");
+        let last = journal.last().expect("entries");
+        let error = journal.past(Moment::Index(last + 1)).expect_err("not yet").to_string();
+        assert!(error.starts_with(&format!("index {} is outside", last + 1)), "{error}");
+        assert!(error.contains("goes from entry 0 (1970-01-01T00:16:40.000Z) to entry"), "{error}");
+        assert!(error.ends_with(&format!(" {last} (1970-01-01T00:16:40.000Z)")), "{error}");
+        journal.past(Moment::Time(Time(999_999))).expect_err("a moment before the first decision");
+        journal.past(Moment::Time(Time(1_000_000))).expect("that of all decisions");
+        journal.past(Moment::Time(Time(1_000_999))).expect("the end of that second");
+        journal.past(Moment::Time(Time(1_001_000))).expect_err("a moment after the last decision");
+    }
+
+    /// There is a state for it, and it cannot be read: that is no word about the history.
+    #[test]
+    fn a_damaged_snapshot_without_which_nothing_is_known_is_named() {
+        let (dir, _) = lacking(&Tape::of_agents().batches(), 0..1);
+        let files = || {
+            std::fs::read_dir(dir.path()).expect("readable").map(|it| it.expect("a file").path())
+        };
+        let snapshots: Vec<_> =
+            files().filter(|it| it.extension().is_some_and(|it| it == "snap")).collect();
+        for path in &snapshots {
+            let mut bytes = std::fs::read(path).expect("readable");
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 1;
+            std::fs::write(path, bytes).expect("written");
+        }
+        let journal = Journal::open(dir.path()).expect("a journal");
+        for moment in [Moment::Now, Moment::Index(journal.last().expect("entries"))] {
+            let error = journal.past(moment).expect_err("nothing to fold from");
+            let is_damage = matches!(&error, PastError::Journal(error) if error.is_damage());
+            assert!(is_damage && error.to_string().contains(".snap"), "{error}");
+        }
+        for path in &snapshots {
+            std::fs::remove_file(path).expect("removed");
+        }
+        let error = journal.past(Moment::Now).expect_err("nothing to fold from").to_string();
+        assert!(error.contains("no usable snapshot remains"), "{error}");
+    }
+}

@@ -1,0 +1,97 @@
+//! Decodes the journal's snapshots, from which replay starts.
+
+use std::io::{self, Read};
+
+use journal::{OpenError, Snapshot};
+use statemachine::State;
+
+use crate::journal::{Journal, JournalError};
+
+/// Before the state a master writes the index of the last entry that was folded into it, which may be
+/// one before the snapshot's own: not every entry is a batch.
+const INDEX_BYTES: usize = 8;
+
+/// A state, and the entry that it includes last.
+#[derive(Clone, Debug)]
+pub struct Base {
+    pub index: u64,
+    pub state: State,
+}
+
+impl Journal {
+    /// The newest snapshot up to `index`.
+    pub fn base(&self, index: u64) -> Result<Option<Base>, JournalError> {
+        let Some(snapshot) = self.reader.snapshot(index)? else { return Ok(None) };
+        let at = snapshot.index;
+        // of others the chain has told whose they are
+        let is_apart = self.is_gone(at) && self.is_gone(at + 1);
+        if is_apart { self.own_base(snapshot) } else { decode(snapshot) }.map(Some)
+    }
+
+    /// A snapshot that no entry leads to: it may be of another cluster.
+    pub fn own_base(&self, snapshot: Snapshot) -> Result<Base, JournalError> {
+        let path = snapshot.path.clone();
+        let base = decode(snapshot)?;
+        let cluster = &base.state.cluster.id;
+        if !cluster.is_empty() && **cluster != *self.cluster_id() {
+            let what = format!("it belongs to cluster {cluster}");
+            return Err(OpenError::Damaged { path, what }.into());
+        }
+        Ok(base)
+    }
+
+    /// The oldest snapshot from which the entries that are left can be folded. There is one wherever entries have left.
+    pub(crate) fn oldest_base(&self) -> Result<Base, JournalError> {
+        let first = self.first();
+        if let Some(base) = self.base_since(first.saturating_sub(1))? {
+            return Ok(base);
+        }
+        self.check_bases(u64::MAX)?;
+        Err(JournalError::NoBase { first })
+    }
+
+    /// That no damage hides a state from which an entry could be folded.
+    pub(crate) fn check_bases(&self, index: u64) -> Result<(), JournalError> {
+        self.reader.verify_snapshots(self.first().saturating_sub(1)..=index)?;
+        Ok(())
+    }
+
+    /// The oldest snapshot that is not before an entry, and that folding can go on from.
+    pub(crate) fn base_since(&self, index: u64) -> Result<Option<Base>, JournalError> {
+        for at in self.reader.snapshot_indexes()?.into_iter().filter(|at| *at >= index) {
+            if let Some(base) = self.base(at)?.filter(|base| base.index == at) {
+                return Ok(Some(base));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The oldest state behind a gap that ends with an entry.
+    pub(crate) fn base_behind(&self, last: u64) -> Result<Base, JournalError> {
+        self.base_since(last)?.ok_or(JournalError::NoBase { first: last + 1 })
+    }
+
+    /// The oldest states from after each part of the history that is missing, oldest first.
+    pub(crate) fn bases_behind_gaps(&self) -> Result<Vec<Base>, JournalError> {
+        let begin = (!self.is_whole()).then(|| self.first().saturating_sub(1));
+        let behind = begin.into_iter().chain(self.gaps().map(|(_, last)| last));
+        behind.filter_map(|index| self.base_since(index).transpose()).collect()
+    }
+
+    /// Whether everything from the very first decision on is still there.
+    pub fn is_whole(&self) -> bool {
+        self.reader.bounds().first <= 1
+    }
+}
+
+pub(crate) fn decode(mut snapshot: Snapshot) -> Result<Base, JournalError> {
+    let index = snapshot.index;
+    let mut bytes = Vec::new();
+    let read = snapshot.content.read_to_end(&mut bytes);
+    read.map_err(|source| JournalError::Snapshot { index, source })?;
+    let short = || io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated");
+    let state = bytes.get(INDEX_BYTES..).ok_or_else(short);
+    let state = state.map_err(|source| JournalError::Snapshot { index, source })?;
+    let state = State::decode(state).map_err(|source| JournalError::State { index, source })?;
+    Ok(Base { index, state })
+}

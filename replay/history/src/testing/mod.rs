@@ -1,0 +1,307 @@
+//! Test support: writes single-member journals.
+
+#![allow(clippy::missing_panics_doc, clippy::new_without_default, reason = "test support")]
+
+use std::io::{self, Read, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ::journal::testing::MemoryNetwork;
+use ::journal::{
+    ApplyError, Committed, Config, Leadership, MAX_PROPOSALS_WAITING, Machine, Member, Outcome,
+    SnapshotSource,
+};
+use bytes::Bytes;
+use statemachine::testing::World;
+use statemachine::{Batch, Event, Principal, Record, State, TaskState};
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+
+use crate::journal::Journal;
+
+/// How long anything may take that should happen soon.
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// What is written, in order.
+#[derive(Debug)]
+pub enum Step {
+    Batch(Batch),
+    Snapshot,
+}
+
+/// A journal's directory, as its master left it.
+pub fn written(steps: Vec<Step>) -> TempDir {
+    written_with(steps, |_| ())
+}
+
+/// The same with other settings.
+pub fn written_with(steps: Vec<Step>, set: fn(&mut Config)) -> TempDir {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let mut config = Config::new(dir.path(), 1);
+    set(&mut config);
+    runtime.expect("a runtime").block_on(write(config, steps));
+    dir
+}
+
+/// The journal of these batches, read with an archive that lacks the segments with some of them.
+pub fn with_gap(batches: &[Batch], lacks: Range<u64>) -> (TempDir, Journal) {
+    let (dir, archive) = lacking(batches, lacks);
+    let journal = Journal::open_with(dir.path(), &[archive]).expect("a journal with a gap");
+    assert_eq!(journal.gaps().count(), 1);
+    (dir, journal)
+}
+
+/// The same, not read yet, and its archive. There is a snapshot after each batch.
+pub fn lacking(batches: &[Batch], lacks: Range<u64>) -> (TempDir, PathBuf) {
+    let steps = batches.iter().flat_map(|batch| [Step::Batch(batch.clone()), Step::Snapshot]);
+    let mut steps: Vec<_> = steps.collect();
+    if lacks.start < batches.len() as u64 {
+        // what comes after the newest snapshot cannot go, so that there always is more behind the gap
+        steps.pop();
+    }
+    let dir = written_with(steps, |config| {
+        config.segment_bytes = 1 << 10;
+        config.retention.max_bytes = Some(1);
+        config.archive_dir = Some(config.dir.join("archive"));
+    });
+    remove_left(dir.path());
+    let archive = dir.path().join("archive");
+    let whole = Journal::open_with(dir.path(), std::slice::from_ref(&archive)).expect("a journal");
+    let first = whole.last().expect("entries") + 1 - batches.len() as u64;
+    for file in std::fs::read_dir(&archive).expect("an archive") {
+        let path = file.expect("readable").path();
+        let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
+        let Some((from, to)) = name.strip_prefix("history-").and_then(|it| it.split_once('-'))
+        else {
+            continue;
+        };
+        let [from, to] = [from, to].map(|it| it.parse::<u64>().expect("an index"));
+        if from < first + lacks.end && to >= first + lacks.start {
+            std::fs::remove_file(&path).expect("removed");
+        }
+    }
+    (dir, archive)
+}
+
+/// Removes what a master has let go of, and may have stopped before it removed.
+fn remove_left(dir: &Path) {
+    let first = Journal::open(dir).expect("a journal").first();
+    for path in ::journal::testing::files(dir, "history-") {
+        let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
+        let last = name.rsplit('-').next().and_then(|last| last.parse::<u64>().ok());
+        if last.expect("an index") < first {
+            std::fs::remove_file(path).expect("removed");
+        }
+    }
+}
+
+/// The journal that is left of these batches when its oldest state is that of its end, with entries from before.
+pub fn with_newest_state(batches: &[Batch]) -> TempDir {
+    // retention runs beside, and may have let go of those, too
+    let mut made = std::iter::repeat_with(|| with_last_snapshot(batches));
+    let has_more = |dir: &TempDir| {
+        let journal = Journal::open(dir.path()).expect("a journal");
+        journal.extent().expect("readable").first > journal.first()
+    };
+    made.find(has_more).expect("one at last")
+}
+
+fn with_last_snapshot(batches: &[Batch]) -> TempDir {
+    let (dir, _) = lacking(batches, 1000..1000);
+    let files = std::fs::read_dir(dir.path()).expect("readable");
+    let mut snapshots: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
+    snapshots.retain(|path| path.extension().is_some_and(|it| it == "snap"));
+    snapshots.sort();
+    snapshots.pop().expect("a snapshot");
+    for path in &snapshots {
+        std::fs::remove_file(path).expect("removed");
+    }
+    dir
+}
+
+/// Makes these batches those of another cluster.
+pub fn name_cluster(batches: &mut [Batch], name: &str) {
+    let records = batches.iter_mut().flat_map(|batch| &mut batch.records);
+    for event in records.flat_map(|record| &mut record.events) {
+        if let Event::LeaderElected(elected) = event {
+            elected.cluster = name.into();
+        }
+    }
+}
+
+/// One batch for each event of a small world in which something happens.
+pub fn story() -> Vec<Batch> {
+    let mut world = World::new();
+    let framework = world.framework(&["*"]);
+    world.agent("cpus:4;mem:512");
+    world.launch(framework, "t1", "cpus:1;mem:32");
+    world.update(framework, "t1", TaskState::Running, 1).expect("an update of a known task");
+    world.acknowledge(framework, "t1", 1);
+    let record =
+        |event| Record { cause: "Test".into(), principal: None, origin: None, events: vec![event] };
+    let at = world.now;
+    world.events.into_iter().map(|event| Batch { at, records: vec![record(event)] }).collect()
+}
+
+/// A small world whose steps are batches of their own, each a while after the one before.
+#[derive(Debug)]
+pub struct Tape {
+    pub world: World,
+    batches: Vec<Batch>,
+    taken: usize,
+}
+
+impl Tape {
+    /// How long a step takes.
+    pub const STEP_MS: u64 = 10;
+
+    pub fn new() -> Self {
+        let mut tape = Self { world: World::new(), batches: Vec::new(), taken: 0 };
+        tape.cut("Lead", None);
+        tape
+    }
+
+    /// Sixty agents register: more than the tests' smallest segments hold.
+    pub fn of_agents() -> Self {
+        let mut tape = Self::new();
+        for _ in 0..60 {
+            tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
+        }
+        tape
+    }
+
+    /// Does something, which becomes a batch if something comes of it.
+    pub fn step<T>(&mut self, cause: &str, step: impl FnOnce(&mut World) -> T) -> T {
+        self.world.now = self.world.now.after_ms(Self::STEP_MS);
+        let done = step(&mut self.world);
+        self.cut(cause, None);
+        done
+    }
+
+    /// The same on somebody's behalf.
+    pub fn step_by(&mut self, who: &str, cause: &str, step: impl FnOnce(&mut World)) {
+        self.world.now = self.world.now.after_ms(Self::STEP_MS);
+        step(&mut self.world);
+        self.cut(cause, Some(who.into()));
+    }
+
+    fn cut(&mut self, cause: &str, principal: Option<Principal>) {
+        let events = self.world.events[self.taken..].to_vec();
+        self.taken = self.world.events.len();
+        if !events.is_empty() {
+            let record = Record { cause: cause.into(), principal, origin: None, events };
+            self.batches.push(Batch { at: self.world.now, records: vec![record] });
+        }
+    }
+
+    /// All batches so far.
+    pub fn batches(&self) -> Vec<Batch> {
+        self.batches.clone()
+    }
+
+    /// The journal of it all.
+    pub fn written(self) -> TempDir {
+        written(self.batches.into_iter().map(Step::Batch).collect())
+    }
+}
+
+async fn write(config: Config, steps: Vec<Step>) {
+    let (dir, segment_bytes) = (config.dir.clone(), config.segment_bytes);
+    let forgets = config.retention.max_bytes.is_some();
+    let mut snapshot_at = 0;
+    let machine = Box::new(Folded(State::default()));
+    let network = MemoryNetwork::default();
+    let opened = ::journal::Journal::open(config, machine, network.transport(1)).await;
+    let journal = opened.expect("a new journal opens");
+    // the same in all journals, so that equal steps make equal ones
+    let member = Member { address: "memory:1".into(), incarnation: "1".into() };
+    journal.form([(1, member)].into(), "c").await.expect("one member is a quorum");
+    let mut leadership = journal.leadership();
+    let leads = leadership.wait_for(|now| matches!(now, Leadership::Leader { .. }));
+    let leads = tokio::time::timeout(DEADLINE, leads).await.expect("a leader in time");
+    let Leadership::Leader { term } = *leads.expect("the journal runs") else {
+        unreachable!("waited for it")
+    };
+    let mut proposed = Vec::new();
+    for step in steps {
+        let Step::Batch(batch) = step else {
+            committed(&mut proposed).await;
+            journal.take_snapshot().await.expect("a snapshot");
+            snapshot_at = journal.status().last_index;
+            continue;
+        };
+        let (sender, receiver) = oneshot::channel();
+        journal.propose(term, Bytes::from(batch.encode()), move |outcome| {
+            // a test that has failed meanwhile does not listen
+            let _ = sender.send(outcome);
+        });
+        proposed.push(receiver);
+        if proposed.len() == MAX_PROPOSALS_WAITING {
+            committed(&mut proposed).await;
+        }
+    }
+    committed(&mut proposed).await;
+    // segments are closed by and by, and at least half of what a snapshot has goes
+    let waits = segment_bytes < Config::new(&dir, 1).segment_bytes;
+    let closed = async {
+        let is_closed = || {
+            // no segment may be left of what goes
+            let has_gone = journal.status().first_index >= snapshot_at / 2;
+            if forgets { has_gone } else { !waits || has_segment(&dir) }
+        };
+        while !is_closed() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, closed).await.expect("a closed segment in time");
+    journal.shutdown().await;
+}
+
+/// Waits for all that was proposed: so one write takes many.
+async fn committed(proposed: &mut Vec<oneshot::Receiver<Outcome>>) {
+    for receiver in proposed.drain(..) {
+        let outcome = tokio::time::timeout(DEADLINE, receiver).await.expect("an answer in time");
+        assert!(matches!(outcome, Ok(Outcome::Committed { .. })), "{outcome:?}");
+    }
+}
+
+fn has_segment(dir: &Path) -> bool {
+    let mut files = std::fs::read_dir(dir).expect("readable").map(|file| file.expect("readable"));
+    files.any(|file| {
+        let is_segment = file.file_name().to_string_lossy().starts_with("history-");
+        is_segment && file.path().extension().is_some_and(|it| it == "redb")
+    })
+}
+
+struct Folded(State);
+
+impl Machine for Folded {
+    fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError> {
+        let batch = Batch::decode(&entry.payload);
+        batch.map_err(|error| ApplyError(error.to_string()))?.apply(&mut self.0);
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Box<dyn SnapshotSource> {
+        Box::new(Frozen(self.0.encode()))
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes).map_err(|error| ApplyError(error.to_string()))?;
+        self.0 = State::decode(&bytes[8..]).map_err(|error| ApplyError(error.to_string()))?;
+        Ok(())
+    }
+}
+
+struct Frozen(Vec<u8>);
+
+impl SnapshotSource for Frozen {
+    fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+        // as a master does: first the entry that was folded last, which nobody here asks for
+        to.write_all(&[0; 8])?;
+        to.write_all(&self.0)
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests that combine several replay tools.
+
+mod archives;
+mod bit_flips;
+mod extent;
+mod what_if_baseline;
