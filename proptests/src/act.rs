@@ -1,4 +1,4 @@
-//! Abstract actions made concrete: who is meant is chosen among those that are there.
+//! Applies a plan's actions, choosing their targets among the running processes.
 
 use crate::client::Habit;
 use crate::cluster::Node;

@@ -1,4 +1,4 @@
-//! The only randomness of a simulation: one seed, and the same numbers from it for ever.
+//! The seeded random number generator, the simulation's only source of randomness.
 
 /// A stream of pseudo-random numbers (`SplitMix64`: short, and not going to change under us as a
 /// crate's generator may).

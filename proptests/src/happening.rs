@@ -1,4 +1,4 @@
-//! Everything that can happen in a simulation: one closed list, so that a run can be read.
+//! All simulation events and messages, and their trace format.
 
 use std::fmt;
 use std::sync::Arc;

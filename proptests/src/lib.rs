@@ -1,9 +1,9 @@
-//! Whole clusters under one seed, in one thread and in virtual time: masters, agents with their
-//! containers and schedulers with their habits, which crash, pause, lose one another and come back,
-//! around the real state machine. What must hold is checked after every event; then everything heals,
-//! and everything must come to its end.
+//! Deterministic cluster simulation in one thread and virtual time. The real state machine and
+//! leader core run against models of Raft, agents and schedulers, with crashes, pauses and
+//! partitions. Invariants are checked after every event, and all work must finish once the faults
+//! stop.
 //!
-//! A run is its [`Plan`] and nothing else: the same plan gives the same trace, byte for byte.
+//! A [`Plan`] determines a run: the same plan gives the same trace, byte for byte.
 
 pub mod act;
 pub mod agenda;

@@ -1,4 +1,4 @@
-//! Runs seeds, one after another, and says how many clusters lived through them; or looks for planted bugs.
+//! Command line of the simulation: runs seeds, a saved plan, or the mutation tests.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a tool for the terminal")]
 
 use std::io::{self, Write};
@@ -15,43 +15,43 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// Whole clusters under one seed: crash them, part them, heal them, and check that nothing is lost.
+/// Simulate clusters under seeded crashes and partitions, and check invariants after every event.
 #[derive(Debug, Parser)]
 struct Options {
-    /// How many seeds to run; with --bugs, how many each bug may survive.
+    /// Number of seeds to run; with --bugs, the maximum per bug.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// Run fresh seeds for so many hours, however many they are.
+    /// Run new seeds for this many hours.
     #[arg(long, value_parser = hours, conflicts_with = "seeds")]
     hours: Option<f64>,
-    /// The first seed; from the clock if none is given.
+    /// First seed; derived from the clock by default.
     #[arg(long)]
     seed: Option<u64>,
-    /// Masters of each cluster: 1, 3 or 5.
+    /// Masters per cluster: 1, 3 or 5.
     #[arg(long, default_value_t = 3, value_parser = masters)]
     masters: u8,
-    /// Agents of each cluster.
+    /// Agents per cluster.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=50))]
     agents: u8,
-    /// Schedulers of each cluster.
+    /// Schedulers per cluster.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u8).range(1..=50))]
     schedulers: u8,
-    /// Tasks that each scheduler wants finished.
+    /// Tasks that each scheduler must complete.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=1000))]
     tasks: u32,
-    /// Plant one bug after another, and say which invariant finds it and how soon.
+    /// Plant each bug in turn, and report which invariant detects it and how quickly.
     #[arg(long, conflicts_with_all = ["hours", "plan", "write"])]
     bugs: bool,
-    /// Plant this bug; with --bugs, look for no other.
+    /// Plant this bug; with --bugs, test only this one.
     #[arg(long, value_name = "NAME")]
     bug: Option<Bug>,
-    /// Run this plan, which says all about its cluster, and no seeds.
+    /// Run this plan file instead of generated plans.
     #[arg(long, conflicts_with_all = ["seeds", "hours", "seed", "masters", "agents", "schedulers", "tasks", "write"])]
     plan: Option<PathBuf>,
-    /// Write the plan of the first seed to this file, to be changed by hand, and run nothing.
+    /// Write the plan of --seed to this file for editing, and exit.
     #[arg(long, requires = "seed")]
     write: Option<PathBuf>,
-    /// How many runs to spend on making a failing plan smaller.
+    /// Maximum number of runs to spend on shrinking a failing plan.
     #[arg(long, default_value_t = 100)]
     shrink: usize,
     /// Print every line of the trace.
@@ -62,14 +62,14 @@ struct Options {
 fn masters(text: &str) -> Result<u8, String> {
     match text.parse() {
         Ok(count @ (1 | 3 | 5)) => Ok(count),
-        _ => Err("a quorum has 1, 3 or 5 masters".into()),
+        _ => Err("expected 1, 3 or 5".into()),
     }
 }
 
 fn hours(text: &str) -> Result<f64, String> {
     match text.parse() {
         Ok(hours) if hours > 0.0 && hours <= 1e6 => Ok(hours),
-        _ => Err("not a number of hours above 0".into()),
+        _ => Err("expected a positive number of hours".into()),
     }
 }
 
@@ -120,7 +120,7 @@ fn hunt(options: &Options) -> u64 {
         let seeds = caught.seed.wrapping_sub(hunt.seed) + 1;
         let (took, simulated_s) = (caught.took.as_secs_f64(), caught.simulated_ms / 1000);
         let what = caught.violation.invariant;
-        let odd = if caught.is_expected(**bug) { "" } else { "  (not what should show it)" };
+        let odd = if caught.is_expected(**bug) { "" } else { "  (unexpected invariant)" };
         say(format_args!("{name:28} {seeds:3} seeds {simulated_s:6} s {took:7.2} s  {what}{odd}"));
     }
     let (all, took) = (bugs.len() as u64, started.elapsed().as_secs_f64());

@@ -1,5 +1,4 @@
-//! What surrounds every simulated process: time, chance, the network, the trace, and the oracle that
-//! knows what really happened.
+//! The environment shared by simulated processes: clock, randomness, network, trace and oracle.
 
 use std::fmt;
 use std::sync::Arc;

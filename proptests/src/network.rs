@@ -1,5 +1,4 @@
-//! The simulated network: streams that keep their order and break, single messages that do not, and
-//! cuts in either direction.
+//! The simulated network: ordered streams, unordered messages, and one-way or two-way partitions.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! One run: a plan is carried out, everything heals, and then everything must come to its end.
+//! Executes a plan, heals all faults, and checks that all work finishes.
 
 use std::panic::{self, AssertUnwindSafe};
 
@@ -66,7 +66,7 @@ fn live(world: &mut World) {
     until(world, |world| is_empty(world) || world.nature.now > started + LEAVE_MS);
     if !is_empty(world) {
         let text = left_over(world);
-        world.nature.oracle.fail("nothing is left when all frameworks are over", text);
+        world.nature.oracle.fail("nothing is left when all frameworks are removed", text);
     }
 }
 
@@ -126,7 +126,7 @@ fn unfinished(world: &World) -> String {
     let leader = world.quorum.leader().map(|leader| leader.id);
     let kept = kept(state).map(|resource| format!("{resource} is still reserved"));
     let operations = state.operations.keys();
-    let operations = operations.map(|key| format!("operation {} goes on", key.operation));
+    let operations = operations.map(|key| format!("operation {} is still pending", key.operation));
     let texts: Vec<_> = missing.chain(pending).chain(kept).chain(operations).take(5).collect();
     format!("leader {leader:?}; {}", texts.join("; "))
 }

@@ -1,4 +1,4 @@
-//! A failing plan made smaller, as long as it fails in the same way.
+//! Minimizes a failing plan while it still violates the same invariant.
 
 use crate::bug::Bug;
 use crate::plan::Plan;

@@ -1,5 +1,4 @@
-//! What a run did, line by line: kept for people when they ask, and always as one fingerprint, so
-//! that two runs of a seed can be compared byte by byte.
+//! Records a run's trace, and a fingerprint of it for determinism checks.
 
 use std::fmt;
 

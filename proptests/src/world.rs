@@ -1,4 +1,4 @@
-//! A whole cluster in one thread: everything that happens goes through here, one thing at a time.
+//! The simulation's event loop.
 
 use statemachine::Settings;
 
@@ -182,7 +182,7 @@ impl World {
             call.is_late = streams.is_replaced(call.framework, request.session);
         }
         if master.up {
-            self.nature.note(format_args!("master {} is asked {request}", master.id));
+            self.nature.note(format_args!("master {} receives {request}", master.id));
             master.ask(request, &mut self.nature);
         }
     }
@@ -245,8 +245,8 @@ impl World {
         self.nature.oracle.waited(now);
         for scheduler in &self.schedulers {
             if let Some(offer) = scheduler.unheard(self.nature.oracle.state(), &self.nature) {
-                let text = format!("scheduler {} has not heard of offer {offer}", scheduler.number);
-                self.nature.oracle.fail("who holds an offer knows of it", text);
+                let text = format!("scheduler {} did not receive offer {offer}", scheduler.number);
+                self.nature.oracle.fail("outstanding offers are delivered", text);
             }
         }
     }
@@ -258,7 +258,7 @@ impl World {
         }
         let Some(stream) = nature.network.stream(session) else { return };
         let (place, life) = stream.client;
-        nature.note(format_args!("{place:?} hears {message} on {session}"));
+        nature.note(format_args!("{place:?} receives {message} on {session}"));
         match place {
             Place::Agent(number) => {
                 let agent = &mut self.agents[usize::from(number)];

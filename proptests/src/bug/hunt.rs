@@ -1,4 +1,4 @@
-//! Looks for a planted bug, seed after seed, until an invariant breaks.
+//! Runs seeds with a planted bug until an invariant is violated.
 
 use std::time::{Duration, Instant};
 

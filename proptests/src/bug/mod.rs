@@ -1,5 +1,7 @@
-//! Bugs planted on purpose, one at a time, to prove that the simulation would find them. Each is something
-//! that a plausible mistake in the state machine, a master, the journal or an agent would do.
+//! Mutation tests: plausible bugs, planted one at a time, that the simulation must detect.
+//!
+//! Those in `mutation` alter the real state machine's output. The others are switches in the models
+//! of Raft, the master and the agent, and test only the invariant checkers.
 
 mod hunt;
 mod mutation;
@@ -31,15 +33,15 @@ macro_rules! bugs {
 bugs! {
     // the journal
     /// The leader sends before the batch is committed.
-    SendBeforeCommit: "nothing leaves a master before it is committed";
+    SendBeforeCommit: "effects follow the commit";
     /// Calls are answered with 202 as they arrive.
     AnswerOnReceipt: "an accepted launch is in the journal";
     /// A leader that lost its term goes on with its old working state when it leads again.
     WorkingStateKept: "";
     /// A leader decides before it has folded what its predecessor decided.
-    DecidesTooEarly: "the fold of a batch" | "nothing leaves";
+    DecidesTooEarly: "the applied state" | "effects follow the commit";
     /// A batch that the journal refused is left out, and the term goes on.
-    HoleInTerm: "the fold of a batch" | "an accepted launch";
+    HoleInTerm: "the applied state" | "an accepted launch";
     /// A leader counts its own disk as a majority.
     CommitWithoutMajority: "committed entries" | "replicas are equal";
     /// Followers vote for candidates that lack entries they have.
@@ -67,14 +69,14 @@ bugs! {
     /// A snapshot lacks the last batch before it.
     SnapshotWithoutLastBatch: "a snapshot is the state";
     /// A replica leaves out acknowledgements when it folds.
-    ReplicaSkipsEvents: "replicas are equal" | "the fold of a batch";
+    ReplicaSkipsEvents: "replicas are equal" | "the applied state";
     /// A leader answers reads however long its majority has been silent.
-    StaleReads: "nobody reads what is out of date" | "nobody decides on what is out of date";
+    StaleReads: "reads are never stale" | "decisions are never stale";
     // deadlines
     /// Deadlines are forgotten at a change of leader, on every replica.
     DeadlinesForgotten: "deadlines";
     /// Ticks are decided for a time that has not come.
-    TicksEarly: "deadlines" | "the fold";
+    TicksEarly: "deadlines" | "the applied state";
     /// The leader takes its clock as it is, even when it is behind the journal.
     ClockNotHeld: "time in the journal";
     /// A framework that is away is over at once, whatever its failover timeout.
@@ -91,17 +93,17 @@ bugs! {
     /// An offer that was rescinded can still be taken.
     RescindedOfferStands: "offers" | "deadlines";
     /// Declines are taken without their filter.
-    FilterLost: "what was refused";
+    FilterLost: "offer filters";
     /// SUPPRESS is taken and changes nothing.
-    SuppressForgotten: "who wants no offers";
+    SuppressForgotten: "suppressed roles";
     /// Who took nothing is asked again before those who were not asked.
-    TurnsForgotten: "everybody is asked in turn";
+    TurnsForgotten: "no framework starves";
     /// Offers that were limited by a quota are filled up with all that is free.
-    LimitNotHeld: "no decision passes a limit";
+    LimitNotHeld: "quota limits are never exceeded";
     /// A scheduler that is back is not told of the offers that it holds.
-    OffersNotRetold: "who holds an offer knows of it";
+    OffersNotRetold: "outstanding offers are delivered";
     /// A new leader numbers offers from the start.
-    IdsStartAnew: "no id is given out twice";
+    IdsStartAnew: "ids are never reused";
     // reservations
     /// UNRESERVE is taken and changes nothing.
     UnreserveForgotten: "everything finishes";
@@ -113,18 +115,18 @@ bugs! {
     OperationAcknowledgementLost: "everything finishes";
     // operators
     /// A new leader offers agents that were deactivated or drained.
-    DrainForgotten: "what operators decided";
+    DrainForgotten: "operator settings";
     /// A new leader knows of no quotas.
-    QuotasForgotten: "what operators decided";
+    QuotasForgotten: "operator settings";
     /// A new leader does not know which agents are gone.
-    GoneForgotten: "what operators decided";
+    GoneForgotten: "operator settings";
     // tasks and their updates
     /// An acknowledgement is answered with 202 and then dropped.
     AcknowledgementDropped: "everything finishes";
     /// The master acknowledges updates to agents before their framework has.
     AcknowledgedByMaster: "no update is acknowledged" | "every update";
     /// An update is sent once more when it is acknowledged.
-    UpdateToldAgain: "what is acknowledged is not told again";
+    UpdateToldAgain: "acknowledged updates are not resent";
     /// The end of a task with an executor is not written down.
     EndLost: "everything finishes";
     /// A task that runs is said to be staging.
@@ -141,13 +143,13 @@ bugs! {
     LingeringForgotten: "no agent runs more than it has";
     // streams
     /// The end of an old stream disconnects the new one.
-    OldStreamEndsNew: "nobody is disconnected";
+    OldStreamEndsNew: "open streams";
     /// The end of a stream is not noticed.
-    StreamEndUnheard: "whoever hung up";
+    StreamEndUnheard: "closed streams";
     /// Calls are taken from schedulers that others have replaced.
-    StaleCallTaken: "whoever was replaced";
+    StaleCallTaken: "superseded streams";
     /// A framework that was removed may subscribe again.
-    FrameworkReturns: "who is over does not come back" | "lingering";
+    FrameworkReturns: "removal is permanent" | "lingering";
     // agents
     /// An agent forgets in a crash how far it has taken launches. Masters repeat only those of which they have heard nothing.
     LaunchesForgotten: "no task is launched twice" | "nothing is left";
@@ -166,8 +168,8 @@ impl std::str::FromStr for Bug {
 
     fn from_str(name: &str) -> Result<Self, String> {
         let found = Self::ALL.iter().find(|bug| format!("{bug:?}") == name);
-        found.copied().ok_or_else(|| {
-            format!("there is no such bug; --bugs runs and names all {}", Self::ALL.len())
-        })
+        found
+            .copied()
+            .ok_or_else(|| format!("unknown bug; --bugs runs and lists all {}", Self::ALL.len()))
     }
 }

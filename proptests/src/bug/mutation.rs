@@ -1,4 +1,4 @@
-//! The bugs of the state machine: each changes what is recorded, or what an event does.
+//! Planted state machine bugs: each alters a recorded event or its application.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! How a client finds the leader and keeps a stream to it: as `mesolith` agents and v1 schedulers
-//! do, in turn and with a pause.
+//! Leader discovery and reconnection of simulated clients: round-robin with a delay.
 
 use statemachine::Session;
 

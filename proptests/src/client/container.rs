@@ -1,5 +1,4 @@
-//! The containers of one machine: processes under shims of their own, which outlive the agent and
-//! keep their exit status for it.
+//! Simulated containers of one host. They outlive the agent and retain their exit status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Those that talk to the masters: agents with their containers, schedulers with their habits, an
-//! operator, and one who looks after the masters themselves.
+//! Simulated clients of the masters: agents, schedulers and operators.
 
 mod agent;
 mod connection;

@@ -1,5 +1,5 @@
-//! An operator: wants something for a while, and takes it back when that is over. What it sees of the
-//! cluster is what is committed; what it asks of a leader may be lost, and is asked again.
+//! A simulated operator that makes temporary changes and reverts them. It reads committed state and
+//! retries lost calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! An operator who looks after the masters: adds one, takes one away, puts one into the place of another, lets another lead. One
-//! change at a time, and each is asked for again until the cluster says that it is done; who left is stopped then.
+//! A simulated operator that adds, removes and replaces masters and transfers leadership. It
+//! retries one change at a time until it is committed, then stops any removed master.
 
 use crate::cluster::{Change, Node, Quorum};
 use crate::happening::{Happening, Place};

@@ -1,4 +1,4 @@
-//! An entry of the log, chained to the one before it, as in the files of the journal.
+//! A hash-chained log entry of the Raft model.
 
 use std::sync::Arc;
 

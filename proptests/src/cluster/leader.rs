@@ -1,5 +1,4 @@
-//! The leader: the master's own sans-I/O core, with the simulation around it as its shell. Requests
-//! go in, batches and messages come out; planted faults change what passes through here.
+//! Drives the master's real I/O-free leader core. Planted bugs alter its inputs and outputs here.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A simulated master: a member of the quorum, its replica and, while it leads, the leader.
+//! A simulated master: a Raft member, its replica, and the leader core while it leads.
 
 use statemachine::{State, Time, cluster};
 
@@ -101,7 +101,7 @@ impl Master {
         self.member.role = Role::Follower { leader: None, heard_at: nature.now };
         self.damaged = self.member.damaged();
         nature.set_life(self.id, self.life, true);
-        nature.note(format_args!("master {} starts, {} folded", self.id, self.replica.applied));
+        nature.note(format_args!("master {} starts, {} applied", self.id, self.replica.applied));
         let delay_ms = nature.dice.between(1, 50);
         nature.after(delay_ms, Happening::Beat(Place::Master(self.id), self.life));
     }
@@ -111,7 +111,10 @@ impl Master {
         let loose = self.member.log.len() - self.member.synced;
         let kept = nature.dice.below(loose as u64 + 1) as usize;
         let torn = nature.dice.chance(300);
-        nature.note(format_args!("master {} dies, {kept} of {loose} loose entries stay", self.id));
+        nature.note(format_args!(
+            "master {} dies, {kept} of {loose} unsynced entries survive",
+            self.id
+        ));
         self.up = false;
         self.leader = None;
         self.change = None;

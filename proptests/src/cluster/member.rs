@@ -1,9 +1,8 @@
-//! A member of the simulated quorum: the rules of Raft about logs, terms and commits, and nothing
-//! else. Messages are carried, and votes are held, by the simulation.
+//! A model of one Raft member: the rules for logs, terms and commits. The simulation delivers
+//! messages and runs elections.
 //!
-//! It stands in for the `journal` crate, whose own tests run openraft itself under a seed: here
-//! only what Raft lets happen matters (a suffix lost or kept, a leader that does not know yet that
-//! it is none), and it should happen often.
+//! It replaces the `journal` crate so that rare outcomes, such as a lost log suffix or a stale
+//! leader, occur often.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Who takes part in the quorum, and how that changes: as openraft has it (joint consensus), in the steps in which `journal`
-//! asks for it.
+//! Membership changes by joint consensus, in the same steps as in the `journal` crate.
 
 use std::collections::BTreeSet;
 use std::fmt;

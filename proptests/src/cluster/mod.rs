@@ -1,4 +1,4 @@
-//! The masters: a simulated quorum under the real state machine.
+//! Simulated masters: the real state machine on a model of Raft.
 
 mod entry;
 mod leader;

@@ -1,4 +1,4 @@
-//! The masters together: messages between them, elections, and who leads.
+//! Message delivery, elections and leadership among the simulated masters.
 
 use super::{Append, Appended, Master, Membership, Message, Node, Role};
 use crate::bug::Bug;
@@ -113,7 +113,7 @@ impl Quorum {
         let is_kept = |it: Node| members.votes(it) && nature.masters.contains(&it);
         let mut others = self.masters.iter().filter(|it| it.id != id && is_kept(it.id));
         if at < committed && others.any(|it| it.damaged.is_empty() && it.member.is_whole(at)) {
-            nature.note(format_args!("entry {} of master {id} is damaged", at + 1));
+            nature.note(format_args!("entry {} of master {id} is corrupted", at + 1));
             self.masters[usize::from(id)].member.log[at].flip(pick);
         }
     }
@@ -130,7 +130,7 @@ impl Quorum {
                 (is_near && other.member.is_whole(*at)).then(|| entry.clone())
             });
             let Some(entry) = found else { return true };
-            nature.note(format_args!("master {id} mends entry {}", at + 1));
+            nature.note(format_args!("master {id} repairs entry {}", at + 1));
             self.masters[usize::from(id)].member.log[*at] = entry;
             false
         });

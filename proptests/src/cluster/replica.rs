@@ -1,4 +1,4 @@
-//! A replica: the committed state, its snapshots, and what a restart finds of them.
+//! A simulated replica: committed state, snapshots and recovery after a restart.
 
 use statemachine::{Batch, Event, State};
 

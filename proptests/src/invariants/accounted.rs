@@ -1,5 +1,4 @@
-//! A launch that was answered with 202 is in the journal (design 1; gaps 1): launched, or refused in
-//! words. And no task is decided to be launched twice.
+//! Every launch that returned 202 is journaled as launched or rejected, and none is launched twice.
 
 use std::collections::BTreeSet;
 

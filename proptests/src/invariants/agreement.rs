@@ -1,9 +1,8 @@
-//! Nothing that was acknowledged is lost, and all replicas are one (Raft 5.2 to 5.4: state machine
-//! safety; gaps 1): whatever a replica folds at an index, every other folds there too, to the same state; a
-//! term has one leader; nothing leaves a master before it is committed; and the state that a leader decided on
-//! is the one that the journal leads to.
+//! Raft safety (sections 5.2 to 5.4 of the paper): committed entries are never lost, replicas are
+//! equal at each index, a term has one leader, effects follow the commit, and the leader's working
+//! state equals the replayed state.
 //!
-//! States that are found equal are made one: what they share from then on need not be compared again.
+//! Equal states are made to share memory, which speeds up later comparisons.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +63,7 @@ impl Agreement {
         if self.states.len() > STATES_MAX {
             self.states.pop_first();
         }
-        demand(is_equal, "the fold of a batch is its leader's own state", || {
+        demand(is_equal, "the applied state equals the leader's working state", || {
             format!("the leader of term {} decided entry {index} on another state", entry.term)
         })
     }
@@ -79,7 +78,7 @@ impl Agreement {
     pub(super) fn released(&self, index: usize, term: Option<u64>) -> Result<(), Violation> {
         let committed = index.checked_sub(1).and_then(|at| self.entries.get(at));
         let held = index == 0 || term.is_some() && committed.map(|entry| entry.term) == term;
-        demand(held, "nothing leaves a master before it is committed", || {
+        demand(held, "effects follow the commit", || {
             format!("entry {index} of term {term:?}; {} are committed", self.entries.len())
         })
     }

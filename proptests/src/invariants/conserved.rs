@@ -1,7 +1,5 @@
-//! Resources are neither made nor lost (semantics 159 to 163): whatever is reserved, made into volumes or given
-//! back, an agent has as much of everything as it says, and what is offered and used of it at one moment does
-//! not overlap. Counted from the agent's own words, offers, tasks and executors, not from the sums that the
-//! state keeps.
+//! Operations conserve each agent's resources, and offered and used resources never overlap. Totals
+//! are recomputed independently of the state's own sums.
 
 use statemachine::agent::Agent;
 use statemachine::resources::{Quantities, Resource, Resources};
@@ -26,9 +24,9 @@ fn check(state: &State, id: AgentId) -> Result<(), Violation> {
     let Some(agent) = state.agents.get(&id) else { return Ok(()) };
     let has = own(&agent.description.resources);
     let total = own(&agent.total);
-    demand(total == has, "resources are neither made nor lost", || {
+    demand(total == has, "resources are conserved", || {
         format!(
-            "agent {id} has {} and is said to have {}",
+            "agent {id} has {} but the state records {}",
             agent.description.resources, agent.total
         )
     })?;

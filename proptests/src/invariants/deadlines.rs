@@ -1,5 +1,5 @@
-//! Deadlines fire once, never early, and in time (semantics 75, 76, 223; gaps 4, 8): kept here from
-//! what happened and the flags of the masters, apart from the ones that events and the state have.
+//! Timeouts fire once, on time and never early. Expected deadlines are computed from observed
+//! events and the masters' flags, independently of the state.
 
 use std::collections::BTreeMap;
 

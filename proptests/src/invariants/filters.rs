@@ -1,5 +1,4 @@
-//! What a framework has refused it is not offered again before its time (semantics 104 to 107).
-//! Counted from what schedulers said and heard, not from the filters that the journal holds.
+//! Declined resources are not offered again before the filter expires, as observed by schedulers.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +62,7 @@ impl Filters {
     fn offered(&self, place: &Place, resources: &Resources, at: Time) -> Result<(), Violation> {
         let Some((refused, until)) = self.refused.get(place) else { return Ok(()) };
         let filtered = at < *until && refused.contains(resources);
-        demand(!filtered, "what was refused is not offered again too soon", || {
+        demand(!filtered, "offer filters are honored", || {
             format!("{resources} of agent {} to framework {} at {at}", place.2, place.0)
         })
     }

@@ -1,5 +1,5 @@
-//! Task states only move forward (semantics 193, 195, 221, 224): what is over stays over, and what
-//! runs does not start again. Out of reach is a place beside that road, entered and left at any point.
+//! Task states only advance and terminal states are final. A task may enter and leave the
+//! unreachable state at any point.
 
 use statemachine::{Event, TaskState};
 

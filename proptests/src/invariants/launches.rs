@@ -1,5 +1,4 @@
-//! No task is launched twice or on two agents (agents.proto, Launch; issue 2): counted where it
-//! matters, at the containers that agents really start. No agent runs more than it has, either.
+//! No task starts twice and no agent is overcommitted, as observed at the simulated containers.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! No decision gives a role more than its limit (gaps 56). Counted from tasks, executors, offers and
-//! agents, not from the sums that the allocator keeps.
+//! No decision takes a role above its quota limit. Consumption is recomputed from tasks, executors,
+//! offers and agents.
 
 use statemachine::resources::{Name, Resource, Resources};
 use statemachine::{Role, State};
@@ -18,7 +18,7 @@ pub(super) fn decided(cause: &str, before: &State, after: &State) -> Result<(), 
     for (role, quota) in &after.quotas {
         for (name, limit) in &quota.limits {
             let [then, now] = [before, after].map(|state| consumed(state, role, name));
-            demand(now <= limit.0.max(then), "no decision passes a limit", || {
+            demand(now <= limit.0.max(then), "quota limits are never exceeded", || {
                 format!(
                     "{cause} gives role {role} {name}:{now} thousandths, and {limit} is the limit"
                 )

@@ -1,6 +1,5 @@
-//! What must hold, checked after every event: one file each. The oracle sees what no process sees:
-//! the committed history as the first replica folded it, and what really happened at agents and
-//! schedulers.
+//! The invariants checked after every event, one per file. The oracle sees the committed history
+//! and the true state of all agents and schedulers.
 
 pub mod accounted;
 mod agreement;
@@ -124,7 +123,7 @@ impl Oracle {
             self.judge(reads::decided(*call, index));
             if call.is_late && *taken {
                 let text = format!("a late call of scheduler {} was taken", call.scheduler);
-                self.fail("whoever was replaced decides nothing", text);
+                self.fail("superseded streams are rejected", text);
             }
         }
     }

@@ -1,5 +1,4 @@
-//! Who has suppressed its offers gets none until it revives them or subscribes again (semantics 109, 110,
-//! 112). Counted from what schedulers were answered, not from what the journal says of them.
+//! A framework that suppressed offers receives none until it revives or resubscribes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +28,7 @@ impl Quiet {
             Event::FrameworkResubscribed(back) => back.id,
             Event::OffersMade(made) => {
                 let offer = made.offers.iter().find(|it| self.suppressed.contains(&it.framework));
-                return demand(offer.is_none(), "who wants no offers gets none", || {
+                return demand(offer.is_none(), "suppressed roles receive no offers", || {
                     format!("{offer:?}")
                 });
             }

@@ -1,5 +1,4 @@
-//! Histories are linearizable for clients (gaps 3): all decisions stand in one order, and whoever reads sees
-//! at least what any client had been told of before it asked.
+//! Reads and calls are linearizable: each reflects every result that any client received before it.
 
 use super::{Violation, demand};
 use crate::happening::Call;
@@ -24,14 +23,14 @@ impl Reads {
 
 /// A master answers a read from the state at entry `index`, though clients `known` more when it began.
 pub fn answered(master: u8, index: usize, known: usize) -> Result<(), Violation> {
-    demand(index >= known, "nobody reads what is out of date", || {
-        format!("master {master} shows entry {index}, and entry {known} was told of before")
+    demand(index >= known, "reads are never stale", || {
+        format!("master {master} shows entry {index}, and entry {known} was already visible")
     })
 }
 
 /// A call is answered by a decision on the state at entry `index` or after it.
 pub(super) fn decided(call: Call, index: usize) -> Result<(), Violation> {
-    demand(index >= call.known, "nobody decides on what is out of date", || {
+    demand(index >= call.known, "decisions are never stale", || {
         format!("{call:?} was decided at entry {index}")
     })
 }

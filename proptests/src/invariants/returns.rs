@@ -1,5 +1,4 @@
-//! Who is over does not come back (semantics 77, 228): a framework that ended is never subscribed again under
-//! its id, an agent that was marked gone never registered.
+//! A removed framework never resubscribes, and an agent marked gone never reregisters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,6 +31,6 @@ impl Returns {
             Event::AgentReregistered(it) => self.agents.contains(&it.id),
             _ => false,
         };
-        demand(!back, "who is over does not come back", || format!("{:?}", fact.event))
+        demand(!back, "removal is permanent", || format!("{:?}", fact.event))
     }
 }

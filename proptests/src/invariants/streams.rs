@@ -1,6 +1,5 @@
-//! Nobody is disconnected whose stream is whole (semantics 60, 75): news of an old stream's end must
-//! not hurt a newer one. Whoever hung up is known to be away before long, and whoever was replaced by another
-//! stream decides nothing any more (semantics 52, 53).
+//! Closing an old stream does not affect its successor, closed streams are detected, and calls on a
+//! superseded stream are rejected.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +45,7 @@ impl Streams {
         };
         demand(
             session.is_none_or(|session| self.over.contains_key(&session)),
-            "nobody is disconnected whose stream is whole",
+            "open streams stay connected",
             || format!("{} of stream {session:?}", fact.event.name()),
         )
     }
@@ -58,8 +57,8 @@ impl Streams {
         let is_old =
             |session: &Session| self.over.get(session).is_some_and(|at| at + NOTICED_MS < now);
         let old = frameworks.chain(agents).find(is_old);
-        demand(old.is_none(), "whoever hung up is known to be away", || {
-            format!("stream {old:?} has been over for {NOTICED_MS} ms")
+        demand(old.is_none(), "closed streams are detected", || {
+            format!("stream {old:?} has been closed for {NOTICED_MS} ms")
         })
     }
 }

@@ -1,6 +1,5 @@
-//! Nobody who could have an agent's resources waits while they are offered to others, and refused,
-//! over and over (decision 0021). Counted from what was offered, refused and used, not from the turns
-//! that the journal holds.
+//! No eligible framework starves while others repeatedly decline an agent's resources (decision
+//! 0021).
 
 use std::collections::BTreeMap;
 
@@ -75,7 +74,7 @@ impl Turns {
                 continue;
             }
             let before = self.passed.get(&place).copied().unwrap_or(0);
-            demand(before < bound, "everybody is asked in turn", || {
+            demand(before < bound, "no framework starves", || {
                 format!("framework {} waits for agent {} since {bound} offers", place.0, place.2)
             })?;
             passed.insert(place, before + 1);

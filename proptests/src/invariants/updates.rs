@@ -1,6 +1,5 @@
-//! Every update with an id reaches its framework until it is acknowledged (semantics 190, 191, 202): an agent is
-//! told that one is acknowledged only if its framework has said so, or is over; none is left out; and none is
-//! told again by a leader that knows it to be acknowledged.
+//! Every status update is delivered until its framework acknowledges it or is removed. None is
+//! skipped, and none is resent after its acknowledgement is committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +39,7 @@ impl Updates {
     ) -> Result<(), Violation> {
         let over = committed.framework_by_wire_id(framework).is_none();
         let held = over || self.confirmed.contains(&update);
-        demand(held, "no update is acknowledged but by its framework", || {
+        demand(held, "no update is acknowledged except by its framework", || {
             format!("{update:?} of framework {framework}")
         })
     }
@@ -50,7 +49,7 @@ impl Updates {
         let made = self.made.remove(task).unwrap_or_default();
         let untold = made.iter().find(|it| !is_removed && !self.confirmed.contains(*it));
         demand(untold.is_none(), "every update reaches its framework", || {
-            format!("{untold:?} of task {} did not", task.1)
+            format!("{untold:?} of task {} was not delivered", task.1)
         })
     }
 
@@ -79,7 +78,7 @@ impl Updates {
         let is_remembered = known.is_some()
             && (committed.tasks.values().any(|it| remembers(it))
                 || completed.any(|it| remembers(it)));
-        demand(!is_remembered, "what is acknowledged is not told again", || {
+        demand(!is_remembered, "acknowledged updates are not resent", || {
             format!(
                 "an update of task {}, acknowledged in entry {known:?}, in {index}",
                 update.task

@@ -1,6 +1,5 @@
-//! What operators have decided stays so until they decide otherwise, whoever leads and whoever comes and goes
-//! (gaps 10, 50; semantics 228, 240, 241), and no id is given out twice (decision 0004): each changes by the
-//! events that say so, and by no others.
+//! Operator settings change only through their own events, also across failovers, and ids are never
+//! reused (decision 0004).
 
 use statemachine::{AgentId, Event, State};
 
@@ -9,7 +8,7 @@ use super::{Fact, Violation, demand};
 pub(super) fn event(fact: &Fact<'_>) -> Result<(), Violation> {
     let (before, after) = (fact.before, fact.after);
     let unchanged = |holds: bool, what: &str| {
-        demand(holds, "what operators decided stays so", || {
+        demand(holds, "operator settings persist", || {
             format!("{} changed {what}", fact.event.name())
         })
     };
@@ -33,7 +32,7 @@ pub(super) fn event(fact: &Fact<'_>) -> Result<(), Violation> {
     }
     let (given, now) = (given(before), given(after));
     let goes_on = given.iter().zip(&now).all(|(given, now)| given <= now);
-    demand(goes_on, "no id is given out twice", || {
+    demand(goes_on, "ids are never reused", || {
         format!("{} went back from ids {given:?} to {now:?}", fact.event.name())
     })
 }

@@ -1,4 +1,4 @@
-//! What can be done to a cluster.
+//! The faults and operator actions that a plan can contain.
 
 use serde::{Deserialize, Serialize};
 

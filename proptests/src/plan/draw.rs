@@ -1,4 +1,4 @@
-//! Draws the plan that belongs to a seed.
+//! Generates the plan for a seed.
 
 use super::{Action, Plan, Shape, Step};
 use crate::dice::Dice;

@@ -1,4 +1,4 @@
-//! A plan as a file: written, read, and refused if it cannot be simulated.
+//! Writes, reads and validates plan files.
 
 use std::fs;
 use std::io;
@@ -56,7 +56,7 @@ impl Plan {
                 }
             }
             Shape { masters: 1 | 3 | 5, .. } => Some("no agents or schedulers, or too many"),
-            Shape { .. } => Some("another number of masters than 1, 3 or 5"),
+            Shape { .. } => Some("a number of masters other than 1, 3 or 5"),
         }
     }
 }

@@ -1,5 +1,4 @@
-//! What is done to a cluster in one run: its shape, and a list of abstract actions. A plan is a
-//! small file; with its seed it is the whole run.
+//! The plan of one run: a seed, the cluster's size and a list of actions.
 
 mod action;
 mod draw;
@@ -32,7 +31,7 @@ pub struct Shape {
     pub agents: u8,
     /// Schedulers, of habits in turn.
     pub schedulers: u8,
-    /// Tasks that each scheduler wants finished.
+    /// Tasks that each scheduler must complete.
     pub tasks: u32,
 }
 

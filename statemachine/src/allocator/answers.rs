@@ -49,16 +49,16 @@ fn who_holds_it_is_named() {
     check(&world, first, "", &[("NEXT", "the next cycle offers it")]);
     let second = world.framework(&["b"]);
     let who = format!("{} for role 'a'", world.state.frameworks[&first].wire_id);
-    let before = format!("the next cycle offers it to {who}, who comes before");
+    let before = format!("the next cycle offers it to {who} first");
     check(&world, second, "", &[("OTHERS_FIRST", &before)]);
     world.allocate();
-    check(&world, first, "", &[("OFFERED", "it has c-O0")]);
-    let offered = format!("what is not in use is offered to {who} in c-O0");
+    check(&world, first, "", &[("OFFERED", "the framework holds offer c-O0")]);
+    let offered = format!("the unused resources are offered to {who} in c-O0");
     check(&world, second, "", &[("TAKEN", &offered)]);
     world.launch(first, "t", HAS);
-    check(&world, second, "", &[("TAKEN", "what it has is in use")]);
+    check(&world, second, "", &[("TAKEN", "the agent's resources are in use")]);
     world.must(Teardown { framework: first });
-    let over = "the agent has yet to end what it runs of frameworks that are over: c-0000";
+    let over = "the agent is still stopping tasks of removed frameworks: c-0000";
     check(&world, second, "", &[("TAKEN", over)]);
 }
 
@@ -68,11 +68,11 @@ fn needs_are_compared_with_what_there_is() {
     world.agent(HAS);
     let framework = world.framework(&["a"]);
     check(&world, framework, "cpus:4", &[("NEXT", "the next cycle offers it")]);
-    let small = "the agent has too little for this role, even with nothing in use";
+    let small = "the agent has too few resources for this role, even when idle";
     check(&world, framework, "cpus:4.001", &[("TOO_SMALL", small)]);
     world.launch(framework, "t", "cpus:1;mem:24");
     // whoever holds the rest, only the end of the task would help
-    let used = "all that it has but cpus:3;mem:1000 is in use";
+    let used = "only cpus:3;mem:1000 is unused";
     check(&world, framework, "cpus:4", &[("TAKEN", used)]);
     world.allocate();
     check(&world, framework, "cpus:4", &[("TAKEN", used)]);
@@ -87,7 +87,7 @@ fn what_a_framework_chose_itself_is_said() {
     let offers = world.offers(framework);
     world.must(Decline { framework, offers, refuse_seconds: Some(60.0) });
     world.pass_ms(500);
-    let refused = "the framework refused as much or more, or an operator took it back, which counts for another 59.500 s";
+    let refused = "an offer filter applies for another 59.500 s";
     check(&world, framework, "", &[("REFUSED", refused)]);
 
     let mut hello = world.subscription(None, &["a"]);
@@ -128,11 +128,11 @@ fn what_agents_are_is_said() {
     world.must(DrainAgent { agent: AgentId(3), max_grace_ns: None, mark_gone: false });
     let framework = world.framework(&["a"]);
     let want = [
-        ("GPUS", "the agent has GPUs, which are for frameworks with GPU_RESOURCES"),
-        ("REGION", "the agent is in another region, which is for frameworks with REGION_AWARE"),
+        ("GPUS", "the agent has GPUs, and the framework lacks GPU_RESOURCES"),
+        ("REGION", "the agent is in another region, and the framework lacks REGION_AWARE"),
         ("DEACTIVATED", "an operator deactivated the agent"),
         ("DRAINED", "the agent is drained"),
-        ("RESERVED", "the agent has enough, and keeps it for 'b'"),
+        ("RESERVED", "the agent's resources are reserved for 'b'"),
     ];
     check(&world, framework, "", &want);
 }
@@ -143,14 +143,14 @@ fn quotas_are_said() {
     world.agent(HAS);
     let framework = world.framework(&["a"]);
     quota(&mut world, "a", "", "cpus:0.001;mem:1");
-    let limit = "the limit of the role, or of one above it, leaves too little";
+    let limit = "a quota limit of the role or an ancestor is reached";
     check(&world, framework, "", &[("LIMIT", limit)]);
     quota(&mut world, "a", "", "cpus:2");
     check(&world, framework, "cpus:3", &[("LIMIT", limit)]);
     check(&world, framework, "cpus:2", &[("NEXT", "the next cycle offers it")]);
     quota(&mut world, "a", "", "");
     quota(&mut world, "b", HAS, "");
-    let kept = "what is left is kept for roles with less than they are guaranteed";
+    let kept = "the free resources are held back for unmet quota guarantees";
     check(&world, framework, "", &[("GUARANTEES", kept)]);
 }
 

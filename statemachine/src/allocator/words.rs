@@ -1,4 +1,4 @@
-//! What stands between a framework and an agent, in words for people.
+//! Human-readable descriptions of the allocator's verdicts.
 
 use super::explain::{Inactive, Standing, Taken, Verdict};
 use super::trace::Obstacle;
@@ -15,7 +15,9 @@ impl Standing {
     pub fn words(self) -> Option<&'static str> {
         match self {
             Self::Asking => None,
-            Self::Suppressed => Some("the framework has suppressed this role, and may revive it"),
+            Self::Suppressed => {
+                Some("the framework suppressed offers for this role; REVIVE resumes them")
+            }
             Self::Disconnected => Some("the framework is not connected"),
         }
     }
@@ -50,15 +52,17 @@ impl Verdict {
     /// about.
     pub fn words(&self, state: &State, asker: FrameworkId, now: Time) -> String {
         match self {
-            Self::Offered(offer) => format!("it has {}", state.offer_text(*offer)),
+            Self::Offered(offer) => {
+                format!("the framework holds offer {}", state.offer_text(*offer))
+            }
             Self::Next => "the next cycle offers it".into(),
-            Self::Drawn => "the next cycle draws by lot who is offered it".into(),
+            Self::Drawn => "the random sorter picks a framework in the next cycle".into(),
             Self::OthersFirst(others) if others.is_empty() => {
-                "other offers of the next cycle come before it".into()
+                "earlier offers of the next cycle exhaust the quota headroom".into()
             }
             Self::OthersFirst(others) => {
                 let others = listed(others.iter().map(|(id, role)| client(state, *id, role)));
-                format!("the next cycle offers it to {others}, who comes before")
+                format!("the next cycle offers it to {others} first")
             }
             Self::Inactive(Inactive::Unreachable) => "the agent is unreachable".into(),
             Self::Inactive(Inactive::Disconnected) => "the agent is not connected".into(),
@@ -66,35 +70,33 @@ impl Verdict {
             Self::Inactive(Inactive::Drained) => "the agent is drained".into(),
             Self::Inactive(Inactive::Deactivated) => "an operator deactivated the agent".into(),
             Self::Unfit(Obstacle::Gpus) => {
-                "the agent has GPUs, which are for frameworks with GPU_RESOURCES".into()
+                "the agent has GPUs, and the framework lacks GPU_RESOURCES".into()
             }
             Self::Unfit(Obstacle::Region) => {
-                "the agent is in another region, which is for frameworks with REGION_AWARE".into()
+                "the agent is in another region, and the framework lacks REGION_AWARE".into()
             }
             Self::Unfit(Obstacle::Constraints) => {
                 "the framework's offer constraints exclude the agent".into()
             }
             Self::Unfit(_) => {
-                "the agent has too little for this role, even with nothing in use".into()
+                "the agent has too few resources for this role, even when idle".into()
             }
             Self::Reserved(roles) => {
                 let roles = listed(roles.iter().map(|role| format!("'{role}'")));
-                format!("the agent has enough, and keeps it for {roles}")
+                format!("the agent's resources are reserved for {roles}")
             }
             Self::Taken(taken) => taken.words(state, asker),
-            Self::Used(rest) if rest.is_empty() => "what it has is in use".into(),
-            Self::Used(rest) => format!("all that it has but {rest} is in use"),
+            Self::Used(rest) if rest.is_empty() => "the agent's resources are in use".into(),
+            Self::Used(rest) => format!("only {rest} is unused"),
             Self::Refused(until) => {
                 let left = Time(until.since_ms(now));
-                format!(
-                    "the framework refused as much or more, or an operator took it back, which counts for another {left} s"
-                )
+                format!("an offer filter applies for another {left} s")
             }
             Self::Bound(Bound::Limit) => {
-                "the limit of the role, or of one above it, leaves too little".into()
+                "a quota limit of the role or an ancestor is reached".into()
             }
             Self::Bound(Bound::Guarantees) => {
-                "what is left is kept for roles with less than they are guaranteed".into()
+                "the free resources are held back for unmet quota guarantees".into()
             }
         }
     }
@@ -109,9 +111,9 @@ impl Taken {
         });
         let over = self.over.iter().map(ToString::to_string);
         let said = [
-            ("the agent has yet to end what it runs of frameworks that are over: ", listed(over)),
-            ("what is not in use is offered to ", listed(others)),
-            ("the framework itself has ", listed(own)),
+            ("the agent is still stopping tasks of removed frameworks: ", listed(over)),
+            ("the unused resources are offered to ", listed(others)),
+            ("the framework already holds ", listed(own)),
         ];
         let said = said.iter().filter(|(_, who)| !who.is_empty());
         said.map(|(what, who)| format!("{what}{who}")).collect::<Vec<_>>().join("; ")
@@ -120,7 +122,7 @@ impl Taken {
 
 fn client(state: &State, framework: FrameworkId, role: &Role) -> String {
     let known = state.frameworks.get(&framework);
-    let wire_id = known.map_or("a framework that is over", |framework| &framework.wire_id);
+    let wire_id = known.map_or("a removed framework", |framework| &framework.wire_id);
     format!("{wire_id} for role '{role}'")
 }
 

@@ -1,4 +1,4 @@
-//! An agent starts what it is told to, and each launch once.
+//! Model agent: starts each launch exactly once.
 
 use std::sync::Arc;
 

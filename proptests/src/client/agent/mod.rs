@@ -1,6 +1,6 @@
-//! A simulated agent. It does what `agents.proto` asks of one: launches are durable before anything
-//! else and taken once, updates are repeated until acknowledged, one at a time for each task, what is shut
-//! down takes its time and is told of once it has stopped, and a new stream begins with all it has.
+//! A model of the agent that follows `agents.proto`. Launches are persisted and deduplicated,
+//! status updates are retried until acknowledged, completed shutdowns are reported, and each
+//! session starts with the agent's full state.
 
 mod launch;
 mod report;
@@ -211,7 +211,7 @@ impl Agent {
                 }
             }
             ToClient::Refused(text) => {
-                nature.note(format_args!("agent {} is refused: {text}", self.number));
+                nature.note(format_args!("agent {} is rejected: {text}", self.number));
                 self.forget_all();
                 self.connection.lost(None, nature);
             }
@@ -268,7 +268,7 @@ impl Agent {
         let (cpus, mem) = (nature.dice.below(4), nature.dice.below(1024));
         let lent = statemachine::testing::resources(&format!("cpus:{cpus};mem:{mem}"));
         self.estimate = statemachine::testing::revocable(&lent);
-        nature.note(format_args!("agent {} would lend out {}", self.number, self.estimate));
+        nature.note(format_args!("agent {} oversubscribes {}", self.number, self.estimate));
         if let (Some(session), Some(agent)) = (self.connection.ready(), self.disk.id) {
             let estimate = self.estimate.clone();
             send(session, Oversubscribe { agent, session, estimate }.into(), nature);

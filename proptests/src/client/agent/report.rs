@@ -1,4 +1,4 @@
-//! An agent tells what becomes of tasks, one update after the other, each until it is acknowledged.
+//! Model agent: sends each task's status updates in order and retries until acknowledged.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! An agent ends executors and all of a framework, and says when nothing is left of it.
+//! Model agent: shuts down executors and frameworks, and reports completion.
 
 use std::sync::Arc;
 

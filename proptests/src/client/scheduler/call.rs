@@ -1,4 +1,4 @@
-//! Calls of a scheduler: each over a connection of its own, and what it makes of the answer.
+//! Sends a scheduler's calls, one per connection, and handles the responses.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What kinds of schedulers there are, and what each says of itself.
+//! Scheduler behavior profiles and their framework descriptions.
 
 use std::collections::BTreeMap;
 

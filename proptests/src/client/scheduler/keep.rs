@@ -1,5 +1,5 @@
-//! A scheduler that reserves what its tasks need and puts a volume on it. What it has reserved it uses
-//! again; once it wants no more tasks it destroys and unreserves whatever it is offered of it.
+//! A stateful scheduler: reserves resources, creates and reuses volumes, and releases both when
+//! done.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a scheduler writes down: tasks under way, and what it hears of them.
+//! A scheduler's durable record of its tasks and their status updates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

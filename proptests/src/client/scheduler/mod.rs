@@ -1,5 +1,4 @@
-//! A simulated scheduler. It wants a number of tasks finished, keeps a ledger of them on its disk,
-//! acknowledges what it hears, asks about what it does not hear of, and has a habit.
+//! A simulated scheduler that runs a fixed number of tasks, acknowledges updates and reconciles.
 
 mod call;
 mod habit;
@@ -185,7 +184,7 @@ impl Scheduler {
                 self.call(all.into(), None, nature);
             }
             ToClient::Refused(text) => {
-                nature.note(format_args!("scheduler {} is refused: {text}", self.number));
+                nature.note(format_args!("scheduler {} is rejected: {text}", self.number));
                 self.begin_anew();
                 self.lost(None, nature);
             }

@@ -1,4 +1,4 @@
-//! What a scheduler does with offers.
+//! Handles a scheduler's offers.
 
 use std::sync::Arc;
 
