@@ -4,3 +4,4 @@ mod archives;
 mod bit_flips;
 mod extent;
 mod what_if_baseline;
+mod why_not;

@@ -22,9 +22,18 @@ pub(super) struct Ending {
     /// First and last entries of a gap since which nothing was heard of it.
     lost: Option<(u64, u64)>,
     is_over: bool,
+    is_command_task: bool,
 }
 
+/// Explains why the agent's message shows a higher limit than the task requested.
+const COMMAND_OOM: &str = "it exceeded its memory limit, which includes 32 MB that the agent adds \
+                           to every command task as the executor's allowance";
+
 impl Ending {
+    pub(super) fn new(is_command_task: bool) -> Self {
+        Self { is_command_task, ..Self::default() }
+    }
+
     pub(super) fn begin(&mut self, accepted: Time) {
         self.accepted = accepted;
     }
@@ -131,7 +140,10 @@ impl Ending {
     }
 
     fn cause(&self, status: &Status) -> String {
-        let reason = status.reason.and_then(describer::reason).and_then(of_reason);
+        let reason = match status.reason.and_then(describer::reason) {
+            Some("REASON_CONTAINER_LIMITATION_MEMORY") if self.is_command_task => Some(COMMAND_OOM),
+            name => name.and_then(of_reason),
+        };
         let unknown = if self.is_recalled {
             "it was killed; the cause has been pruned from the history"
         } else {
@@ -196,6 +208,20 @@ fn of_reason(name: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_oom_kill_explains_the_allowance_of_command_tasks_only() {
+        let reason = Reason(protocol::v1::task_status::Reason::ContainerLimitationMemory as i32);
+        let status =
+            Arc::new(Status::by_master(TaskState::Failed, reason, "Requested: 96MB", Time(1)));
+        for is_command_task in [true, false] {
+            let mut ending = Ending::new(is_command_task);
+            ending.note(Time(1), &status);
+            let text = ending.words(Time(1));
+            assert!(text.contains("exceeded its memory limit"), "{text}");
+            assert_eq!(text.contains("includes 32 MB"), is_command_task, "{text}");
+        }
+    }
 
     #[test]
     fn whoever_was_not_healthy_was_killed_for_that() {

@@ -44,7 +44,14 @@ struct Place<'a> {
 impl<'a> Follower<'a> {
     pub(super) fn new(key: TaskKey, launch: &'a Launch) -> Self {
         let (steps, fellows) = (Vec::new(), Vec::new());
-        Self { key, launch, steps, before: None, fellows, ending: Ending::default() }
+        Self {
+            key,
+            launch,
+            steps,
+            before: None,
+            fellows,
+            ending: Ending::new(launch.executor.is_none()),
+        }
     }
 
     /// The offers that it was launched on, which `state` still has.

@@ -1,8 +1,10 @@
 //! Explains why a framework did not receive offers at a past point.
 
+mod origins;
+
 use std::sync::Arc;
 
-use history::explanation::{WhyNot, explain};
+use history::explanation::{WhyNot, explain_with_origins};
 use history::journal::Journal;
 use history::moment::Moment;
 use protocol::explanation::Explanation;
@@ -31,7 +33,8 @@ pub fn why_not(
         now = now.max(time);
     }
     let context = Context { now, seed: 0, principal: None, settings: Arc::new(settings) };
-    Ok(explain(&past.state, &context, &question))
+    let mut origins = origins::Origins::new(journal, question.framework, past.index, now);
+    Ok(explain_with_origins(&past.state, &context, &question, |setting| origins.find(setting)))
 }
 
 impl WhyNot {

@@ -1,5 +1,7 @@
 //! Explains the allocator's decisions for one framework, on a live or a replayed state.
 
+mod causes;
+
 use std::sync::Arc;
 
 use protocol::explanation::{AgentExplanation, Explanation, RoleExplanation};
@@ -7,8 +9,10 @@ use statemachine::agent::Agent;
 use statemachine::allocator::{Question, RoleAnswer, Verdict, explain as ask};
 use statemachine::framework::Framework;
 use statemachine::quota::Amounts;
-use statemachine::{AgentId, Context, State, Time};
+use statemachine::{AgentId, Context, Role, State, Time};
 
+use self::causes::Causes;
+pub use self::causes::{Origin, Setting};
 use crate::filter::Field;
 use crate::moment::text;
 use crate::suggest::{Unknown, near, near_ids};
@@ -103,17 +107,28 @@ pub fn agent_named(state: &State, text: &str) -> Option<AgentId> {
     state.parse_agent(text).or_else(|| state.parse_agent(&whole()))
 }
 
-/// Runs the allocator on the state as it is, and says what stands between a framework and each agent.
+/// Runs the allocator on `state` and returns a verdict for each role and agent.
 pub fn explain(state: &State, context: &Context, question: &Question) -> Explanation {
+    explain_with_origins(state, context, question, |_| None)
+}
+
+/// Like [`explain`], and cites the entries that set the quotas and filters in the way.
+pub fn explain_with_origins(
+    state: &State,
+    context: &Context,
+    question: &Question,
+    find_origin: impl FnMut(&Setting) -> Option<Origin>,
+) -> Explanation {
+    let mut causes = Causes::new(state, context, question, find_origin);
     let framework = state.frameworks.get(&question.framework);
-    let agent = |id: AgentId, verdict: &Verdict| AgentExplanation {
+    let mut agent = |role: &Role, id: AgentId, verdict: &Verdict| AgentExplanation {
         agent_id: state.agent_text(id),
         hostname: state
             .agents
             .get(&id)
             .map_or_else(String::new, |it| it.description.hostname.to_string()),
         verdict: verdict.name().into(),
-        message: verdict.words(state, question.framework, context.now),
+        message: causes.message(role, id, verdict),
     };
     // the allocator has never heard of it
     let gone = question.agent.and_then(|id| Some((id, state.gone_agents.get(&id)?)));
@@ -128,7 +143,12 @@ pub fn explain(state: &State, context: &Context, question: &Question) -> Explana
         obstacle: answer.standing.words().map(Into::into),
         share: answer.share,
         weight: state.weights.get(&answer.role).copied().unwrap_or(1000) as f64 / 1000.0,
-        agents: answer.agents.iter().map(|(id, it)| agent(*id, it)).chain(gone.clone()).collect(),
+        agents: answer
+            .agents
+            .iter()
+            .map(|(id, it)| agent(&answer.role, *id, it))
+            .chain(gone.clone())
+            .collect(),
     };
     let has_none = framework.is_some_and(|it| it.description.roles.is_empty());
     Explanation {

@@ -1,0 +1,161 @@
+//! Names the quota or offer filter behind a verdict, with its amounts and the entry that set it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use statemachine::allocator::{Question, Verdict};
+use statemachine::offer::refusal_ms;
+use statemachine::quota::Bound;
+use statemachine::resources::{Name, Quantities, Scalar};
+use statemachine::{AgentId, Context, Principal, Role, State, Time};
+
+/// Maximum number of quotas that one message lists.
+const LISTED_MAX: usize = 3;
+
+/// A setting that can withhold offers from a framework.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Setting {
+    /// The quota of a role.
+    Quota(Role),
+    /// The framework's offer filter for a role and an agent, with its expiry time.
+    Filter(Role, AgentId, Time),
+}
+
+/// The journal record that created a [`Setting`].
+#[derive(Clone, Debug)]
+pub struct Origin {
+    pub index: u64,
+    pub principal: Option<Principal>,
+    /// Whether the record rescinded offers. A filter in such a record is an operator's doing.
+    pub rescinded: bool,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(principal) = &self.principal {
+            write!(f, "by {principal} ")?;
+        }
+        write!(f, "at entry {}", self.index)
+    }
+}
+
+/// Builds the messages of one explanation.
+pub(super) struct Causes<'a, F> {
+    state: &'a State,
+    context: &'a Context,
+    question: &'a Question,
+    consumption: BTreeMap<&'a str, Quantities>,
+    find_origin: F,
+    /// Quota messages by role and verdict name; they are the same for every agent.
+    cached: BTreeMap<(Role, &'static str), String>,
+}
+
+/// A role's consumption of one resource, against a guarantee or a limit.
+struct Usage<'a> {
+    role: &'a Role,
+    name: &'a Name,
+    consumed: Scalar,
+    quota: Scalar,
+}
+
+impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
+    pub(super) fn new(
+        state: &'a State,
+        context: &'a Context,
+        question: &'a Question,
+        find_origin: F,
+    ) -> Self {
+        let (consumption, cached) = (state.consumption(), BTreeMap::new());
+        Self { state, context, question, consumption, find_origin, cached }
+    }
+
+    pub(super) fn message(&mut self, role: &Role, agent: AgentId, verdict: &Verdict) -> String {
+        let summary = verdict.words(self.state, self.question.framework, self.context.now);
+        let key = (role.clone(), verdict.name());
+        if let Some(message) = self.cached.get(&key) {
+            return message.clone();
+        }
+        let message = match verdict {
+            Verdict::Refused(until) => return summary + &self.filter(role, agent, *until),
+            Verdict::Bound(Bound::Limit) => self.list(&self.binding_limits(role), "limit"),
+            Verdict::Bound(Bound::Guarantees) => {
+                format!("{summary}: {}", self.list(&self.unmet_guarantees(role), "guarantee"))
+            }
+            _ => return summary,
+        };
+        self.cached.insert(key, message.clone());
+        message
+    }
+
+    fn filter(&mut self, role: &Role, agent: AgentId, until: Time) -> String {
+        // An operator's operation always installs a filter of the default length.
+        let is_long = Some(until.since_ms(self.context.now)) > refusal_ms(None, self.context);
+        match (self.find_origin)(&Setting::Filter(role.clone(), agent, until)) {
+            Some(origin) if origin.rescinded => {
+                format!(": an operator call {origin} rescinded the offer")
+            }
+            Some(origin) => {
+                format!(": the framework declined these resources at entry {}", origin.index)
+            }
+            None if is_long => ": the framework declined these resources".into(),
+            None => String::new(),
+        }
+    }
+
+    fn usages(&self, bound: Bound) -> Vec<Usage<'a>> {
+        let mut usages = Vec::new();
+        for (role, quota) in &self.state.quotas {
+            let amounts = if bound == Bound::Limit { &quota.limits } else { &quota.guarantees };
+            for (name, quota) in amounts {
+                let consumed = self.consumption.get(&**role).map_or(Scalar(0), |it| it.get(name));
+                usages.push(Usage { role, name, consumed, quota: *quota });
+            }
+        }
+        usages
+    }
+
+    /// Returns the limits that leave less than the question needs, or else less than a minimal offer.
+    fn binding_limits(&self, role: &Role) -> Vec<Usage<'a>> {
+        let mut limits = self.usages(Bound::Limit);
+        limits.retain(|limit| role.is_within(limit.role));
+        let framework = self.state.frameworks.get(&self.question.framework);
+        let minimums = framework.and_then(|it| it.description.minimums.get(role));
+        let minimums = minimums.unwrap_or(&self.context.settings.offer_minimums);
+        for required in [std::slice::from_ref(&self.question.needs), minimums] {
+            let binds = |limit: &Usage<'_>| {
+                let mut amounts = required.iter().filter_map(|amounts| amounts.get(limit.name));
+                amounts.any(|amount| limit.quota.0 - limit.consumed.0 < amount.0)
+            };
+            if limits.iter().any(binds) {
+                limits.retain(binds);
+                break;
+            }
+        }
+        limits
+    }
+
+    /// Returns the unmet guarantees, those of other roles and of the needed resources first.
+    fn unmet_guarantees(&self, role: &Role) -> Vec<Usage<'a>> {
+        let mut unmet = self.usages(Bound::Guarantees);
+        unmet.retain(|it| it.consumed < it.quota);
+        unmet.sort_by_key(|it| {
+            (role.is_within(it.role), !self.question.needs.contains_key(it.name))
+        });
+        unmet
+    }
+
+    fn list(&mut self, usages: &[Usage<'_>], kind: &str) -> String {
+        let mut parts = Vec::new();
+        for &Usage { role, name, consumed, quota } in usages.iter().take(LISTED_MAX) {
+            let origin = (self.find_origin)(&Setting::Quota(role.clone()));
+            let origin = origin.map(|origin| format!(", set {origin}")).unwrap_or_default();
+            parts.push(format!(
+                "role '{role}' consumes {consumed} of its {kind} of {quota} {name}{origin}"
+            ));
+        }
+        if usages.len() > LISTED_MAX {
+            parts.push(format!("and {} more", usages.len() - LISTED_MAX));
+        }
+        parts.join("; ")
+    }
+}
