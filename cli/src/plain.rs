@@ -1,18 +1,61 @@
-//! Names and messages of tenants on an operator's terminal: nothing in them may steer it, or look like another line.
+//! Sanitizes user-controlled text for terminals, JSON and spreadsheets.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 
-use replay::steers;
+use replay::{escape, steers};
+use serde::Serialize;
 
-/// The same with its control characters as `\\n` and `\\u{1b}`, and without those that turn the order of others
-/// around.
+/// Masks URI passwords, and escapes control characters (newlines too) and bidi controls.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
-    if !text.contains(steers) {
-        return text.into();
+    escape(text)
+}
+
+/// Sanitizes each line of a multi-line report.
+pub(crate) fn lines(report: &impl Display) -> String {
+    report.to_string().split('\n').map(plain).collect::<Vec<_>>().join("\n")
+}
+
+/// Serializes `value` as one line of JSON that is safe to print.
+pub(crate) fn json(value: &(impl Serialize + ?Sized)) -> serde_json::Result<String> {
+    serde_json::to_string(value).map(escape_json)
+}
+
+/// Escapes DEL, C1 and bidi controls, which JSON allows unescaped. The decoded value is unchanged.
+pub(crate) fn escape_json(json: String) -> String {
+    let is_unsafe = |c: char| c > '~' && steers(c);
+    if !json.contains(is_unsafe) {
+        return json;
     }
-    let shown =
-        text.chars().map(|c| if steers(c) { c.escape_default().to_string() } else { c.into() });
-    shown.collect::<String>().into()
+    let escaped =
+        |c: char| if is_unsafe(c) { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+    json.chars().map(escaped).collect()
+}
+
+/// Sanitizes a CSV cell. A leading apostrophe keeps spreadsheets from evaluating it as a formula.
+pub(crate) fn csv_cell(text: &str) -> String {
+    let text = plain(text);
+    if text.trim_start().starts_with(['=', '+', '-', '@']) {
+        format!("'{text}")
+    } else {
+        text.into()
+    }
+}
+
+/// Escapes a chunk of a task's log, keeping newlines and tabs. Also returns the number of bytes
+/// consumed, which excludes a character that the chunk's end cuts short.
+pub(crate) fn log_chunk(bytes: &[u8]) -> (String, usize) {
+    let cut = bytes.utf8_chunks().last().map_or(0, |chunk| chunk.invalid().len());
+    let length = if cut < bytes.len() { bytes.len() - cut } else { cut };
+    let mut text = String::with_capacity(length);
+    for c in String::from_utf8_lossy(&bytes[..length]).replace("\r\n", "\n").chars() {
+        if steers(c) && !matches!(c, '\n' | '\t') {
+            text.extend(c.escape_default());
+        } else {
+            text.push(c);
+        }
+    }
+    (text, length)
 }
 
 #[cfg(test)]
@@ -20,10 +63,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_steers_terminals_is_spelled_out() {
+    fn control_and_bidi_characters_are_escaped() {
         let check = |text: &str, expected: &str| assert_eq!(plain(text), expected);
         check("task \"ä\" \\", "task \"ä\" \\");
         check("a\n\u{1b}]0;x\u{7}b", "a\\n\\u{1b}]0;x\\u{7}b");
-        check("a\u{9b}1m\u{202e}b", "a\\u{9b}1m\\u{202e}b");
+        check("a\u{9b}1m\u{202e}b\u{200f}", "a\\u{9b}1m\\u{202e}b\\u{200f}");
+    }
+
+    #[test]
+    fn escaped_json_decodes_to_the_same_value() {
+        let value = "ä\\\u{7f}\u{9b}\u{202e}\n";
+        let text = json(value).expect("a string");
+        assert!(!text.contains(steers), "{text:?}");
+        assert_eq!(serde_json::from_str::<String>(&text).expect("JSON"), value);
+    }
+
+    #[test]
+    fn formulas_are_neutralized() {
+        for formula in ["=1+1", "+1", "-1", "@SUM(A1)", " =1"] {
+            assert_eq!(csv_cell(formula), format!("'{formula}"));
+        }
+        assert_eq!([csv_cell("\t=1"), csv_cell("a=1")], ["\\t=1", "a=1"]);
+    }
+
+    #[test]
+    fn log_chunks_keep_layout_and_split_characters() {
+        assert_eq!(log_chunk(b"a\t\x1b[2J\r\n"), ("a\t\\u{1b}[2J\n".into(), 8));
+        assert_eq!(log_chunk(b"a\xc3"), ("a".into(), 1));
+        assert_eq!(log_chunk(b"\x9b"), ("\u{fffd}".into(), 1));
     }
 }

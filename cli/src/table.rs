@@ -1,10 +1,11 @@
 //! Prints rows as an aligned table or a JSON array.
 
+use std::fmt::Display;
 use std::io::{self, Write};
 
 use serde::Serialize;
 
-use crate::plain::plain;
+use crate::plain::{self, plain};
 
 /// Columns between two cells.
 const GAP: usize = 2;
@@ -22,19 +23,17 @@ pub(crate) trait Row: Serialize {
 
 /// Prints rows on stdout: a table, or one line with a JSON array.
 pub(crate) fn print<R: Row>(rows: &[R], json: bool) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    if json {
-        serde_json::to_writer(&mut stdout, rows)?;
-        return writeln!(stdout);
-    }
-    stdout.write_all(render(rows).as_bytes())
+    if json { print_object(&rows) } else { io::stdout().write_all(render(rows).as_bytes()) }
 }
 
 /// Prints one JSON object on stdout.
 pub(crate) fn print_object(object: &impl Serialize) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    serde_json::to_writer(&mut stdout, object)?;
-    writeln!(stdout)
+    writeln!(io::stdout(), "{}", plain::json(object)?)
+}
+
+/// Prints a report on stdout, as text or as one JSON object.
+pub(crate) fn print_report(report: &(impl Serialize + Display), json: bool) -> io::Result<()> {
+    if json { print_object(report) } else { writeln!(io::stdout(), "{}", plain::lines(report)) }
 }
 
 fn render<R: Row>(rows: &[R]) -> String {
@@ -66,7 +65,9 @@ pub(crate) fn align(lines: &[Vec<String>]) -> String {
     let widths: Vec<usize> = (0..lines.first().map_or(0, Vec::len)).map(width).collect();
     let shown = lines.iter().map(|line| {
         let cells = line.iter().zip(&widths);
-        let padded = cells.map(|(cell, width)| format!("{cell:<width$}", width = width + GAP));
+        let padded = cells.map(|(cell, width)| {
+            cell.to_string() + &" ".repeat(width + GAP - cell.chars().count())
+        });
         format!("{}\n", padded.collect::<String>().trim_end())
     });
     shown.collect()
@@ -99,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_long_name_does_not_push_all_else_out_of_sight() {
-        let long: &'static str = "ä".repeat(5000).leak();
+        let long: &'static str = "ä".repeat(70_000).leak();
         let shown = render(&[Pair(long, long)]);
         let cells: Vec<_> = shown.lines().nth(1).expect("a row").split_whitespace().collect();
         assert_eq!(cells, [format!("{}…", "ä".repeat(CELL_MAX)).as_str(), long]);

@@ -21,8 +21,8 @@ pub use history::{
     AskError, Bookmark, Change, EmbeddedMessage, Extent, Fact, Facts, Field, Filter, Follow, Gap,
     IndexKey, Journal, JournalError, Kind, Line, LineRenderer, Log, Moment, Newer, NoMoment, Past,
     PastError, Place, SUBJECTS, Sample, Timeline, Unknown, WhyNot, cause_names, changes,
-    decision_names, event_names, explain, last, log, moment_text, near, offer_number, rows, search,
-    steers, unknown,
+    decision_names, escape, event_names, explain, last, log, moment_text, near, offer_number, rows,
+    search, steers, unknown,
 };
 pub use priority::stand_back;
 pub use show::{Shown, ShownEvent, ShownRecord, show};

@@ -46,7 +46,7 @@ pub(crate) enum ContainerError {
 
 /// What a container writes, until it has ended.
 #[derive(Debug)]
-pub(crate) struct Written {
+pub(crate) struct ContainerOutput {
     agent: Address,
     body: Incoming,
     decoder: Decoder,
@@ -63,10 +63,10 @@ impl Containers {
     }
 
     /// Makes a call whose answer is what a container writes.
-    pub(crate) async fn watch(&self, call: &Call) -> Result<Written, ContainerError> {
+    pub(crate) async fn watch(&self, call: &Call) -> Result<ContainerOutput, ContainerError> {
         let headers = [("content-type", MESSAGE), ("accept", RECORDS), ("message-accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
-        Ok(Written { agent: self.0.clone(), body, decoder: Decoder::default() })
+        Ok(ContainerOutput { agent: self.0.clone(), body, decoder: Decoder::default() })
     }
 
     async fn post(
@@ -133,7 +133,7 @@ impl Containers {
     }
 }
 
-impl Written {
+impl ContainerOutput {
     /// What comes next, heartbeats included; nothing once the container has ended. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<ProcessIo>, ContainerError> {
         loop {

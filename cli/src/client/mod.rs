@@ -15,11 +15,11 @@ mod scheduler;
 mod trust;
 
 pub(crate) use address::Address;
-pub(crate) use containers::{ContainerError, Containers, Written};
+pub(crate) use containers::{ContainerError, ContainerOutput, Containers};
 pub(crate) use decisions::DecisionsError;
 pub(crate) use events::{EventStream, StreamError};
 pub(crate) use leader::Leader;
 pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use sandbox::{OutputError, Sandbox};
 pub(crate) use scheduler::Subscription;
-pub(crate) use trust::{Believed, credential, principal, trust};
+pub(crate) use trust::{ClientSecurity, credential, principal, trust};

@@ -1,7 +1,7 @@
 //! Copies a task's stdout and stderr from its sandbox, including rotated files (`stdout.1`,
 //! `stdout.2`), oldest first.
 
-use std::io;
+use std::io::{self, IsTerminal};
 
 use http::StatusCode;
 use protocol::files::FILE;
@@ -11,6 +11,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
 use super::address::Address;
 use super::http::{self as wire, HttpError};
+use crate::plain;
 
 /// Bytes asked for at a time; agents give 64 KiB at most (semantics 285).
 const PIECE_BYTES: u64 = 64 << 10;
@@ -37,6 +38,8 @@ struct Copied {
     file: Option<String>,
     /// How much of it.
     bytes: u64,
+    /// Whether control characters are escaped.
+    escapes: bool,
 }
 
 /// A piece of a file.
@@ -91,6 +94,12 @@ impl Sandbox {
         }
     }
 
+    /// Escapes control characters on streams that are terminals. `copy` is then not cancel safe.
+    pub(crate) fn protect_terminal(&mut self) {
+        self.stdout.0.escapes = io::stdout().is_terminal();
+        self.stderr.0.escapes = io::stderr().is_terminal();
+    }
+
     /// Copies what is new. It may be given up at any point: the next call goes on from there.
     pub(crate) async fn copy(&mut self) -> Result<(), OutputError> {
         self.files.copy("stdout", &mut self.stdout).await?;
@@ -115,6 +124,11 @@ impl Files {
                 Some(piece) if copied.file.as_ref() != Some(&piece.file) => {
                     (age, next, was_free) = (age + 1, Some(piece.file), false);
                 }
+                Some(Piece { data, .. }) if !data.is_empty() && copied.escapes => {
+                    let (text, consumed) = plain::log_chunk(&data);
+                    to.write_all(text.as_bytes()).await.map_err(OutputError::Write)?;
+                    copied.bytes += consumed as u64;
+                }
                 Some(Piece { data, .. }) if !data.is_empty() => {
                     copied.bytes += to.write(&data).await.map_err(OutputError::Write)? as u64;
                 }
@@ -125,7 +139,7 @@ impl Files {
                 None if !was_free => (age, was_free) = (age + 1, true),
                 // the last file is copied or gone
                 _ => {
-                    *copied = Copied { file: next.take(), bytes: 0 };
+                    (copied.file, copied.bytes) = (next.take(), 0);
                     (age, was_free) = (0, false);
                 }
             }

@@ -26,6 +26,7 @@ struct TrustFlags {
     #[arg(
         long = "ssl-ca-file",
         global = true,
+        help_heading = "Connection",
         value_name = "PATH",
         env = "LIBPROCESS_SSL_CA_FILE"
     )]
@@ -35,6 +36,7 @@ struct TrustFlags {
     #[arg(
         long = "ssl-cert-file",
         global = true,
+        help_heading = "Connection",
         value_name = "PATH",
         env = "LIBPROCESS_SSL_CERT_FILE"
     )]
@@ -44,21 +46,28 @@ struct TrustFlags {
     #[arg(
         long = "ssl-key-file",
         global = true,
+        help_heading = "Connection",
         value_name = "PATH",
         env = "LIBPROCESS_SSL_KEY_FILE"
     )]
     key: Option<PathBuf>,
 
     /// JSON file with the credential to authenticate with: {"principal":"ops","secret":"…"}
-    #[arg(long, global = true, value_name = "PATH", env = "MESOLITH_CREDENTIAL")]
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Connection",
+        value_name = "PATH",
+        env = "MESOLITH_CREDENTIAL"
+    )]
     credential: Option<PathBuf>,
 }
 
 /// Loads the TLS files and the credential during argument parsing, before any connection.
 #[derive(Debug)]
-pub(crate) struct Believed;
+pub(crate) struct ClientSecurity;
 
-impl FromArgMatches for Believed {
+impl FromArgMatches for ClientSecurity {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let flags = TrustFlags::from_arg_matches(matches)?;
         let useless = |error: anyhow::Error| {
@@ -82,7 +91,7 @@ impl FromArgMatches for Believed {
     }
 }
 
-impl Args for Believed {
+impl Args for ClientSecurity {
     fn augment_args(command: Command) -> Command {
         TrustFlags::augment_args(command)
     }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 
-use super::agent_change::{Change, Drain, Wish};
+use super::agent_change::{AgentAction, Change, Drain};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
 use crate::daemon::{self, Lifeline};
@@ -103,9 +103,9 @@ impl Agent {
             Some(Verb::Held(held)) => return held.run(),
             Some(Verb::GiveUp(give_up)) => return give_up.run(),
             Some(Verb::Drain(drain)) => return drain.run(),
-            Some(Verb::Deactivate(change)) => return change.run(Wish::Deactivate),
-            Some(Verb::Reactivate(change)) => return change.run(Wish::Reactivate),
-            Some(Verb::Gone(change)) => return change.run(Wish::Gone),
+            Some(Verb::Deactivate(change)) => return change.run(AgentAction::Deactivate),
+            Some(Verb::Reactivate(change)) => return change.run(AgentAction::Reactivate),
+            Some(Verb::Gone(change)) => return change.run(AgentAction::Gone),
             None => {}
         }
         let config = self.config.0.context("an agent requires --master and --work-dir")?;

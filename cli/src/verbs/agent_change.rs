@@ -38,7 +38,7 @@ pub(crate) struct Change {
 
 /// What becomes of the agent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum AgentAction {
     Deactivate,
     Reactivate,
     Gone,
@@ -74,19 +74,19 @@ struct Outcome<'a> {
 }
 
 impl Change {
-    pub(super) fn run(mut self, wish: Wish) -> anyhow::Result<ExitCode> {
+    pub(super) fn run(mut self, action: AgentAction) -> anyhow::Result<ExitCode> {
         let leader = self.leader()?;
         let agent_id = self.agent_id.as_str().into();
-        let (r#type, state) = match wish {
-            Wish::Deactivate => (Type::DeactivateAgent, "DEACTIVATED"),
-            Wish::Reactivate => (Type::ReactivateAgent, "ACTIVE"),
-            Wish::Gone => (Type::MarkAgentGone, "GONE"),
+        let (r#type, state) = match action {
+            AgentAction::Deactivate => (Type::DeactivateAgent, "DEACTIVATED"),
+            AgentAction::Reactivate => (Type::ReactivateAgent, "ACTIVE"),
+            AgentAction::Gone => (Type::MarkAgentGone, "GONE"),
         };
         let mut call = Call { r#type: Some(r#type.into()), ..Call::default() };
-        match wish {
-            Wish::Deactivate => call.deactivate_agent = Some(DeactivateAgent { agent_id }),
-            Wish::Reactivate => call.reactivate_agent = Some(ReactivateAgent { agent_id }),
-            Wish::Gone => call.mark_agent_gone = Some(MarkAgentGone { agent_id }),
+        match action {
+            AgentAction::Deactivate => call.deactivate_agent = Some(DeactivateAgent { agent_id }),
+            AgentAction::Reactivate => call.reactivate_agent = Some(ReactivateAgent { agent_id }),
+            AgentAction::Gone => call.mark_agent_gone = Some(MarkAgentGone { agent_id }),
         }
         block_on(async { Ok(leader.change(&call).await?) })
             .with_context(|| format!("cannot update agent {}", self.agent_id))?;
@@ -112,7 +112,7 @@ impl Change {
 impl Drain {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         if self.cancel {
-            return self.change.run(Wish::Reactivate);
+            return self.change.run(AgentAction::Reactivate);
         }
         let leader = self.change.leader()?;
         let call = self.call();

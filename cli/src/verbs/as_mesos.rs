@@ -22,6 +22,8 @@ pub(super) fn accept(command: Command) -> Command {
 }
 
 fn with_value(flag: Arg) -> Arg {
+    // --help would print values such as the registry passwords of --docker-config.
+    let flag = if flag.get_action().takes_values() { flag.hide_env_values(true) } else { flag };
     if !holds::<bool>(&flag) {
         return flag;
     }

@@ -10,9 +10,10 @@ use clap::builder::PossibleValuesParser;
 use replay::Line;
 use serde::Deserialize;
 
-use super::wanted::{self, Wanted};
+use super::wanted::{self, EventFilters};
 use super::{Masters, block_on};
 use crate::client::{DecisionsError, Leader};
+use crate::plain::escape_json;
 
 /// How long to wait before the masters are asked again.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -52,7 +53,7 @@ pub(crate) struct Events {
     event: Vec<String>,
 
     #[command(flatten)]
-    wanted: Wanted,
+    wanted: EventFilters,
 }
 
 /// What every line has.
@@ -152,7 +153,7 @@ impl Events {
     fn show(&self, line: &str) -> anyhow::Result<bool> {
         let mut stdout = io::stdout().lock();
         let written = if self.json {
-            writeln!(stdout, "{line}")
+            writeln!(stdout, "{}", escape_json(line.to_owned()))
         } else {
             let line: Line = serde_json::from_str(line).context("cannot decode an event")?;
             writeln!(stdout, "{line}")

@@ -10,6 +10,7 @@ use protocol::v1::master::call::{Teardown, Type};
 use serde::Serialize;
 
 use super::{Masters, block_on};
+use crate::plain::{escape_json, plain};
 
 const EXAMPLES: &str = "\
 Kills the framework's tasks and removes its offers. Its id cannot be used again. Reservations and
@@ -53,9 +54,12 @@ impl FrameworkTeardown {
         block_on(async { Ok(leader.change(&call).await?) })
             .with_context(|| format!("cannot tear down framework {id}"))?;
         let text = if self.json {
-            serde_json::to_string_pretty(&Outcome { framework_id: id, state: "COMPLETED" })?
+            escape_json(serde_json::to_string_pretty(&Outcome {
+                framework_id: id,
+                state: "COMPLETED",
+            })?)
         } else {
-            format!("framework {id} is torn down")
+            format!("framework {} is torn down", plain(id))
         };
         writeln!(std::io::stdout(), "{text}").context("cannot print the result")?;
         Ok(ExitCode::SUCCESS)

@@ -17,6 +17,7 @@ mod maintenance;
 mod master;
 mod outcome;
 mod quorum;
+mod reference;
 mod replay;
 mod reserve;
 mod role;
@@ -35,7 +36,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::client::{Address, Believed, Leader};
+use crate::client::{Address, ClientSecurity, Leader};
 use crate::logging::LoggingLevel;
 
 const EXAMPLES: &str = "\
@@ -89,6 +90,9 @@ pub(crate) enum Verb {
     Events(events::Events),
     Replay(replay::Replay),
     Completions(completions::Completions),
+    /// Print the reference of all commands and flags as Markdown
+    #[command(hide = true)]
+    Reference,
 }
 
 /// What to do about tasks.
@@ -161,6 +165,7 @@ impl Verb {
             Self::Events(verb) => verb.run(),
             Self::Replay(verb) => Ok(verb.run()),
             Self::Completions(verb) => verb.run(),
+            Self::Reference => reference::run(),
         }
     }
 }
@@ -171,6 +176,7 @@ pub(crate) struct Masters {
     /// Comma-separated master addresses; redirects to the leader are followed
     #[arg(
         long = "master",
+        help_heading = "Connection",
         global = true,
         value_name = "HOST:PORT,...",
         env = "MESOLITH_MASTER",
@@ -180,7 +186,7 @@ pub(crate) struct Masters {
     addresses: Vec<Address>,
 
     #[command(flatten)]
-    _believed: Believed,
+    _security: ClientSecurity,
 }
 
 impl Masters {

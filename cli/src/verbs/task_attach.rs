@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use super::block_on;
 use super::task_console::{Console, Parting};
 use super::task_exec::container;
-use super::task_find::Sought;
+use super::task_find::TaskSelector;
 use crate::client::{ContainerError, Containers};
 use crate::execute::exit_status;
 use crate::exit;
@@ -40,19 +40,19 @@ pub(crate) struct TaskAttach {
     no_stdin: bool,
 
     #[command(flatten)]
-    sought: Sought,
+    selector: TaskSelector,
 }
 
 impl TaskAttach {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let task = self.sought.task.clone();
+        let task = self.selector.task.clone();
         block_on(self.attach())
             .map(ExitCode::from)
             .with_context(|| format!("cannot attach to task {task}"))
     }
 
     async fn attach(&mut self) -> anyhow::Result<u8> {
-        let (agent, container_id) = container(&mut self.sought).await?;
+        let (agent, container_id) = container(&mut self.selector).await?;
         let agent = Containers(agent);
         let watch = Call {
             r#type: Some(Type::AttachContainerOutput.into()),
@@ -77,9 +77,9 @@ impl TaskAttach {
 
     /// How the task ended, once the cluster knows.
     async fn status(&mut self) -> anyhow::Result<u8> {
-        let leader = self.sought.leader();
+        let leader = self.selector.leader();
         for _ in 0..LOOKS {
-            let (task, has_ended) = self.sought.find(&leader).await?;
+            let (task, has_ended) = self.selector.find(&leader).await?;
             let last = task.statuses.last();
             if has_ended || task.state().is_terminal() {
                 let message = last.map_or("", |status| status.message());

@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::client::{Containers, Written};
+use crate::client::{ContainerOutput, Containers};
 use crate::exit;
 use crate::interrupt::Interrupts;
 
@@ -74,7 +74,7 @@ impl Console {
         self,
         agent: &Containers,
         container_id: ContainerId,
-        mut written: Written,
+        mut written: ContainerOutput,
     ) -> anyhow::Result<Parting> {
         let is_ours = self.has_input && self.is_terminal && io::stdin().is_terminal();
         let _raw =

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::block_on;
 use super::task_console::{Console, Parting, size};
-use super::task_find::{Sought, address};
+use super::task_find::{TaskSelector, address};
 use crate::client::{Address, Containers};
 use crate::execute::{command_info, variable};
 use crate::exit;
@@ -50,7 +50,7 @@ pub(crate) struct TaskExec {
     env: Vec<Variable>,
 
     #[command(flatten)]
-    sought: Sought,
+    selector: TaskSelector,
 
     /// Shell command, or a program and its arguments
     #[arg(
@@ -64,14 +64,14 @@ pub(crate) struct TaskExec {
 
 impl TaskExec {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let task = self.sought.task.clone();
+        let task = self.selector.task.clone();
         block_on(self.exec())
             .map(ExitCode::from)
             .with_context(|| format!("cannot run a command in the container of task {task}"))
     }
 
     async fn exec(&mut self) -> anyhow::Result<u8> {
-        let (agent, host) = container(&mut self.sought).await?;
+        let (agent, host) = container(&mut self.selector).await?;
         let agent = Containers(agent);
         let value = Uuid::new_v4().to_string();
         let container_id = ContainerId { value, parent: Some(Box::new(host)) };
@@ -118,9 +118,11 @@ impl TaskExec {
 }
 
 /// Where a running task is: its agent, and its container there.
-pub(super) async fn container(sought: &mut Sought) -> anyhow::Result<(Address, ContainerId)> {
-    let leader = sought.leader();
-    let (task, has_ended) = sought.find(&leader).await?;
+pub(super) async fn container(
+    selector: &mut TaskSelector,
+) -> anyhow::Result<(Address, ContainerId)> {
+    let leader = selector.leader();
+    let (task, has_ended) = selector.find(&leader).await?;
     if has_ended {
         bail!("the task has terminated");
     }

@@ -11,7 +11,7 @@ use crate::client::{Address, Leader};
 
 /// A task by its id.
 #[derive(Debug, Args)]
-pub(super) struct Sought {
+pub(super) struct TaskSelector {
     #[command(flatten)]
     masters: Masters,
 
@@ -24,7 +24,7 @@ pub(super) struct Sought {
     pub(super) task: String,
 }
 
-impl Sought {
+impl TaskSelector {
     pub(super) fn leader(&self) -> Leader {
         self.masters.leader()
     }

@@ -9,7 +9,7 @@ use protocol::v1::Task;
 use tokio::time::sleep;
 
 use super::block_on;
-use super::task_find::{Sought, address};
+use super::task_find::{TaskSelector, address};
 use crate::client::{Address, OutputError, Sandbox};
 
 /// Pause between two looks at the task's files.
@@ -31,11 +31,15 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TaskLog {
     #[command(flatten)]
-    sought: Sought,
+    selector: TaskSelector,
 
     /// Follow until the task terminates or its agent is unreachable for two minutes
     #[arg(long, short)]
     follow: bool,
+
+    /// Do not escape control characters on a terminal; pipes and files always get the raw bytes
+    #[arg(long)]
+    raw: bool,
 }
 
 /// Where a task's output is: with its executor's, or beside it if the task has a container to itself.
@@ -56,16 +60,19 @@ fn sandbox(agent: Address, task: &Task) -> Sandbox {
 
 impl TaskLog {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let task = self.sought.task.clone();
+        let task = self.selector.task.clone();
         block_on(self.show()).with_context(|| format!("cannot read the log of task {task}"))?;
         Ok(ExitCode::SUCCESS)
     }
 
     async fn show(&mut self) -> anyhow::Result<()> {
-        let leader = self.sought.leader();
-        let (task, ended) = self.sought.find(&leader).await?;
+        let leader = self.selector.leader();
+        let (task, ended) = self.selector.find(&leader).await?;
         let agent = address(&leader, &task.agent_id.value).await?;
         let mut sandbox = sandbox(agent, &task);
+        if !self.raw {
+            sandbox.protect_terminal();
+        }
         self.copy(&mut sandbox).await?;
         let mut ended = ended || !self.follow;
         while !ended {
@@ -73,7 +80,7 @@ impl TaskLog {
                 sleep(OUTPUT_PAUSE).await;
                 self.copy(&mut sandbox).await?;
             }
-            ended = self.sought.find(&leader).await?.1;
+            ended = self.selector.find(&leader).await?.1;
         }
         // What was written between the last look and the end.
         Ok(self.copy(&mut sandbox).await?)

@@ -11,7 +11,7 @@ pub(super) const HEADING: &str =
 /// Several flags narrow what is shown; a flag that is given several times widens it.
 #[derive(Debug, Args)]
 #[command(next_help_heading = HEADING)]
-pub(super) struct Wanted {
+pub(super) struct EventFilters {
     /// Only events of this framework
     #[arg(long, value_name = "ID")]
     framework: Vec<String>,
@@ -41,7 +41,7 @@ pub(super) struct Wanted {
     cause: Vec<String>,
 }
 
-impl Wanted {
+impl EventFilters {
     /// Together with the names of events that are wanted.
     pub(super) fn filter(&self, events: &[String]) -> Filter {
         let all = [

@@ -40,7 +40,7 @@ pub use filter::{Field, Filter};
 pub use follow::{Follow, Newer};
 pub use item::{Change, Kind, changes, rows};
 pub use journal::{Journal, JournalError};
-pub use line::{Line, cause_names, decision_names, event_names, steers};
+pub use line::{Line, cause_names, decision_names, escape, event_names, steers};
 pub use log::{Bookmark, Log, last, log, offer_number, search, unknown};
 pub use messages::EmbeddedMessage;
 pub use moment::{Moment, NoMoment, text as moment_text};

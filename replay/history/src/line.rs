@@ -118,9 +118,19 @@ fn words(f: &mut fmt::Formatter<'_>, list: &[String]) -> fmt::Result {
     })
 }
 
-/// Whether a character does something to a terminal, or turns the order of others around.
+/// Returns whether `c` is a control character, a line separator or a bidi control.
 pub fn steers(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes the characters that [`steers`] matches, as `\n` or `\u{1b}`.
+pub fn escape(text: &str) -> Cow<'_, str> {
+    if !text.contains(steers) {
+        return text.into();
+    }
+    let escaped = |c: char| if steers(c) { c.escape_default().to_string() } else { c.into() };
+    text.chars().map(escaped).collect::<String>().into()
 }
 
 fn is_plain(text: &str) -> bool {

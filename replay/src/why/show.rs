@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use history::line::word;
+use history::line::{escape, word};
 
 use super::{Before, Step, TaskHistory, lasted};
 
@@ -11,9 +11,9 @@ impl fmt::Display for TaskHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("task ")?;
         word(f, &self.task_id)?;
-        write!(f, " of framework {}", self.framework_id)?;
+        write!(f, " of framework {}", escape(&self.framework_id))?;
         if let (Some(role), Some(resources)) = (&self.role, &self.resources) {
-            write!(f, ", {resources} for role {role}")?;
+            write!(f, ", {} for role {}", escape(resources), escape(role))?;
         }
         if let Some(agent) = &self.agent_id {
             write!(f, ", on agent {agent}")?;
@@ -33,7 +33,7 @@ impl fmt::Display for TaskHistory {
             )?,
         }
         self.steps.iter().try_for_each(|step| writeln!(f, "{step}"))?;
-        write!(f, "\n{}", self.ending)
+        write!(f, "\n{}", escape(&self.ending))
     }
 }
 
@@ -53,7 +53,12 @@ impl fmt::Display for Before {
         for passed in &self.last {
             let room = if passed.had_room { "fits" } else { "too small" };
             let (offer, agent) = (&passed.offer_id, &passed.agent_id);
-            write!(f, "\n{:>8}  {offer} of {agent}: {} ({room})", passed.index, passed.resources)?;
+            write!(
+                f,
+                "\n{:>8}  {offer} of {agent}: {} ({room})",
+                passed.index,
+                escape(&passed.resources)
+            )?;
         }
         writeln!(f)
     }
@@ -63,7 +68,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let after = self.after_ms.map(|ms| format!("+{}", lasted(ms))).unwrap_or_default();
         let index = self.index.map(|index| index.to_string()).unwrap_or_default();
-        write!(f, "{index:>8}  {}  {after:<10}  {}", self.time, self.what)?;
+        write!(f, "{index:>8}  {}  {after:<10}  {}", self.time, escape(&self.what))?;
         // all others speak for the framework or the agent that the line names
         let Some(origin) = &self.origin else { return Ok(()) };
         f.write_str(" [operator")?;

@@ -1,12 +1,12 @@
 //! `mesolith replay compare`: checks that several journals agree.
 
-use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
 
 use super::source::Source;
+use crate::table;
 
 const EXAMPLES: &str = "\
 Compares up to the end of the shortest journal. Exits with 0 if the journals agree, 1 if they diverge.
@@ -47,8 +47,7 @@ impl Compare {
             journals.push(journal.with_context(|| format!("cannot open {}", other.display()))?);
         }
         let compared = replay::compare(&journals)?;
-        let text = if self.json { serde_json::to_string(&compared)? } else { compared.to_string() };
-        writeln!(io::stdout(), "{text}")?;
+        table::print_report(&compared, self.json)?;
         match compared.parting {
             Some(parting) => Err(Parted(parting.index).into()),
             None if compared.shared.is_none() => Err(Apart.into()),

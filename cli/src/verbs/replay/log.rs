@@ -13,7 +13,7 @@ use replay::{Bookmark, Field, Filter, Follow, Journal, Moment, Newer};
 use super::printer::{Form, Printer};
 use super::source::Source;
 use crate::say::{chain, say};
-use crate::verbs::wanted::{self, Wanted};
+use crate::verbs::wanted::{self, EventFilters};
 
 /// How often it is looked for more.
 const POLL: Duration = Duration::from_millis(200);
@@ -64,7 +64,7 @@ pub(super) struct Log {
     event: Vec<String>,
 
     #[command(flatten)]
-    wanted: Wanted,
+    wanted: EventFilters,
 }
 
 /// What was said of it while it went on.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use replay::{Fact, Facts, Line};
 
+use crate::plain;
+
 /// How lines are written.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form {
@@ -55,10 +57,7 @@ impl Printer {
         self.is_unused = false;
         match &mut self.out {
             Out::Text(out) => writeln!(out, "{line}"),
-            Out::Json(out) => {
-                serde_json::to_writer(&mut *out, line)?;
-                writeln!(out)
-            }
+            Out::Json(out) => writeln!(out, "{}", plain::json(line)?),
             Out::Csv(out) => out.write_record(cells(line)?).map_err(into_io),
         }
     }
@@ -101,7 +100,8 @@ fn cells(line: &Line) -> io::Result<Vec<String>> {
     cells.extend(NAMED.map(|(_, names)| said(names).map(Fact::to_string).unwrap_or_default()));
     let has_column = |name: &str| NAMED.iter().any(|(_, names)| names.contains(&name));
     let rest = line.facts.0.iter().filter(|(name, _)| !has_column(name)).cloned().collect();
-    cells.push(serde_json::to_string(&Facts(rest))?);
+    let mut cells: Vec<_> = cells.iter().map(|cell| plain::csv_cell(cell)).collect();
+    cells.push(plain::json(&Facts(rest))?);
     Ok(cells)
 }
 

@@ -8,7 +8,7 @@ use replay::{Journal, Shown};
 use super::diff::write_grouped;
 use super::place::Place;
 use super::source::Source;
-use crate::table;
+use crate::{plain, table};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -54,7 +54,7 @@ fn write(out: &mut impl Write, shown: Shown) -> io::Result<()> {
                 writeln!(out, "    {name}: {}", fact.to_string().escape_debug())?;
             }
             for (name, message) in told.messages {
-                writeln!(out, "    {name}: {message}")?;
+                writeln!(out, "    {name}: {}", plain::json(&message)?)?;
             }
         }
     }

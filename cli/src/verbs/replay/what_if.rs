@@ -1,7 +1,5 @@
 //! `mesolith replay what-if`: simulates a period with different weights, quotas, flags or agents.
 
-use std::io::{self, Write};
-
 use clap::Args;
 use master::config::{AllocationFlags, Weights, quantities};
 use protocol::role;
@@ -9,6 +7,7 @@ use replay::{Amounts, Changes, Journal, Moment, what_if};
 
 use super::source::Source;
 use crate::say::say;
+use crate::table;
 
 /// How many agents can be added at once.
 const ADDED_MAX: usize = 10_000;
@@ -97,8 +96,7 @@ impl WhatIf {
         {
             say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
-        let text = if self.json { serde_json::to_string(&forecast)? } else { forecast.to_string() };
-        Ok(writeln!(io::stdout(), "{text}")?)
+        Ok(table::print_report(&forecast, self.json)?)
     }
 }
 

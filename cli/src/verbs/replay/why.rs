@@ -1,11 +1,10 @@
 //! `mesolith replay why`: prints a task's history.
 
-use std::io::{self, Write};
-
 use clap::Args;
 use replay::{Journal, Moment};
 
 use super::source::Source;
+use crate::table;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -38,7 +37,6 @@ pub(super) struct Why {
 impl Why {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let life = replay::why(journal, &self.task, self.framework.as_deref(), self.at)?;
-        let text = if self.json { serde_json::to_string(&life)? } else { life.to_string() };
-        Ok(writeln!(io::stdout(), "{text}")?)
+        Ok(table::print_report(&life, self.json)?)
     }
 }

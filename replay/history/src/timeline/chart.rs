@@ -273,7 +273,7 @@ fn shortened(name: &str) -> String {
 
 /// Text that cannot be taken for a part of the picture.
 fn plain(text: &str) -> String {
-    let text: String = text.chars().filter(|c| !c.is_control()).collect();
+    let text: String = text.chars().filter(|c| !crate::steers(*c)).collect();
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 

@@ -9,6 +9,7 @@ use ratatui::widgets::{Block, Borders, Paragraph, Wrap};
 use replay::{Listed, View, Watched};
 
 use super::keys;
+use crate::plain::plain;
 use crate::verbs::replay::state::listing;
 
 /// Columns that watched values get when there are any.
@@ -33,7 +34,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
     let [title, events, below, foot] = parts(frame.area());
     frame.render_widget(Line::from(&*view.title).style(Style::new().reversed()), title);
     let note = if view.note.is_empty() { KEYS } else { &view.note };
-    frame.render_widget(Line::from(note).style(Style::new().bold()), foot);
+    frame.render_widget(Line::from(plain(note)).style(Style::new().bold()), foot);
     if view.shows_help {
         let area = events.union(below);
         return frame.render_widget(framed("keys", lines(&keys::help())), area);
@@ -85,10 +86,12 @@ fn framed<'a>(name: &'a str, text: Text<'a>) -> Paragraph<'a> {
 /// A name, and below it its value; in bold with what it was if the event changed it.
 fn value(watched: &Watched) -> [Line<'_>; 2] {
     let value = match &watched.before {
-        Some(before) => Line::from(format!("  {before} → {}", watched.value)).bold(),
-        None => Line::from(format!("  {}", watched.value)),
+        Some(before) => {
+            Line::from(format!("  {} → {}", plain(before), plain(&watched.value))).bold()
+        }
+        None => Line::from(format!("  {}", plain(&watched.value))),
     };
-    [Line::from(&*watched.name), value]
+    [Line::from(plain(&watched.name)), value]
 }
 
 #[cfg(test)]
