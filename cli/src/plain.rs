@@ -3,12 +3,16 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use protocol::redact::uri_passwords;
 use replay::{escape, steers};
 use serde::Serialize;
 
 /// Masks URI passwords, and escapes control characters (newlines too) and bidi controls.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
-    escape(text)
+    match uri_passwords(text) {
+        Cow::Borrowed(text) => escape(text),
+        Cow::Owned(masked) => escape(&masked).into_owned().into(),
+    }
 }
 
 /// Sanitizes each line of a multi-line report.

@@ -407,3 +407,37 @@ fn a_directory_without_a_journal_cannot_be_replayed() {
         assert!(text(&output.stderr).contains("holds no journal"), "{}", text(&output.stderr));
     }
 }
+
+#[test]
+fn output_has_no_passwords_control_characters_or_formulas() {
+    let cluster = Cluster::start();
+    let run = |words: &[&str]| {
+        let output = mesolith(words).env("MESOLITH_MASTER", cluster.master()).output();
+        let output = output.expect("mesolith can be run");
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        let is_safe = !printed.contains("hunter2") && !printed.contains(['\u{9b}', '\u{202e}']);
+        assert!(is_safe && printed.contains("=1+1"), "{words:?}: {printed:?}");
+        printed
+    };
+    let uri = format!("http://me:hunter2@{}/missing", cluster.master());
+    run(&["execute", "--name", "=1+1\u{202e}", "--uri", &uri, "echo \u{9b}"]);
+    let launch = run(&["events", "--event", "TaskLaunched", "--json"]);
+    let launch: serde_json::Value = serde_json::from_str(&launch).expect("JSON");
+    let (task, index) = (launch["task_id"].as_str().expect("an id"), launch["index"].to_string());
+    let dir = cluster.report["masters"][0]["work_dir"].as_str().expect("a directory");
+    for words in [
+        &["events"][..],
+        &["task", "list", "--all"],
+        &["framework", "list", "--all"],
+        &["replay", "log", dir],
+        &["replay", "show", dir, &index],
+        &["replay", "state", dir, "--task", task],
+        &["replay", "diff", dir, "1"],
+        &["replay", "why", dir, task],
+    ] {
+        run(words);
+        run(&[words, &["--json"]].concat());
+    }
+    let csv = run(&["replay", "log", dir, "--csv"]);
+    assert!(csv.contains(",'=1+1") && !csv.contains(",=1+1"), "{csv}");
+}

@@ -1,5 +1,6 @@
 //! Builder for the ordered key-value facts that describe an event or a state item.
 
+use protocol::redact::Redact;
 use protocol::v1::{TaskState as WireState, task_status};
 use statemachine::maintenance::Machine;
 use statemachine::operation::Conversion;
@@ -23,7 +24,13 @@ impl<'a> Describer<'a> {
         Self { names, facts: Facts::default() }
     }
 
-    pub(crate) fn with(mut self, name: &'static str, fact: Fact) -> Self {
+    /// Adds a fact, masking URI passwords. Every fact of `replay` and `/events` passes through here.
+    pub(crate) fn with(mut self, name: &'static str, mut fact: Fact) -> Self {
+        match &mut fact {
+            Fact::Text(text) => text.redact(),
+            Fact::List(texts) => texts.iter_mut().for_each(Redact::redact),
+            Fact::Number(_) => {}
+        }
         self.facts.0.push((name.into(), fact));
         self
     }

@@ -1,4 +1,4 @@
-//! Decodes the v1 messages embedded in events, such as `TaskInfo`, to JSON.
+//! Decodes the v1 messages embedded in events, such as `TaskInfo`, to JSON with secrets masked.
 
 use prost::Message;
 use protocol::v1::{AgentInfo, ExecutorInfo, FrameworkInfo, TaskInfo, TaskStatus};
@@ -45,5 +45,7 @@ fn read<M: Message + Default + Serialize>(
     payload: &[u8],
 ) -> Option<EmbeddedMessage> {
     let message = M::decode(payload).ok().filter(|_| !payload.is_empty())?;
-    serde_json::to_value(message).ok().map(|json| (name, json))
+    let mut json = serde_json::to_value(message).ok()?;
+    protocol::redact::json(&mut json);
+    Some((name, json))
 }

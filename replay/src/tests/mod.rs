@@ -3,5 +3,6 @@
 mod archives;
 mod bit_flips;
 mod extent;
+mod secrets;
 mod what_if_baseline;
 mod why_not;

@@ -17,6 +17,7 @@ use history::names::Names;
 use history::past::PastError;
 use history::renderer::Place;
 use history::suggest::Unknown;
+use protocol::redact::uri_passwords;
 use serde::Serialize;
 use statemachine::{State, Status, TaskKey, Time};
 
@@ -233,7 +234,9 @@ fn lasted(ms: u64) -> String {
 /// `: what its sender says of it`, if that is something. It must not break the line.
 fn said(status: &Status) -> String {
     let message = status.message.as_ref().filter(|message| !message.is_empty());
-    message.map(|it| format!(": {}", it.replace(char::is_control, " "))).unwrap_or_default()
+    message
+        .map(|it| format!(": {}", uri_passwords(it).replace(char::is_control, " ")))
+        .unwrap_or_default()
 }
 
 fn since(later: Time, earlier: Time) -> String {

@@ -25,8 +25,17 @@ fn check(package: &str, forbidden: &[&str]) {
     assert!(found.is_empty(), "{package} depends on {found:?}");
 }
 
-const OURS: [&str; 8] =
-    ["statemachine", "journal", "protocol", "master", "agent", "replay", "cli", "proptests"];
+const OURS: [&str; 9] = [
+    "statemachine",
+    "journal",
+    "protocol",
+    "master",
+    "agent",
+    "history",
+    "replay",
+    "cli",
+    "proptests",
+];
 
 /// All of ours but these.
 fn ours_but(allowed: &[&str]) -> Vec<&'static str> {
@@ -61,5 +70,11 @@ fn agents_know_no_cluster_state() {
 
 #[test]
 fn replay_needs_no_master() {
-    check("replay", &ours_but(&["replay", "statemachine", "journal", "protocol"]));
+    check("history", &ours_but(&["history", "statemachine", "journal", "protocol"]));
+    check("replay", &ours_but(&["replay", "history", "statemachine", "journal", "protocol"]));
+}
+
+#[test]
+fn the_master_does_not_depend_on_the_replay_tools() {
+    check("master", &["replay"]);
 }
