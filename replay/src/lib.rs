@@ -20,9 +20,9 @@ pub use compat::*;
 pub use history::{
     AskError, Bookmark, Change, EmbeddedMessage, Extent, Fact, Facts, Field, Filter, Follow, Gap,
     IndexKey, Journal, JournalError, Kind, Line, LineRenderer, Log, Moment, Newer, NoMoment, Past,
-    PastError, Place, SUBJECTS, Sample, Timeline, Unknown, WhyNot, cause_names, changes,
-    decision_names, escape, event_names, explain, last, log, moment_text, near, offer_number, rows,
-    search, steers, unknown,
+    PastError, Place, SUBJECTS, Sample, Timeline, Unknown, cause_names, changes, decision_names,
+    escape, event_names, explain, last, log, moment_text, near, offer_number, rows, search, steers,
+    unknown,
 };
 pub use priority::stand_back;
 pub use show::{Shown, ShownEvent, ShownRecord, show};
@@ -32,4 +32,4 @@ pub use step::{Action, Debugger, Listed, Question, Stride, View, Watched, Way};
 pub use verify::{Found, VerifyError, VerifyReport, verify};
 pub use what_if::{Changes, Forecast, Measures, RoleShare, Use, Waits, WhatIfError, what_if};
 pub use why::{Before, DeclinedOffer, Step, TaskHistory, WhyError, why};
-pub use why_not::why_not;
+pub use why_not::{WhyNot, why_not};

@@ -33,7 +33,7 @@ mod task_state;
 pub mod testing;
 pub mod timeline;
 
-pub use explanation::{AskError, WhyNot, explain};
+pub use explanation::{AskError, OfferQuery, explain};
 pub use extent::Extent;
 pub use facts::{Fact, Facts};
 pub use filter::{Field, Filter};

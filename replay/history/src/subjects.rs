@@ -71,7 +71,7 @@ fn things<'a>(event: &'a Event, name: &mut impl FnMut(IndexKey<'a>)) {
     match event {
         Event::OffersMade(OffersMade { first: None, .. })
         | Event::InverseOffersMade(InverseOffersMade { first: None, .. }) => {
-            name(IndexKey::OldOffers)
+            name(IndexKey::OldOffers);
         }
         Event::OffersMade(it) => offers(&made(it.first, it.offers.len())),
         Event::InverseOffersMade(it) => offers(&made(it.first, it.offers.len())),

@@ -4,13 +4,14 @@ mod origins;
 
 use std::sync::Arc;
 
-use history::explanation::{WhyNot, explain_with_origins};
+use history::explanation::{AskError, OfferQuery, explain_with_origins};
 use history::journal::Journal;
 use history::moment::Moment;
 use protocol::explanation::Explanation;
+use statemachine::allocator::Question;
 use statemachine::quota::Amounts;
 use statemachine::resources::{Resources, Scalar, Value};
-use statemachine::{Context, Settings};
+use statemachine::{Context, Settings, State};
 
 use crate::why::{WhyError, find, recall};
 
@@ -37,8 +38,27 @@ pub fn why_not(
     Ok(explain_with_origins(&past.state, &context, &question, |setting| origins.find(setting)))
 }
 
+/// An [`OfferQuery`] that can also be derived from a past task.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WhyNot {
+    /// Framework id.
+    pub framework: String,
+    /// Restricts the answer to one role.
+    pub role: Option<String>,
+    /// Restricts the answer to one agent, by id or hostname.
+    pub agent: Option<String>,
+    /// Resources that an offer must contain.
+    pub needs: Amounts,
+}
+
 impl WhyNot {
-    /// Asks for what a task used that was launched at any time, and for its role.
+    /// Resolves the ids in `state`; see [`OfferQuery::question`].
+    pub fn question(&self, state: &State, place: &str) -> Result<Question, AskError> {
+        let Self { framework, role, agent, needs } = self.clone();
+        OfferQuery { framework, role, agent, needs }.question(state, place)
+    }
+
+    /// Takes the framework, role and resources from the last launch of a task.
     ///
     /// # Errors
     /// When there was no such task, or it is not clear which is meant.

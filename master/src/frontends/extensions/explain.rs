@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use history::WhyNot;
+use history::OfferQuery;
 use http::Response;
 use http::request::Parts;
 use statemachine::Context;
@@ -38,11 +38,11 @@ pub(crate) async fn answer(
     Ok(seen.mark(json(read::text(master, subject, write).await?)))
 }
 
-fn asked_in(query: &str) -> Result<WhyNot, String> {
+fn asked_in(query: &str) -> Result<OfferQuery, String> {
     let framework =
         parameter(query, "framework_id").ok_or("Expecting 'framework_id=value' in query")?;
     let needs = quantities(parameter(query, "needs").as_deref().unwrap_or_default());
-    Ok(WhyNot {
+    Ok(OfferQuery {
         framework,
         role: parameter(query, "role"),
         agent: parameter(query, "agent_id"),

@@ -35,7 +35,7 @@ pub enum AskError {
 
 /// The question as people ask it, with ids as they are on the wire.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WhyNot {
+pub struct OfferQuery {
     /// Of whom.
     pub framework: String,
     /// For which of its roles; none for all.
@@ -46,7 +46,7 @@ pub struct WhyNot {
     pub needs: Amounts,
 }
 
-impl WhyNot {
+impl OfferQuery {
     /// The same with the core's ids.
     ///
     /// # Errors
@@ -164,12 +164,12 @@ mod tests {
 
     use super::*;
 
-    fn asked(framework: &str, role: Option<&str>, agent: Option<&str>) -> WhyNot {
+    fn asked(framework: &str, role: Option<&str>, agent: Option<&str>) -> OfferQuery {
         let (role, agent) = (role.map(Into::into), agent.map(Into::into));
-        WhyNot { framework: framework.into(), role, agent, needs: Amounts::new() }
+        OfferQuery { framework: framework.into(), role, agent, needs: Amounts::new() }
     }
 
-    fn check(asked: &WhyNot, expected: &str) {
+    fn check(asked: &OfferQuery, expected: &str) {
         let mut world = World::new();
         world.agent("cpus:4;mem:512");
         world.framework(&["eng"]);
