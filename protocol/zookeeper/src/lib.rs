@@ -1,1 +1,18 @@
-//! Leader discovery through `zk://` URLs.
+//! Leader discovery through `zk://` URLs, in the format that Mesos clients read.
+//!
+//! Raft elects the leader; ZooKeeper only advertises the result. Masters run [`publish`]. Long-running clients use a
+//! [`Detector`], and commands call [`lookup`].
+
+mod detect;
+mod ensemble;
+mod entry;
+mod publish;
+mod url;
+
+pub use detect::{Detector, LookupError, lookup};
+pub use ensemble::{Auth, DEFAULT_SESSION_TIMEOUT, Ensemble};
+pub use publish::publish;
+pub use url::{SCHEME, Url, UrlError};
+
+#[cfg(test)]
+mod tests;
