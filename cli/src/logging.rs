@@ -33,6 +33,7 @@ impl LoggingLevel {
             .with_default(self.0)
             .with_targets(TALKATIVE.map(|name| (name, theirs(Level::WARN))))
             .with_target("openraft", theirs(Level::ERROR))
+            .with_target("zookeeper_client", theirs(Level::ERROR))
     }
 }
 

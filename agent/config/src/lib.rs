@@ -49,8 +49,8 @@ use self::secrets::SecretFlags;
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct Config {
     /// Masters to register with: comma-separated host:port, or `file://PATH` of a file with that list. Any master
-    /// redirects to the leader
-    #[arg(long, env = "MESOLITH_MASTER", value_parser = masters::parse)]
+    /// redirects to the leader. A zk:// URL finds masters that run with --zk
+    #[arg(long, env = "MESOLITH_MASTER", hide_env_values = true, value_parser = masters::parse)]
     pub master: Masters,
 
     /// IP address to listen on
@@ -216,7 +216,7 @@ impl Config {
             ("attributes", self.attributes.clone()),
             ("default_role", self.default_role.clone()),
             ("ip", self.ip.to_string()),
-            ("master", self.master.0.join(",")),
+            ("master", self.master.redacted()),
             ("port", self.port.to_string()),
             ("reconfiguration_policy", format!("{:?}", self.reconfiguration_policy).to_lowercase()),
             (
@@ -335,7 +335,7 @@ mod tests {
     #[test]
     fn wrong_flags_are_named() {
         for (flags, text) in [
-            ("--master zk://a:1/mesos --work_dir /w", "ZooKeeper"),
+            ("--master zk://a:1 --work_dir /w", "ZooKeeper"),
             ("--master a --work_dir /w", "'a' is not host:port"),
             ("--master a:1 --work_dir /w --gc_delay 5", "has no unit"),
             (

@@ -1,15 +1,34 @@
 //! Parses `--master`.
 
-/// Addresses (host:port) of the masters, at least one.
+/// The `host:port` addresses of one or more masters, or a single `zk://` URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Masters(pub Vec<String>);
 
+impl Masters {
+    /// Returns the ZooKeeper URL, unless the masters are listed by address.
+    pub fn zookeeper(&self) -> Option<zookeeper::Url> {
+        self.0.first()?.parse().ok()
+    }
+
+    /// Returns the first `host:port` that the agent connects to: a master or a ZooKeeper server.
+    pub fn first_peer(&self) -> Option<String> {
+        match self.zookeeper() {
+            Some(url) => url.servers().next().map(str::to_owned),
+            None => self.0.first().cloned(),
+        }
+    }
+
+    /// Formats the flag's value without ZooKeeper credentials.
+    pub(super) fn redacted(&self) -> String {
+        self.zookeeper().map_or_else(|| self.0.join(","), |url| url.to_string())
+    }
+}
+
 /// Reads them from the text of the flag, or from a file that it names (surface 15).
 pub(crate) fn parse(text: &str) -> Result<Masters, String> {
-    if text.starts_with("zk://") {
-        return Err(
-            "ZooKeeper is not used: name the masters themselves, as host:port,host:port".to_owned()
-        );
+    if text.starts_with(zookeeper::SCHEME) {
+        text.parse::<zookeeper::Url>().map_err(|error| error.to_string())?;
+        return Ok(Masters(vec![text.to_owned()]));
     }
     if let Some(path) = text.strip_prefix("file://") {
         let named = std::fs::read_to_string(path)
@@ -46,14 +65,14 @@ mod tests {
     fn masters_are_named_by_address_or_in_a_file() {
         check("m1:5050, m2:5050", Ok(&["m1:5050", "m2:5050"]));
         check("m1", Err("'m1' is not host:port"));
-        check("zk://z:2181/mesos", Err("ZooKeeper is not used"));
+        check("zk://z:2181/mesos", Ok(&["zk://z:2181/mesos"]));
         check("file:///no/such", Err("read /no/such: "));
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("masters");
         let named = format!("file://{}", path.display());
         for (text, expected) in [
             ("m1:5050,m2:5050\n", Ok(&["m1:5050", "m2:5050"][..])),
-            ("zk://z:2181/mesos\n", Err("ZooKeeper is not used")),
+            ("zk://z:2181/mesos\n", Ok(&["zk://z:2181/mesos"])),
             (&named, Err("not another file")),
         ] {
             std::fs::write(&path, text).expect("written");

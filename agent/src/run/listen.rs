@@ -67,7 +67,7 @@ fn advertised_ip(config: &Config) -> IpAddr {
 fn outgoing_ip(config: &Config) -> Option<IpAddr> {
     let socket = UdpSocket::bind(SocketAddr::new(config.ip, 0)).ok()?;
     // Nothing is sent: connecting a datagram socket only chooses the way.
-    socket.connect(config.master.0.first()?).ok()?;
+    socket.connect(config.master.first_peer()?).ok()?;
     socket.local_addr().ok().map(|address| address.ip())
 }
 

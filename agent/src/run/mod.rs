@@ -185,7 +185,8 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
         inputs,
         (config.master.0.clone(), ConnectOptions { tls: tls.clone(), credential }),
         config.registration_backoff_factor,
-    );
+    )
+    .with_zookeeper(config.master.zookeeper());
     let ended = tokio::select! {
         ended = turns.run() => match ended? {
             StopReason::Left => Ok(()),

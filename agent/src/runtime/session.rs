@@ -51,6 +51,7 @@ enum End {
 pub(crate) struct Session {
     inputs: mpsc::Sender<Input>,
     configured: Vec<String>,
+    detector: Option<zookeeper::Detector>,
     way: ConnectOptions,
     /// Masters in the order in which they are to be tried.
     candidates: VecDeque<String>,
@@ -96,8 +97,35 @@ impl Session {
             inputs,
             candidates: masters.iter().cloned().collect(),
             configured: masters,
+            detector: None,
             way,
             backoff: Backoff::new(backoff_max),
+        }
+    }
+
+    /// Replaces the configured addresses with the leader that is published at `url`, if there is a URL.
+    pub(crate) fn with_zookeeper(mut self, url: Option<zookeeper::Url>) -> Self {
+        if let Some(url) = url {
+            self.configured.clear();
+            self.candidates.clear();
+            self.detector = Some(zookeeper::Detector::spawn(url));
+        }
+        self
+    }
+
+    /// Moves a newly published leader to the front of the candidates. Waits only for the first leader: after that, the
+    /// agent knows the other masters and survives a ZooKeeper outage.
+    async fn detect(&mut self) {
+        let Some(detector) = &mut self.detector else { return };
+        while detector.addresses().is_empty() {
+            detector.changed().await;
+        }
+        let published = detector.addresses();
+        if published != self.configured {
+            for address in published.iter().rev() {
+                self.prefer(Some(address.clone()));
+            }
+            self.configured = published;
         }
     }
 
@@ -106,6 +134,7 @@ impl Session {
         let mut tries = 0;
         let mut complained = false;
         loop {
+            self.detect().await;
             let Some(master) = self.candidates.pop_front() else {
                 self.learn(self.configured.clone());
                 continue;

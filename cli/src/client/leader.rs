@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::address::Address;
 use super::http::{self as wire, Answer, HttpError};
+use super::source::MasterSource;
 
 /// Redirects followed before another master is asked.
 const REDIRECTS_MAX: usize = 5;
@@ -26,7 +27,7 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// The way to the leading master.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
-    masters: Vec<Address>,
+    sources: Vec<MasterSource>,
     patience: Option<Duration>,
     /// Whether reads are answered by whichever master is asked.
     anywhere: bool,
@@ -47,6 +48,9 @@ pub(crate) enum LeaderError {
     /// Masters answer, and none of them leads.
     #[error("no leading master within {0:?}; last error: {1}")]
     NoLeader(Duration, String),
+    /// The leader cannot be read from ZooKeeper.
+    #[error("cannot find the leader at {0}")]
+    ZooKeeper(String, #[source] zookeeper::LookupError),
 }
 
 /// What one master says.
@@ -61,17 +65,29 @@ enum Attempt {
 impl Leader {
     /// Asks these masters, and gives up at once when none of them can be reached.
     pub(crate) fn among(masters: &[Address]) -> Self {
-        Self { masters: masters.to_vec(), patience: None, anywhere: false }
+        Self::new(vec![MasterSource::Addresses(masters.to_vec())])
+    }
+
+    /// Finds the leader through the values of `--master`.
+    pub(crate) fn new(sources: Vec<MasterSource>) -> Self {
+        Self { sources, patience: None, anywhere: false }
+    }
+
+    /// Returns the masters to contact, reading ZooKeeper if necessary.
+    pub(crate) async fn addresses(&self) -> Result<Vec<Address>, LeaderError> {
+        Ok(futures::future::try_join_all(self.sources.iter().map(MasterSource::resolve))
+            .await?
+            .concat())
     }
 
     /// Keeps asking for this long even while no master can be reached.
-    pub(crate) fn patient(masters: &[Address], patience: Duration) -> Self {
-        Self { patience: Some(patience), ..Self::among(masters) }
+    pub(crate) fn patient(self, patience: Duration) -> Self {
+        Self { patience: Some(patience), ..self }
     }
 
     /// Reads from the first of these masters that can be reached, as far as it has followed the leader.
-    pub(crate) fn any_of(masters: &[Address]) -> Self {
-        Self { anywhere: true, ..Self::among(masters) }
+    pub(crate) fn any_master(self) -> Self {
+        Self { anywhere: true, ..self }
     }
 
     /// Posts to the leader, or to whichever master answers it; the answer is that master's, whatever its
@@ -117,7 +133,18 @@ impl Leader {
             let mut last = String::from("no master is configured");
             let mut unreachable = None;
             let mut elsewhere = false;
-            for master in &self.masters {
+            // A published leader that is unreachable is about to be replaced.
+            let is_published =
+                self.sources.iter().any(|it| matches!(it, MasterSource::ZooKeeper(_)));
+            let masters = match self.addresses().await {
+                Ok(masters) => masters,
+                Err(error) if self.patience.is_none() && deadline.is_none() => return Err(error),
+                Err(error) => {
+                    last = error.to_string();
+                    Vec::new()
+                }
+            };
+            for master in &masters {
                 match ask(master, (&method, path), headers, body).await {
                     Attempt::Answered(address, answer) => return Ok((address, answer)),
                     Attempt::Elsewhere(text) => (last, elsewhere) = (text, true),
@@ -125,7 +152,7 @@ impl Leader {
                     Attempt::Unreachable(error) => unreachable = Some(error),
                 }
             }
-            let impatient = self.patience.is_none() && !elsewhere && !undecided;
+            let impatient = self.patience.is_none() && !elsewhere && !undecided && !is_published;
             // an answer may have been waited for until now
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience);
             if impatient || Instant::now() >= deadline {
@@ -267,7 +294,7 @@ mod tests {
     #[tokio::test]
     async fn whoever_gives_up_on_a_change_says_that_it_may_have_happened() {
         let (address, master) = fickle().await;
-        let leader = Leader::patient(&[address], Duration::ZERO);
+        let leader = Leader::among(&[address]).patient(Duration::ZERO);
         let error = leader.post_once("/x", &[], ("k", b"{}")).await.expect_err("no answer");
         assert!(matches!(error, LeaderError::Undecided(_)), "{error}");
         let error = anyhow::Error::from(crate::client::OperatorError::from(error));
@@ -292,7 +319,11 @@ mod tests {
                 stream.write_all(answer).await.expect("it listens");
                 String::from_utf8_lossy(&request[..length]).contains("mesolith-min-index: 0")
             });
-            let leader = if anywhere { Leader::any_of(&masters) } else { Leader::among(&masters) };
+            let leader = if anywhere {
+                Leader::among(&masters).any_master()
+            } else {
+                Leader::among(&masters)
+            };
             leader.post("/api/v1", &[], b"{}").await.expect("an answer");
             assert_eq!(master.await.expect("no panic"), anywhere);
         }

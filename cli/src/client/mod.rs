@@ -12,6 +12,7 @@ mod leader;
 mod operator;
 mod sandbox;
 mod scheduler;
+mod source;
 mod trust;
 
 pub(crate) use address::Address;
@@ -22,4 +23,5 @@ pub(crate) use leader::Leader;
 pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use sandbox::{OutputError, Sandbox};
 pub(crate) use scheduler::Subscription;
+pub(crate) use source::MasterSource;
 pub(crate) use trust::{ClientSecurity, credential, principal, trust};

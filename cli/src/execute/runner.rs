@@ -57,7 +57,7 @@ enum End {
 
 /// Runs a command as a task, copying its output to ours. Gives the exit code that says how it ended.
 pub(crate) async fn run(
-    masters: &[Address],
+    leader: Leader,
     work: &Work,
     command: &[String],
 ) -> anyhow::Result<ExitCode> {
@@ -70,12 +70,12 @@ pub(crate) async fn run(
         sandbox: None,
         has_complained: false,
     };
-    runner.run(masters).await
+    runner.run(leader).await
 }
 
 impl Runner<'_> {
-    async fn run(&mut self, masters: &[Address]) -> anyhow::Result<ExitCode> {
-        let (mut leader, mut interrupts) = (Leader::among(masters), Interrupts::new()?);
+    async fn run(&mut self, mut leader: Leader) -> anyhow::Result<ExitCode> {
+        let mut interrupts = Interrupts::new()?;
         loop {
             let (subscription, mut events) = tokio::select! {
                 subscribed = leader.subscribe(&self.info) => subscribed?,
@@ -86,7 +86,7 @@ impl Runner<'_> {
                     if let Some(code) = code? {
                         return Ok(code.into());
                     }
-                    leader = Leader::patient(masters, LEADER_PATIENCE);
+                    leader = leader.patient(LEADER_PATIENCE);
                     continue;
                 }
                 signal = interrupts.next() => signal,

@@ -82,7 +82,7 @@ enum End {
 
 impl Events {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let leader = Leader::any_of(self.masters.addresses());
+        let leader = self.masters.leader().any_master();
         block_on(self.print(&leader)).context("cannot read events")?;
         Ok(ExitCode::SUCCESS)
     }

@@ -37,7 +37,6 @@ pub(crate) struct Execute {
 
 impl Execute {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let masters = self.masters.addresses();
-        block_on(run(masters, &self.work, &self.command)).context("cannot execute the command")
+        block_on(run(self.masters.leader(), &self.work, &self.command)).context("cannot execute the command")
     }
 }

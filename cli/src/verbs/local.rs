@@ -110,7 +110,7 @@ impl Local {
         }
         let work = Work::default();
         tokio::select! {
-            code = execute::run(masters, &work, &self.command) => code.context("cannot execute the command"),
+            code = execute::run(crate::client::Leader::among(masters), &work, &self.command) => code.context("cannot execute the command"),
             never = cluster.watch() => match never {},
         }
     }

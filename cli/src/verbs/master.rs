@@ -27,16 +27,14 @@ pub(crate) struct Master {
     #[command(flatten)]
     lifeline: Lifeline,
 
-    #[arg(long = "zk", hide = true, value_parser = no_zookeeper)]
-    _zk: Option<String>,
-
-    #[arg(long = "quorum", hide = true, value_parser = no_zookeeper)]
+    #[arg(long = "quorum", hide = true, value_parser = reject_quorum)]
     _quorum: Option<String>,
 }
 
 /// What people who come from Mesos look for.
-fn no_zookeeper(_: &str) -> Result<String, String> {
-    Err("ZooKeeper is not used: name all masters in --masters, and a majority of them is the quorum".to_owned())
+fn reject_quorum(_: &str) -> Result<String, String> {
+    Err("--quorum is not used: name all masters in --masters, and a majority of them is the quorum"
+        .to_owned())
 }
 
 impl Master {

@@ -36,7 +36,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::client::{Address, ClientSecurity, Leader};
+use crate::client::{ClientSecurity, Leader, MasterSource};
 use crate::logging::LoggingLevel;
 
 const EXAMPLES: &str = "\
@@ -173,29 +173,25 @@ impl Verb {
 /// Where the masters are: the flag that all clients of a cluster share.
 #[derive(Debug, Args)]
 pub(crate) struct Masters {
-    /// Comma-separated master addresses; redirects to the leader are followed
+    /// Comma-separated master addresses, or a zk:// URL; redirects to the leader are followed
     #[arg(
         long = "master",
         help_heading = "Connection",
         global = true,
         value_name = "HOST:PORT,...",
         env = "MESOLITH_MASTER",
-        value_delimiter = ',',
+        hide_env_values = true,
         default_value = "127.0.0.1:5050"
     )]
-    addresses: Vec<Address>,
+    sources: Vec<MasterSource>,
 
     #[command(flatten)]
     _security: ClientSecurity,
 }
 
 impl Masters {
-    pub(crate) fn addresses(&self) -> &[Address] {
-        &self.addresses
-    }
-
     pub(crate) fn leader(&self) -> Leader {
-        Leader::among(&self.addresses)
+        Leader::new(self.sources.clone())
     }
 }
 
@@ -217,11 +213,7 @@ pub(crate) struct Listing {
 impl Listing {
     /// Whom to ask.
     fn leader(&self) -> Leader {
-        if self.any_master {
-            Leader::any_of(&self.masters.addresses)
-        } else {
-            self.masters.leader()
-        }
+        if self.any_master { self.masters.leader().any_master() } else { self.masters.leader() }
     }
 }
 
@@ -389,7 +381,7 @@ mod tests {
 
     #[test]
     fn who_comes_from_mesos_is_told_what_there_is_instead() {
-        for flag in ["--zk zk://a:1/mesos", "--quorum=2"] {
+        for flag in ["--zk zk://a:1/mesos --quorum 2", "--quorum=2"] {
             let refused = parse(&format!("mesolith master --work-dir d {flag}")).expect_err(flag);
             assert!(refused.to_string().contains("name all masters in --masters"), "{refused}");
         }
@@ -397,7 +389,8 @@ mod tests {
 
     #[test]
     fn masters_that_are_no_addresses_are_refused() {
-        assert!(parse("mesolith task list --master zk://a:1/mesos").is_err());
+        assert!(parse("mesolith task list --master zk://a:1,b:1/mesos").is_ok());
+        assert!(parse("mesolith task list --master zk://a:1").is_err());
         assert!(parse("mesolith task list --master a:x").is_err());
     }
 }

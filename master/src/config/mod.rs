@@ -20,6 +20,7 @@ mod rates;
 mod removal;
 mod retention;
 mod weights;
+mod zookeeper;
 
 pub use access::AccessFlags;
 pub use allocation::AllocationFlags;
@@ -31,6 +32,7 @@ pub use rates::{RateLimits, RateLimitsError};
 pub use removal::{RemovalRate, RemovalRateError, RemovalShare, RemovalShareError};
 pub use retention::JournalFlags;
 pub use weights::{Weights, WeightsError};
+pub use zookeeper::ZooKeeperFlags;
 
 /// Master configuration. Every flag can also be set in the environment, as `MESOLITH_<FLAG>`.
 #[derive(Clone, Debug, clap::Args)]
@@ -189,6 +191,9 @@ pub struct Config {
     /// About the journal's files.
     #[command(flatten)]
     pub journal: JournalFlags,
+    /// Leader publication for `zk://` clients.
+    #[command(flatten)]
+    pub zookeeper: ZooKeeperFlags,
 }
 
 impl Config {
@@ -332,6 +337,7 @@ impl Config {
         flags.extend(self.access.flags());
         flags.extend(self.tls.shown());
         flags.extend(self.journal.flags());
+        flags.extend(self.zookeeper.flags());
         flags.sort_unstable();
         flags
     }

@@ -1,5 +1,6 @@
 //! Master startup and shutdown.
 
+mod discovery;
 pub(crate) mod server;
 
 use std::io;
@@ -196,9 +197,11 @@ fn start(
         started: clock::wall(),
     });
     doors.open(master.clone());
+    let publisher = discovery::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
         tokio::join!(leading, sending);
+        drop(publisher);
     }
 }

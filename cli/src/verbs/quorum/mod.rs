@@ -81,7 +81,7 @@ enum Verb {
 
 impl Quorum {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let masters = self.masters.addresses();
+        let masters = &block_on(async { Ok(self.masters.leader().addresses().await?) })?;
         let json = self.json;
         let (doing, change) = match self.verb {
             Verb::Show => {

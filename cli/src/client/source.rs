@@ -1,0 +1,37 @@
+//! The value of `--master`: a list of addresses or a ZooKeeper URL.
+
+use std::str::FromStr;
+
+use super::address::Address;
+use super::leader::LeaderError;
+
+/// Where to find masters.
+#[derive(Clone, Debug)]
+pub(crate) enum MasterSource {
+    Addresses(Vec<Address>),
+    ZooKeeper(zookeeper::Url),
+}
+
+impl FromStr for MasterSource {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        if text.starts_with(zookeeper::SCHEME) {
+            return Ok(Self::ZooKeeper(text.parse()?));
+        }
+        Ok(Self::Addresses(text.split(',').map(str::parse).collect::<Result<_, _>>()?))
+    }
+}
+
+impl MasterSource {
+    /// Returns the listed addresses, or those of the leader that is currently published.
+    pub(super) async fn resolve(&self) -> Result<Vec<Address>, LeaderError> {
+        match self {
+            Self::Addresses(addresses) => Ok(addresses.clone()),
+            Self::ZooKeeper(url) => match Box::pin(zookeeper::lookup(url)).await {
+                Ok(found) => Ok(found.iter().filter_map(|address| address.parse().ok()).collect()),
+                Err(error) => Err(LeaderError::ZooKeeper(url.to_string(), error)),
+            },
+        }
+    }
+}
