@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use journal::{BackupScope, Recovery};
 use serde_json::json;
 
-use crate::client::{Address, Leader};
+use crate::client::Address;
 use crate::plain::plain;
 use crate::say::say;
 use crate::table;
