@@ -1,1 +1,16 @@
-//! The native methods of the Mesos Java API.
+//! `libmesos.so`: the native methods of the Mesos Java API, implemented on the v1 HTTP API.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `runtime` | the I/O thread, logging, environment variables and the driver life cycle |
+//! | `transport` | HTTP, TLS, event streams and ordered delivery of calls |
+//! | `scheduler`, `executor` | sessions that survive a leader change or an agent restart |
+//! | `state` | the storage behind `ZooKeeperState` |
+//! | `java` | the JNI entry points and callbacks; no other module uses the JVM |
+
+mod executor;
+mod java;
+mod runtime;
+mod scheduler;
+mod state;
+mod transport;

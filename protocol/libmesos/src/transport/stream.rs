@@ -1,0 +1,87 @@
+//! Subscribes to an endpoint and reads its RecordIO event stream.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use http_body_util::BodyExt;
+use prost::Message;
+use protocol::recordio::Decoder;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::client::{Client, Endpoint, Rejection};
+
+const STREAM_ID: &str = "mesos-stream-id";
+
+/// What happens on a subscription with events of type `E`.
+pub(crate) enum Progress<E> {
+    /// The stream is open. Calls go to this endpoint, which carries the stream ID.
+    Opened(Box<Endpoint>),
+    Event(Box<E>),
+    /// The subscription failed or ended, and may be retried.
+    Lost(anyhow::Error),
+    Rejected(Rejection),
+}
+
+/// One subscription attempt, running in the background. Dropping it closes the connection.
+pub(crate) struct Subscription<E> {
+    progress: mpsc::Receiver<Progress<E>>,
+    _task: JoinSet<()>,
+}
+
+impl<E: Send + 'static> Subscription<E> {
+    /// Starts `attempt`, which finds the endpoint and calls [`read`].
+    pub(crate) fn spawn<F>(attempt: impl FnOnce(mpsc::Sender<Progress<E>>) -> F) -> Self
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        let (sender, progress) = mpsc::channel(64);
+        let attempt = attempt(sender.clone());
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let Err(error) = attempt.await else { return };
+            let end = match error.downcast::<Rejection>() {
+                Ok(rejection) if rejection.is_transient() => Progress::Lost(rejection.into()),
+                Ok(rejection) => Progress::Rejected(rejection),
+                Err(error) => Progress::Lost(error),
+            };
+            let _ = sender.send(end).await;
+        });
+        Self { progress, _task: task }
+    }
+
+    /// Waits for the next step. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Progress<E> {
+        let ended = || Progress::Lost(anyhow::anyhow!("the event stream was closed"));
+        self.progress.recv().await.unwrap_or_else(ended)
+    }
+}
+
+/// Sends the SUBSCRIBE `call` and forwards events until the stream ends or is silent for `idle_timeout`.
+pub(crate) async fn read<E: Message + Default + 'static>(
+    mut endpoint: Endpoint,
+    call: Bytes,
+    idle_timeout: Duration,
+    progress: mpsc::Sender<Progress<E>>,
+) -> Result<()> {
+    let mut client = Client::new(endpoint.clone());
+    let response = client.send(Method::POST, call).await?;
+    if response.status() != StatusCode::OK {
+        return Err(Rejection::read(response).await.into());
+    }
+    if let Some(id) = response.headers().get(STREAM_ID) {
+        endpoint.headers.insert(STREAM_ID, id.clone());
+    }
+    progress.send(Progress::Opened(Box::new(endpoint))).await?;
+    let (mut body, mut decoder) = (response.into_body(), Decoder::default());
+    while let Some(frame) = timeout(idle_timeout, body.frame()).await.context("no heartbeat")? {
+        decoder.feed(&frame?.into_data().unwrap_or_default());
+        while let Some(record) = decoder.next_record()? {
+            progress.send(Progress::Event(Box::new(E::decode(record)?))).await?;
+        }
+    }
+    Ok(())
+}

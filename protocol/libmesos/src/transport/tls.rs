@@ -1,0 +1,143 @@
+//! Client TLS, configured by the `LIBPROCESS_SSL_*` variables with the defaults of Mesos.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+
+use crate::runtime::env;
+
+#[derive(Clone)]
+pub(crate) struct Tls {
+    connector: TlsConnector,
+    /// Whether a failed handshake is followed by a plaintext connection.
+    pub(super) allows_downgrade: bool,
+}
+
+impl Tls {
+    /// Returns `None` unless `LIBPROCESS_SSL_ENABLED` is true.
+    pub(crate) fn from_env() -> Result<Option<Self>> {
+        if !flag("ENABLED")? {
+            return Ok(None);
+        }
+        let provider = Arc::new(ring::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let config =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+        let verifies = flag("VERIFY_SERVER_CERT")?
+            || flag("VERIFY_CERT")?
+            || flag("REQUIRE_CLIENT_CERT")?
+            || flag("REQUIRE_CERT")?;
+        let config = if verifies {
+            config.with_root_certificates(roots()?)
+        } else {
+            tracing::warn!(
+                "server certificates are not verified; set LIBPROCESS_SSL_VERIFY_SERVER_CERT=true"
+            );
+            config.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(algorithms)))
+        };
+        let config = match (text("CERT_FILE"), text("KEY_FILE")) {
+            (None, None) => config.with_no_client_auth(),
+            (Some(certificate), Some(key)) => {
+                let chain = CertificateDer::pem_file_iter(&certificate)
+                    .and_then(Iterator::collect)
+                    .with_context(|| format!("cannot read the certificate {certificate}"))?;
+                let key = PrivateKeyDer::from_pem_file(&key)
+                    .with_context(|| format!("cannot read the private key {key}"))?;
+                config
+                    .with_client_auth_cert(chain, key)
+                    .with_context(|| format!("cannot use the certificate {certificate}"))?
+            }
+            _ => bail!("LIBPROCESS_SSL_CERT_FILE and LIBPROCESS_SSL_KEY_FILE must be set together"),
+        };
+        let connector = TlsConnector::from(Arc::new(config));
+        Ok(Some(Self { connector, allows_downgrade: flag("SUPPORT_DOWNGRADE")? }))
+    }
+
+    pub(super) async fn connect(
+        &self,
+        address: &str,
+        stream: TcpStream,
+    ) -> Result<TlsStream<TcpStream>> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+        self.connector.connect(name, stream).await.context("TLS handshake failed")
+    }
+}
+
+fn flag(name: &str) -> Result<bool> {
+    env::flag(&format!("LIBPROCESS_SSL_{name}"))
+}
+
+fn text(name: &str) -> Option<String> {
+    env::text(&format!("LIBPROCESS_SSL_{name}"))
+}
+
+fn roots() -> Result<RootCertStore> {
+    let found = match (text("CA_FILE"), text("CA_DIR")) {
+        (None, None) => rustls_native_certs::load_native_certs(),
+        (file, directory) => rustls_native_certs::load_certs_from_paths(
+            file.as_deref().map(Path::new),
+            directory.as_deref().map(Path::new),
+        ),
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(found.certs);
+    let cause = found.errors.first().map_or("none found".to_owned(), ToString::to_string);
+    ensure!(
+        !roots.is_empty(),
+        "cannot load CA certificates: {cause}; check LIBPROCESS_SSL_CA_FILE"
+    );
+    Ok(roots)
+}
+
+/// Accepts any certificate whose private key the server holds.
+#[derive(Debug)]
+struct AnyServer(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _certificate: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
