@@ -77,7 +77,7 @@ impl Backup {
         match self.verb {
             Verb::Create { dir, any_master, masters } => {
                 let source =
-                    if any_master { Leader::any_of(masters.addresses()) } else { masters.leader() };
+                    if any_master { masters.leader().any_master() } else { masters.leader() };
                 let bounds = block_on(source.backup(dir.clone(), scope))
                     .context("cannot create the backup")?;
                 let committed = bounds.committed.unwrap_or(0);
