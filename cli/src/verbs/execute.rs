@@ -37,6 +37,7 @@ pub(crate) struct Execute {
 
 impl Execute {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        block_on(run(self.masters.leader(), &self.work, &self.command)).context("cannot execute the command")
+        block_on(run(self.masters.leader(), &self.work, &self.command))
+            .context("cannot execute the command")
     }
 }
