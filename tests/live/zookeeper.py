@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import time
 from pathlib import Path
+from typing import Self
 
 CLASSPATH = "/usr/share/java/zookeeper.jar"
 START_SECONDS = 120
@@ -17,7 +18,7 @@ class ZooKeeper:
     Enter it before the `Cluster`, which kills every descendant process when it stops.
     """
 
-    def __enter__(self) -> "ZooKeeper":
+    def __enter__(self) -> Self:
         assert Path(CLASSPATH).exists(), "ZooKeeper is missing: apt-get install zookeeper"
         self.directory = Path(tempfile.mkdtemp(prefix="mesolith-zookeeper-"))
         with socket.create_server(("127.0.0.1", 0)) as probe:

@@ -182,7 +182,9 @@ impl Session {
             Progress::Lost(_) if self.is_aborted => return Break(End::Stopped),
             Progress::Lost(error) => {
                 if self.phase == Phase::Subscribed {
-                    tracing::info!("lost the subscription: {error:#}");
+                    if !self.is_tearing_down() {
+                        tracing::info!("lost the subscription: {error:#}");
+                    }
                     self.phase = Phase::Resubscribing;
                     self.deadline = Instant::now().checked_add(self.grace_period);
                     self.backoff = Backoff::new();
@@ -198,7 +200,7 @@ impl Session {
     fn on_event(&mut self, mut event: Event) -> ControlFlow<End> {
         if let Some(error) = event.error {
             // The stream can close before the response to TEARDOWN arrives; the resubscription then fails.
-            if self.outbox.iter().any(|call| call.r#type() == Type::Teardown) {
+            if self.is_tearing_down() {
                 return Break(End::Terminated);
             }
             return self.fail(error.message);
@@ -250,6 +252,10 @@ impl Session {
             self.enqueue(call);
         }
         Break(End::Disconnected)
+    }
+
+    fn is_tearing_down(&self) -> bool {
+        self.outbox.iter().any(|call| call.r#type() == Type::Teardown)
     }
 
     fn decline_held_offers(&mut self) {

@@ -96,18 +96,20 @@ impl<C: ApiCall> Outbox<C> {
 async fn post(client: &mut Client, body: Bytes, is_idempotent: bool) -> Outcome {
     let mut backoff = Backoff::new();
     loop {
-        let error = match client.send(Method::POST, body.clone()).await {
+        let (may_be_applied, error) = match client.send(Method::POST, body.clone()).await {
             Ok(response) if response.status().is_success() => return Ok(()),
             Ok(response) => match Rejection::read(response).await {
-                rejection if rejection.is_transient() => rejection.into(),
+                rejection if rejection.is_transient() => {
+                    (rejection.status.is_server_error(), rejection.into())
+                }
                 rejection => return Err(rejection),
             },
-            Err(error) if is_idempotent => error,
-            Err(error) => {
-                tracing::warn!("a framework message may be lost: {error:#}");
-                return Ok(());
-            }
+            Err(error) => (true, error),
         };
+        if may_be_applied && !is_idempotent {
+            tracing::warn!("a framework message may be lost: {error:#}");
+            return Ok(());
+        }
         tokio::time::sleep(backoff.next(&error)).await;
     }
 }
