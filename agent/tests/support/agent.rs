@@ -138,7 +138,10 @@ fn command(
     cgroups_root: &str,
     flags: &[String],
 ) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_agent-fixture"));
+    // The benchmark has the fixture built in, and selects it by the program name.
+    let program = option_env!("CARGO_BIN_EXE_agent-fixture");
+    let mut command = Command::new(program.unwrap_or("/proc/self/exe"));
+    std::os::unix::process::CommandExt::arg0(&mut command, program.unwrap_or("agent-fixture"));
     command
         .args(["--ip", "127.0.0.1", "--port", &port.to_string()])
         .args(["--master", &format!("127.0.0.1:{master}")])

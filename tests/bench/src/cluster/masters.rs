@@ -1,0 +1,118 @@
+//! Runs three local masters.
+
+use std::io::Read;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+
+use crate::cluster::wire::get;
+
+/// What the clock of `/proc` counts in a second.
+const TICKS: f64 = 100.0;
+/// How long to wait before a master is asked again.
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// A quorum. Its processes and files go with it.
+#[derive(Debug)]
+pub(crate) struct Masters {
+    dir: TempDir,
+    /// What else they are told than where they are.
+    flags: Vec<String>,
+    pub(crate) addresses: Vec<String>,
+    processes: Vec<Child>,
+}
+
+/// Runs one master until whoever started it is gone.
+pub(crate) async fn serve(config: master::Config) {
+    let (gone, is_gone) = oneshot::channel::<()>();
+    std::thread::spawn(move || {
+        let _ = std::io::stdin().read(&mut [0]);
+        drop(gone);
+    });
+    let ended = Box::pin(master::run(config, async { drop(is_gone.await) })).await;
+    ended.expect("a master runs");
+}
+
+impl Masters {
+    /// Starts a quorum with these flags, and waits until it serves.
+    pub(crate) async fn start(size: usize, flags: &[String]) -> Self {
+        let free: Vec<_> =
+            (0..size).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
+        let addresses = free.iter().map(|it| it.local_addr().expect("bound").to_string());
+        let addresses: Vec<_> = addresses.collect();
+        drop(free);
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut masters = Self { dir, flags: flags.to_vec(), addresses, processes: Vec::new() };
+        masters.processes = (0..size).map(|number| masters.spawn(number)).collect();
+        masters.leader().await;
+        masters
+    }
+
+    fn spawn(&self, number: usize) -> Child {
+        let address = &self.addresses[number];
+        let (ip, port) = address.rsplit_once(':').expect("a port");
+        let mut command = Command::new(std::env::current_exe().expect("this program"));
+        command.args(["master", "--ip", ip, "--port", port]);
+        command.args(["--masters", &self.addresses.join(",")]);
+        command.arg("--work-dir").arg(self.dir(number));
+        command.args(&self.flags);
+        command.stdin(Stdio::piped()).spawn().expect("a process")
+    }
+
+    /// The one that leads, once one does.
+    pub(crate) async fn leader(&self) -> usize {
+        loop {
+            for (number, address) in self.addresses.iter().enumerate() {
+                if get(address, "/state-summary").await == Some(200) {
+                    return number;
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// The id of its process.
+    pub(crate) fn process(&self, number: usize) -> u32 {
+        self.processes[number].id()
+    }
+
+    /// Where it keeps its journal.
+    pub(crate) fn dir(&self, number: usize) -> PathBuf {
+        self.dir.path().join(number.to_string())
+    }
+
+    /// `kill -9`.
+    pub(crate) fn kill(&mut self, number: usize) {
+        let process = &mut self.processes[number];
+        process.kill().expect("it runs");
+        process.wait().expect("it has ended");
+    }
+
+    /// Starts one again that was killed.
+    pub(crate) fn restart(&mut self, number: usize) {
+        self.processes[number] = self.spawn(number);
+    }
+}
+
+impl Drop for Masters {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            // one that is dead already is fine, too
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+}
+
+/// Seconds of processor time that a process has taken.
+pub(crate) fn processor_s(process: u32) -> f64 {
+    let told = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
+    // behind the name, which is in brackets: state, parent and so on; user and system time are the 12th and 13th
+    let (_, fields) = told.rsplit_once(") ").expect("a name");
+    let times = fields.split(' ').skip(11).take(2).map(|it| it.parse::<f64>().expect("a number"));
+    times.sum::<f64>() / TICKS
+}

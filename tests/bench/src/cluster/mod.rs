@@ -1,0 +1,63 @@
+//! Benchmarks of real master processes with emulated agents and schedulers.
+
+mod agent;
+mod appends;
+mod crowd;
+mod failover;
+mod launches;
+mod masters;
+mod players;
+mod processes;
+mod recovery;
+mod scale;
+mod scheduler;
+mod spread;
+mod state;
+mod wire;
+
+use clap::Subcommand;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Benchmark {
+    /// Task lifecycles per second, with emulated agents
+    Launches(launches::Launches),
+    /// Launch latency with a real agent and real programs
+    Processes(processes::Processes),
+    /// Write unavailability after a leader kill or transfer
+    Failover(failover::Failover),
+    /// Small durable appends on three members, compared with etcd
+    Journal(appends::Appends),
+    /// State request latency on a large cluster
+    State(state::States),
+    /// Master memory and idle CPU per agent and task
+    Scale(scale::Scale),
+    /// Master restart time
+    Recovery(recovery::Recovery),
+    /// One of the masters
+    #[command(hide = true)]
+    Master(Box<master::Config>),
+}
+
+pub(crate) fn run(benchmark: Benchmark) {
+    let runtime = tokio::runtime::Runtime::new().expect("threads");
+    runtime.block_on(async {
+        // whatever was started ends with the future that started it
+        tokio::select! {
+            () = dispatch(benchmark) => {}
+            _ = tokio::signal::ctrl_c() => println!("interrupted"),
+        }
+    });
+}
+
+async fn dispatch(benchmark: Benchmark) {
+    match benchmark {
+        Benchmark::Launches(launches) => launches.run().await,
+        Benchmark::Processes(processes) => processes.run().await,
+        Benchmark::Failover(failover) => failover.run().await,
+        Benchmark::Journal(appends) => appends.run().await,
+        Benchmark::State(states) => states.run().await,
+        Benchmark::Scale(scale) => scale.run().await,
+        Benchmark::Recovery(recovery) => recovery.run().await,
+        Benchmark::Master(config) => masters::serve(*config).await,
+    }
+}

@@ -1,0 +1,60 @@
+//! Measures master restart time and replay speed.
+
+use std::path::Path;
+use std::time::Instant;
+
+use clap::Args;
+use statemachine::State;
+
+use crate::cluster::crowd::Crowd;
+use crate::cluster::masters::Masters;
+use crate::cluster::spread::{spread, sync_ms};
+
+#[derive(Debug, Args)]
+pub(crate) struct Recovery {
+    #[command(flatten)]
+    crowd: Crowd,
+    /// How often the master is killed
+    #[arg(long, default_value_t = 7)]
+    kills: usize,
+}
+
+impl Recovery {
+    pub(crate) async fn run(self) {
+        let mut masters = Masters::start(1, &self.crowd.flags()).await;
+        let leader = masters.addresses[0].clone();
+        self.crowd.join(&leader).await;
+        let began = Instant::now();
+        self.crowd.launch(&leader).await;
+        let seconds = began.elapsed().as_secs_f64();
+        println!(
+            "{} tasks on {} agents, launched within {seconds:.0} s",
+            self.crowd.tasks(),
+            self.crowd.agents
+        );
+        let (mut times, mut syncs) = (Vec::new(), Vec::new());
+        for _ in 0..self.kills {
+            masters.kill(0);
+            syncs.push(sync_ms());
+            let began = Instant::now();
+            masters.restart(0);
+            masters.leader().await;
+            times.push(began.elapsed().as_secs_f64());
+        }
+        println!("killed and started again, it serves after {} s", spread(times));
+        println!("ms of one fdatasync meanwhile: {}", spread(syncs));
+        masters.kill(0);
+        fold(&masters.dir(0));
+    }
+}
+
+/// Folds the whole history on one core.
+fn fold(dir: &Path) {
+    let (journal, mut state) = (replay::Journal::open(dir).expect("a journal"), State::default());
+    let began = Instant::now();
+    for decided in journal.batches(0..=u64::MAX) {
+        decided.expect("sound").1.apply(&mut state);
+    }
+    let (events, seconds) = (state.cluster.events.0, began.elapsed().as_secs_f64());
+    println!("{events} events folded on one core: {:.0} a second", events as f64 / seconds);
+}

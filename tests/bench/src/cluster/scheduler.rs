@@ -1,0 +1,209 @@
+//! An emulated scheduler that fills each offer with small tasks and acknowledges every update.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use http_body_util::BodyExt;
+use protocol::media::ContentType;
+use protocol::recordio::Decoder;
+use protocol::v1::framework_info::{Capability, capability};
+use protocol::v1::offer::{Operation, operation};
+use protocol::v1::scheduler::call::{Accept, Acknowledge, Subscribe, Type};
+use protocol::v1::scheduler::{Call, Event, event};
+use protocol::v1::{
+    CommandInfo, Filters, FrameworkId, FrameworkInfo, Offer, Resource, TaskInfo, TaskState,
+    TaskStatus,
+};
+use tokio::sync::{Mutex, mpsc};
+
+use crate::cluster::wire::{Line, Pipe};
+
+const API: (&str, &str) = ("POST", "/api/v1/scheduler");
+const PROTOBUF: ContentType = ContentType::Protobuf;
+/// Calls that follow one another without waiting.
+const TOGETHER: usize = 64;
+/// What a task takes.
+const CPUS: f64 = 0.1;
+const MEM: f64 = 32.0;
+
+/// Resources for so many tasks, and for nothing else.
+pub(crate) fn room(tasks: u64) -> String {
+    format!("cpus:{:.1};mem:{}", tasks as f64 * CPUS, tasks as f64 * MEM)
+}
+
+/// What all schedulers have seen.
+#[derive(Debug)]
+pub(crate) struct Seen {
+    began: Instant,
+    /// Tasks whose start is acknowledged.
+    pub(crate) started: AtomicU64,
+    /// Tasks whose end is, too.
+    pub(crate) ended: AtomicU64,
+    /// Milliseconds from ACCEPT to `TASK_RUNNING`, for each task.
+    pub(crate) waits: std::sync::Mutex<Vec<f64>>,
+}
+
+impl Default for Seen {
+    fn default() -> Self {
+        let (started, ended, waits) = Default::default();
+        Self { began: Instant::now(), started, ended, waits }
+    }
+}
+
+impl Seen {
+    fn now_us(&self) -> u128 {
+        self.began.elapsed().as_micros()
+    }
+
+    /// Tasks that go all the way a second, for so long.
+    pub(crate) async fn rate(&self, time: Duration) -> f64 {
+        let (before, began) = (self.ended.load(Ordering::Relaxed), Instant::now());
+        tokio::time::sleep(time).await;
+        let ended = self.ended.load(Ordering::Relaxed) - before;
+        ended as f64 / began.elapsed().as_secs_f64()
+    }
+
+    /// The id of a task says when it was accepted.
+    fn running(&self, task: &str) {
+        let accepted: u128 =
+            task.rsplit('.').next().and_then(|it| it.parse().ok()).expect("a time");
+        let wait = (self.now_us() - accepted) as f64 / 1000.0;
+        self.waits.lock().expect("nobody panics").push(wait);
+    }
+}
+
+/// A call, and what it counts as once it is answered.
+type Step = (Call, Option<fn(&Seen) -> &AtomicU64>);
+
+/// Plays one until its master is gone, with calls on so many connections at a time.
+pub(crate) async fn play(address: String, name: String, lines: usize, seen: Arc<Seen>) {
+    let subscribe = Call {
+        r#type: Some(Type::Subscribe as i32),
+        subscribe: Some(Subscribe { framework_info: info(&name), ..Subscribe::default() }),
+        ..Call::default()
+    };
+    let mut line = Line::open(&address).await.expect("a master");
+    let (kind, accept) = (("content-type", PROTOBUF.as_str()), ("accept", PROTOBUF.as_str()));
+    let stream = line.send(API, &[kind, accept], PROTOBUF.encode(&subscribe)).await;
+    let stream = stream.filter(|it| it.status() == 200).expect("a stream");
+    let stream_id = stream.headers()["mesos-stream-id"].to_str().expect("text").to_owned();
+    let (calls, waiting) = mpsc::unbounded_channel();
+    let waiting = Arc::new(Mutex::new(waiting));
+    for _ in 0..lines {
+        let headers = [kind, ("mesos-stream-id", stream_id.as_str())];
+        let pipe = Pipe::open(&address, API.1, &headers).await.expect("a master");
+        tokio::spawn(call(pipe, waiting.clone(), seen.clone()));
+    }
+    let (mut decoder, mut body, mut id, mut count) =
+        (Decoder::default(), stream.into_body(), None, 0);
+    while let Some(Ok(frame)) = body.frame().await {
+        decoder.feed(frame.data_ref().map_or(&[], |data| data));
+        while let Some(record) = decoder.next_record().expect("records") {
+            let event: Event = PROTOBUF.decode(&record).expect("an event");
+            if let Some(subscribed) = event.subscribed {
+                id = Some(subscribed.framework_id);
+            }
+            for offer in event.offers.into_iter().flat_map(|offers| offers.offers) {
+                let step = (accept_all(id.clone(), &offer, (&name, &mut count), &seen), None);
+                let _ = calls.send(step);
+            }
+            if let Some(event::Update { status }) = event.update {
+                if status.state() == TaskState::TaskRunning {
+                    seen.running(&status.task_id.value);
+                }
+                let counts: fn(&Seen) -> &AtomicU64 =
+                    if status.state().is_terminal() { |it| &it.ended } else { |it| &it.started };
+                let _ = calls.send((acknowledge(id.clone(), status), Some(counts)));
+            }
+        }
+    }
+}
+
+/// Makes the calls that wait.
+async fn call(mut pipe: Pipe, waiting: Arc<Mutex<mpsc::UnboundedReceiver<Step>>>, seen: Arc<Seen>) {
+    loop {
+        let mut steps = Vec::new();
+        if waiting.lock().await.recv_many(&mut steps, TOGETHER).await == 0 {
+            return;
+        }
+        let bodies: Vec<_> = steps.iter().map(|(call, _)| PROTOBUF.encode(call)).collect();
+        if pipe.call(&bodies).await.is_none() {
+            return;
+        }
+        for count in steps.iter().filter_map(|(_, counts)| *counts) {
+            count(&seen).fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+fn info(name: &str) -> FrameworkInfo {
+    let capability = |kind: capability::Type| Capability { r#type: Some(kind as i32) };
+    let capabilities = [
+        capability::Type::MultiRole,
+        capability::Type::PartitionAware,
+        capability::Type::ReservationRefinement,
+    ];
+    FrameworkInfo {
+        user: "nobody".to_owned(),
+        name: name.to_owned(),
+        roles: vec![name.to_owned()],
+        failover_timeout: Some(60.0),
+        capabilities: capabilities.map(capability).to_vec(),
+        ..FrameworkInfo::default()
+    }
+}
+
+/// Launches as many tasks as an offer has room for.
+fn accept_all(
+    framework_id: Option<FrameworkId>,
+    offer: &Offer,
+    (name, count): (&str, &mut u64),
+    seen: &Seen,
+) -> Call {
+    let cpus = offer.resources.iter().filter(|resource| resource.name == "cpus");
+    let cpus: f64 = cpus.filter_map(|it| it.scalar.as_ref()).map(|scalar| scalar.value).sum();
+    let tasks = (0..(cpus / CPUS).round() as u64).map(|_| {
+        *count += 1;
+        let id = format!("{name}.{count}.{}", seen.now_us());
+        TaskInfo {
+            name: name.to_owned(),
+            task_id: id.as_str().into(),
+            agent_id: offer.agent_id.clone(),
+            resources: vec![Resource::scalar("cpus", CPUS), Resource::scalar("mem", MEM)],
+            command: Some(CommandInfo { value: Some("true".to_owned()), ..CommandInfo::default() }),
+            ..TaskInfo::default()
+        }
+    });
+    let launch = operation::Launch { task_infos: tasks.collect() };
+    let launch = Operation {
+        r#type: Some(operation::Type::Launch as i32),
+        launch: Some(launch),
+        ..Operation::default()
+    };
+    let accept = Accept {
+        offer_ids: vec![offer.id.clone()],
+        operations: vec![launch],
+        filters: Some(Filters { refuse_seconds: Some(0.0) }),
+    };
+    Call {
+        framework_id,
+        r#type: Some(Type::Accept as i32),
+        accept: Some(accept),
+        ..Call::default()
+    }
+}
+
+fn acknowledge(framework_id: Option<FrameworkId>, status: TaskStatus) -> Call {
+    let acknowledge = Acknowledge {
+        agent_id: status.agent_id.unwrap_or_default(),
+        task_id: status.task_id,
+        uuid: status.uuid.unwrap_or_default(),
+    };
+    Call {
+        framework_id,
+        r#type: Some(Type::Acknowledge as i32),
+        acknowledge: Some(acknowledge),
+        ..Call::default()
+    }
+}

@@ -1,0 +1,220 @@
+//! Measures container start, teardown and idle cost with a real agent and a mock master.
+
+mod others;
+#[expect(dead_code, unused_imports, reason = "it is the tests' own, and a part of it serves here")]
+#[path = "../../../../agent/tests/support/mod.rs"]
+mod support;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use protocol::v1::TaskState::{self, TaskFinished, TaskKilled, TaskRunning};
+use support::http::get;
+use support::{AgentProcess, FakeMaster, Heard, connected, shim_of, task};
+
+/// Tasks that are launched one after the other.
+const SINGLE: usize = 200;
+/// Containers that are launched together.
+const TOGETHER: usize = 1_000;
+/// How often that is done.
+const ROUNDS: usize = 5;
+/// What they run, without a shell and by one. With one, two programs are loaded: that takes the same processors as launches do.
+const SLEEPERS: [&[&str]; 2] = [&["/bin/sleep", "1000"], &["/bin/sh", "-c", "exec sleep 1000"]];
+/// Containers that run while nothing else happens.
+const IDLE: usize = 500;
+/// How long that is watched.
+const IDLE_TIME: Duration = Duration::from_secs(20);
+
+/// What containers are held to, and the flags for it.
+const KINDS: [(&str, &[&str]); 3] = [
+    ("plain", &["--launcher=posix", "--isolation=posix/cpu,posix/mem"]),
+    ("with the default isolators", &[]),
+    ("with namespaces, too", &[ISOLATED]),
+];
+const ISOLATED: &str = "--isolation=cgroups/all,filesystem/linux,namespaces/ipc,namespaces/pid";
+
+#[tokio::main]
+pub(crate) async fn run(words: &[String]) {
+    let is_wanted = |part: &str| words.is_empty() || words.iter().any(|word| word == part);
+    report_times("to make 4 KiB durable on this disk:", syncs());
+    if is_wanted("one") {
+        for (kind, flags) in KINDS {
+            one_by_one(kind, flags).await;
+        }
+    }
+    if is_wanted("many") {
+        for program in SLEEPERS {
+            for (kind, flags) in [KINDS[1], KINDS[0]] {
+                many(kind, flags, program).await;
+            }
+        }
+    }
+    if is_wanted("idle") {
+        idle().await;
+    }
+    if is_wanted("others") {
+        others::compare(ISOLATED).await;
+    }
+}
+
+/// What a launch has to wait for, whoever makes it.
+fn syncs() -> Vec<Duration> {
+    let mut file = tempfile::tempfile().expect("a file");
+    let sync = |file: &mut File| {
+        let started = Instant::now();
+        file.write_all(&[1; 4096]).and_then(|()| file.sync_data()).expect("durable");
+        started.elapsed()
+    };
+    (0..SINGLE).map(|_| sync(&mut file)).collect()
+}
+
+async fn one_by_one(kind: &str, flags: &[&str]) {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), flags).await;
+    let mut times = Vec::new();
+    for number in 0..SINGLE {
+        let id = format!("single-{number}");
+        let started = Instant::now();
+        master.launch(task(&id, "true")).await;
+        master.wait_state(&id, TaskFinished).await;
+        let heard = master.heard.lock().expect("heard");
+        let ran = heard.updates.iter().zip(&heard.times).find(|(update, _)| {
+            let status = update.status.as_ref();
+            status.is_some_and(|it| it.task_id.value == id && it.state() == TaskRunning)
+        });
+        times.push(ran.expect("it ran").1.duration_since(started));
+    }
+    report_times(&format!("launch of `true` to running, {kind}:"), times);
+}
+
+async fn many(kind: &str, flags: &[&str], program: &[&str]) {
+    let [mut bare, mut running, mut gone, mut own] = [const { Vec::new() }; 4];
+    // Removed at the end: some disks take longer to make files after many were removed.
+    let works = [(); ROUNDS].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    for work in &works {
+        bare.push(without_containers(program));
+        let (master, agent) = connected(work.path(), flags).await;
+        let started = Instant::now();
+        launch(&master, TOGETHER, program).await;
+        running.push(started.elapsed());
+        let started = Instant::now();
+        for number in 0..TOGETHER {
+            master.kill(&format!("t-{number}"), None).await;
+        }
+        wait_all(&master, TOGETHER, TaskKilled).await;
+        gone.push(started.elapsed());
+        own.push(processor_time(&agent) / TOGETHER as u32);
+    }
+    report_times(&format!("1,000 times {program:?} without containers: running after"), bare);
+    report_times(&format!("1,000 containers launched together, {kind}: running after"), running);
+    report_times("1,000 containers killed together: gone after", gone);
+    report_times("processor time of the agent per container:", own);
+}
+
+/// How long the programs of those containers take to be started, and nothing else: how fast this machine is just now.
+fn without_containers(program: &[&str]) -> Duration {
+    let mut command = Command::new(program[0]);
+    // As in a container. With the places for libraries that cargo names they would take half as long again.
+    command.args(&program[1..]).env_clear();
+    let start = |_| command.spawn().expect("started");
+    let started = Instant::now();
+    let programs: Vec<_> = (0..TOGETHER).map(start).collect();
+    let time = started.elapsed();
+    for mut program in programs {
+        program.kill().and_then(|()| program.wait()).expect("ended");
+    }
+    time
+}
+
+async fn launch(master: &FakeMaster, count: usize, program: &[&str]) {
+    for number in 0..count {
+        let mut task = task(&format!("t-{number}"), program[0]);
+        let command = task.command.as_mut().expect("a command");
+        command.shell = Some(false);
+        command.arguments = program.iter().map(|&word| word.to_owned()).collect();
+        master.launch(task).await;
+    }
+    wait_all(master, count, TaskRunning).await;
+}
+
+/// Waits until as many tasks were in this state. No update is looked at twice: that would take processor time from the agent.
+async fn wait_all(master: &FakeMaster, count: usize, state: TaskState) {
+    let (mut seen, mut ids) = (0, BTreeSet::new());
+    let look = |heard: &Heard| {
+        let statuses = heard.updates[seen..].iter().filter_map(|update| update.status.as_ref());
+        let told = statuses.filter(|status| status.state() == state);
+        ids.extend(told.map(|status| status.task_id.value.clone()));
+        seen = heard.updates.len();
+        (ids.len() == count).then_some(())
+    };
+    master.wait_for("all tasks", look).await;
+}
+
+/// What containers cost that only run, and how soon the next agent knows them.
+async fn idle() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, mut agent) = connected(work.path(), &[]).await;
+    launch(&master, IDLE, SLEEPERS[0]).await;
+    let shims = std::fs::read_dir(agent.work_dir.join("run")).expect("a directory");
+    let memory: Vec<u64> = shims
+        .flatten()
+        .filter_map(|container| private_kilobytes(shim_of(&container.path())?))
+        .collect();
+    let mean = memory.iter().sum::<u64>() / memory.len().max(1) as u64;
+    report(&format!("memory of a shim that nobody else has: {mean} KiB (of {})", memory.len()));
+    let before = processor_time(&agent);
+    tokio::time::sleep(IDLE_TIME).await;
+    let used = processor_time(&agent).saturating_sub(before);
+    let share = used.as_secs_f64() / IDLE_TIME.as_secs_f64() * 100.0;
+    report(&format!("processor time of an agent with 500 idle containers: {share:.2} %"));
+    let started = Instant::now();
+    agent.restart();
+    master.wait_connected(2).await;
+    report_time(
+        "an agent with 500 containers killed: the next one is registered after",
+        started.elapsed(),
+    );
+    let metrics = get(agent.port, "/metrics/snapshot").json();
+    let recovery = metrics["slave/recovery_time_secs"].as_f64().expect("a time");
+    report_time("of that, to find the containers again:", Duration::from_secs_f64(recovery));
+}
+
+/// That of the agent itself, without its shims and containers.
+fn processor_time(agent: &AgentProcess) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", agent.pid()));
+    let stat = stat.expect("a running agent");
+    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split(' ').collect();
+    // A tick is 10 ms on every Linux that we know.
+    let ticks = fields.iter().skip(12).take(2).filter_map(|field| field.parse::<u64>().ok());
+    Duration::from_millis(ticks.sum::<u64>() * 10)
+}
+
+fn private_kilobytes(pid: i32) -> Option<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
+    let private = text.lines().filter(|line| line.starts_with("Private_"));
+    Some(private.filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok()).sum())
+}
+
+/// The median, the fastest and the slowest.
+fn report_times(what: &str, mut times: Vec<Duration>) {
+    times.sort_unstable();
+    let [first, .., last] = times[..] else { return };
+    let [first, middle, last] = [first, times[times.len() / 2], last].map(milliseconds);
+    report(&format!("{what} {middle:.2} ms ({first:.2} - {last:.2})"));
+}
+
+fn report_time(what: &str, time: Duration) {
+    report(&format!("{what} {:.2} ms", milliseconds(time)));
+}
+
+fn milliseconds(time: Duration) -> f64 {
+    time.as_secs_f64() * 1000.0
+}
+
+#[expect(clippy::print_stdout, reason = "a benchmark's result")]
+fn report(text: &str) {
+    println!("{text}");
+}

@@ -1,0 +1,189 @@
+//! Generates task lifecycles with the real state machine.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use statemachine::offer::{Accept, OfferReference, Operation};
+use statemachine::testing::{World, command_task};
+use statemachine::{
+    Batch, Command, Context, FrameworkId, Record, Settings, State, Status, TaskKey, TaskState,
+    Time, UpdateId, allocator, decide, task,
+};
+
+const AGENTS: usize = 100;
+/// Tasks that one ACCEPT launches.
+const TOGETHER: u64 = 5;
+/// Tasks that run at a time.
+const RUNNING: usize = 2_000;
+/// What a small task's description, and a status, take as protobuf.
+const DESCRIPTION_BYTES: usize = 200;
+const STATUS_BYTES: usize = 100;
+
+/// The cluster, and what its tasks are about to do.
+pub(crate) struct Cluster {
+    state: State,
+    now: Time,
+    /// How many tasks there were.
+    pub(crate) tasks: u64,
+    /// How many events there were.
+    pub(crate) events: u64,
+    launched: Vec<u64>,
+    running: VecDeque<u64>,
+    /// Tasks with a state that is not acknowledged.
+    told: Vec<u64>,
+    waiting: VecDeque<Command>,
+    seed: u64,
+}
+
+impl Default for Cluster {
+    fn default() -> Self {
+        let mut cluster = Self {
+            state: State::default(),
+            now: Time(1_700_000_000_000),
+            tasks: 0,
+            events: 0,
+            launched: Vec::new(),
+            running: VecDeque::new(),
+            told: Vec::new(),
+            waiting: VecDeque::new(),
+            seed: 1,
+        };
+        let mut world = World::new();
+        cluster.waiting.push_back(
+            statemachine::cluster::Lead { term: 1, leader: 1, cluster: "c".into(), public: None }
+                .into(),
+        );
+        for _ in 0..AGENTS {
+            cluster.waiting.push_back(world.hello(None, "cpus:64;mem:262144").into());
+        }
+        cluster.waiting.push_back(world.subscription(None, &["*"]).into());
+        cluster
+    }
+}
+
+impl Cluster {
+    /// The id of a task.
+    pub(crate) fn task(number: u64) -> String {
+        format!("job-{number}")
+    }
+
+    /// What the leader decides in its next turn.
+    pub(crate) fn next(&mut self) -> Batch {
+        loop {
+            self.now.0 += 5;
+            let mut records = Vec::new();
+            // a turn takes what has come in since the last, some of it alone and some together
+            let commands = 1 + self.random() % 8;
+            for _ in 0..commands {
+                let Some(command) = self.waiting.pop_front() else { break };
+                records.extend(self.decide(&command));
+            }
+            if self.waiting.is_empty() {
+                self.go_on();
+            }
+            if !records.is_empty() {
+                return Batch { at: self.now, records };
+            }
+        }
+    }
+
+    fn decide(&mut self, command: &Command) -> Option<Record> {
+        let settings = Arc::new(Settings::default());
+        let seed = self.random();
+        let context = Context { now: self.now, seed, principal: None, settings };
+        let decision = decide(&mut self.state, &context, command).expect("not refused");
+        self.events += decision.events.len() as u64;
+        let record = Record {
+            cause: command.name().into(),
+            principal: None,
+            origin: None,
+            events: decision.events,
+        };
+        (!record.events.is_empty()).then_some(record)
+    }
+
+    /// Offers lead to tasks; tasks run, finish once enough others do, and are acknowledged each time.
+    fn go_on(&mut self) {
+        for number in std::mem::take(&mut self.told) {
+            self.waiting.extend(self.acknowledge(number));
+        }
+        for number in std::mem::take(&mut self.launched) {
+            self.tell(number, TaskState::Running);
+            self.running.push_back(number);
+        }
+        while self.running.len() > RUNNING {
+            let Some(oldest) = self.running.pop_front() else { break };
+            self.tell(oldest, TaskState::Finished);
+        }
+        let offers: Vec<_> = self.state.offers.values().cloned().collect();
+        for offer in offers {
+            let ids = self.tasks..self.tasks + TOGETHER;
+            self.tasks = ids.end;
+            let specs = ids.clone().map(|number| {
+                let mut spec = command_task(&Self::task(number), offer.agent, "cpus:0.5;mem:256");
+                spec.payload = payload(number, DESCRIPTION_BYTES).into();
+                spec
+            });
+            let id =
+                OfferReference { id: Some(offer.id), text: self.state.offer_text(offer.id).into() };
+            let operations = vec![Operation::Launch(specs.collect())];
+            let framework = FrameworkId(0);
+            let accept =
+                Accept { framework, offers: vec![id], operations, refuse_seconds: Some(0.0) };
+            self.waiting.push_back(accept.into());
+            self.launched.extend(ids);
+        }
+        self.waiting.push_back(allocator::Allocate::default().into());
+    }
+
+    fn key(number: u64) -> TaskKey {
+        TaskKey { framework: FrameworkId(0), task: Self::task(number).as_str().into() }
+    }
+
+    /// An agent reports a task's state.
+    fn tell(&mut self, number: u64, told: TaskState) {
+        let mut update = [0; 16];
+        update[..8].copy_from_slice(&self.random().to_le_bytes());
+        update[8..].copy_from_slice(&self.random().to_le_bytes());
+        let key = Self::key(number);
+        let agent = self.state.tasks[&key].agent;
+        let session = self.state.agents[&agent].session().expect("connected");
+        let status = Status {
+            update: Some(UpdateId(update)),
+            payload: payload(number, STATUS_BYTES).into(),
+            ..Status::by_master(told, statemachine::Reason(0), "", self.now)
+        };
+        let (framework, task) = ("c-0000".into(), key.task);
+        let (executor, status) = (None, Arc::new(status));
+        let update =
+            task::Update { agent, session, framework, task, executor, status, latest: told };
+        self.waiting.push_back(update.into());
+        self.told.push(number);
+    }
+
+    fn acknowledge(&self, number: u64) -> Option<Command> {
+        let key = Self::key(number);
+        let held = self.state.tasks.get(&key)?;
+        let update = held.pending.as_ref()?.update?;
+        let (framework, agent) = (FrameworkId(0), Some(held.agent));
+        Some(task::Acknowledge { framework, agent, task: key.task, update }.into())
+    }
+
+    /// xorshift: the same history each time.
+    fn random(&mut self) -> u64 {
+        self.seed ^= self.seed << 13;
+        self.seed ^= self.seed >> 7;
+        self.seed ^= self.seed << 17;
+        self.seed
+    }
+}
+
+/// Text of which most is the same for all tasks, as commands and ids of containers are.
+fn payload(number: u64, bytes: usize) -> Vec<u8> {
+    let digest = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let text = format!("/usr/bin/work --part {number} --of nightly {digest:016x} ");
+    text.bytes()
+        .chain(b"http://files.example/bundle.tar.gz ".iter().copied().cycle())
+        .take(bytes)
+        .collect()
+}
