@@ -58,8 +58,8 @@ pub struct ParentExecutor {
     pub resources: Vec<v1::Resource>,
     /// The executor's container as it was asked for.
     pub info: Option<v1::ContainerInfo>,
-    /// The task for which this container is made.
-    pub task_id: String,
+    /// The task that runs in the container, or `None` for a client container.
+    pub task_id: Option<String>,
 }
 
 /// Why a container was not launched.
@@ -68,6 +68,9 @@ pub enum LaunchFailure {
     /// The container was killed before it started.
     #[error("the container was killed while it was being launched")]
     Cancelled,
+    /// The id is that of an earlier container, whose sandbox must be preserved.
+    #[error("the sandbox of an earlier container with this ID still exists; use another ID")]
+    SandboxExists,
     /// The error and its causes, as text.
     #[error("{0}")]
     Failed(String),

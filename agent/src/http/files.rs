@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use agent_containers::storage::volume_paths::VolumePath;
-use agent_model::sandbox_layout::STANDALONE;
+use agent_model::sandbox_layout::{self, LATEST, STANDALONE};
 use agent_model::volume::{ROLES, Volume};
 use agent_sys::disk_queue::{Queue, disk_on_the_way};
 use agent_sys::file::{self, proc_fd_path};
@@ -227,14 +227,29 @@ pub(super) fn refuse(error: &FileError) -> Reply {
     }
 }
 
-/// Which names there are, and what is behind them.
-pub(super) fn debug(api: &Api) -> Value {
+/// Maps each virtual path to its host path, including the sandboxes of the executors that the caller may view.
+pub(super) fn debug(api: &Api, caller: &Caller) -> Result<Value, Box<Reply>> {
     let work_dir = &api.config.work_dir;
     let roots = ["slaves", STANDALONE, ROLES].map(|name| work_dir.join(name));
     let roots = roots.map(|root| (root.display().to_string(), root)).into_iter();
     let log = api.config.logs.shown_log().map(|log| (LOG.to_owned(), log));
-    let shown = roots.chain(log).map(|(name, real)| (name, real.display().to_string().into()));
-    Value::Object(shown.collect())
+    let visible = caller.look(api)?;
+    // Oldest first, so that `latest` ends up at an executor's newest run.
+    let completed = visible.history.executors.iter().map(|it| (&it.key, &it.executor));
+    let sandboxes = completed.chain(&visible.state.executors).flat_map(|(key, executor)| {
+        let runs = sandbox_layout::runs(work_dir, visible.state.agent_id(), key);
+        let sandbox = runs.join(&executor.container_id);
+        let (framework, executor) = (&key.framework_id, &key.executor_id);
+        let short = format!("/frameworks/{framework}/executors/{executor}/runs/{LATEST}");
+        [sandbox.display().to_string(), runs.join(LATEST).display().to_string(), short]
+            .map(|name| (name, sandbox.clone()))
+    });
+    let sandboxes = sandboxes.filter(|(_, sandbox)| sandbox.is_dir());
+    let shown = roots
+        .chain(log)
+        .chain(sandboxes)
+        .map(|(name, real)| (name, real.display().to_string().into()));
+    Ok(Value::Object(shown.collect()))
 }
 
 pub(super) async fn browse(api: &Api, asker: &Caller, query: &Query) -> Reply {

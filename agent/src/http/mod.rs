@@ -359,7 +359,9 @@ async fn read(
         () if is("/metrics/snapshot") => reply::view(&metrics::snapshot(api), query),
         () if is("/metrics") => metrics::prometheus(api),
         () if is("/system/stats.json") => reply::view(&metrics::system(), query),
-        () if is("/files/debug") => reply::view(&files::debug(api), query),
+        () if is("/files/debug") => {
+            reply::view(&block_in_place(|| files::debug(api, asker))?, query)
+        }
         () => reply::not_found(),
     })
 }

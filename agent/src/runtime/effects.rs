@@ -99,6 +99,11 @@ impl Effects {
                 let container_id = guest.id.clone();
                 self.start_guest(container_id, self.containerizer.launch_guest(*guest));
             }
+            Effect::LaunchExecutorChild(container, owner) => {
+                let container_id = container.id.clone();
+                let started = self.containerizer.launch_executor_child((*container).into(), owner);
+                self.start_guest(container_id, started);
+            }
             Effect::LaunchStandalone(container) => {
                 let container_id = container.id.clone();
                 self.start_guest(container_id, self.containerizer.launch((*container).into()));
@@ -111,8 +116,8 @@ impl Effects {
                 self.wait_for_guest(container_id, has_limits);
             }
             Effect::AnswerGuest(reply, answer) => drop(reply.send(answer)),
-            Effect::Discard { container_id, with_sandbox } => {
-                self.discard(container_id, with_sandbox);
+            Effect::Discard { container_id, with_sandbox, executor_sandbox } => {
+                self.discard(container_id, with_sandbox, executor_sandbox);
             }
             Effect::RemoveSandbox(sandbox) => drop(tokio::task::spawn_blocking(move || {
                 if let Err(error) = remove(&sandbox) {
@@ -220,13 +225,18 @@ impl Effects {
         self.hear(ended.map(|exit| Input::GuestExited { container_id, exit }));
     }
 
-    fn discard(&self, container_id: String, with_sandbox: bool) {
-        let removed = self.remove(container_id.clone(), with_sandbox);
+    fn discard(&self, container_id: String, with_sandbox: bool, executor_sandbox: Option<PathBuf>) {
+        let removed = self.remove(container_id.clone(), with_sandbox, executor_sandbox);
         self.hear(removed.map(|()| Input::Discarded { container_id }));
     }
 
     /// Removes what a container has left.
-    fn remove(&self, container_id: String, with_sandbox: bool) -> impl Future<Output = ()> + use<> {
+    fn remove(
+        &self,
+        container_id: String,
+        with_sandbox: bool,
+        executor_sandbox: Option<PathBuf>,
+    ) -> impl Future<Output = ()> + use<> {
         // Now, since the masters hear of its end in this very turn.
         self.containerizer.release(&container_id);
         let (containerizer, removals) = (self.containerizer.clone(), self.removals.clone());
@@ -235,7 +245,11 @@ impl Effects {
             let _permit = removals.acquire().await;
             let removed = tokio::task::spawn_blocking(move || {
                 if with_sandbox {
-                    containerizer.remove_sandbox(&work_dir, &container_id);
+                    containerizer.remove_sandbox(
+                        &work_dir,
+                        &container_id,
+                        executor_sandbox.as_deref(),
+                    );
                 }
                 containerizer.remove(&container_id);
             });

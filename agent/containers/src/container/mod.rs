@@ -133,6 +133,8 @@ pub enum LaunchError {
     /// It was killed before anything of it ran.
     #[error("the container was killed while it was being launched")]
     Cancelled,
+    #[error("{}", LaunchFailure::SandboxExists)]
+    SandboxExists,
     #[error("cannot create the sandbox")]
     Sandbox(#[source] std::io::Error),
     #[error("cannot resolve secret '{name}'")]
@@ -173,6 +175,7 @@ impl From<LaunchError> for LaunchFailure {
     fn from(error: LaunchError) -> Self {
         match error {
             LaunchError::Cancelled => Self::Cancelled,
+            LaunchError::SandboxExists => Self::SandboxExists,
             error => Self::Failed(error_chain(&error)),
         }
     }

@@ -8,6 +8,7 @@ mod pending_cleanup;
 mod unsupported;
 
 use std::fmt;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
@@ -25,6 +26,13 @@ use crate::images::ImageError;
 pub trait Containerizer: fmt::Debug + Send + Sync {
     /// Makes and starts a container; its first process, once that runs.
     fn launch(&self, container: Container) -> BoxFuture<'static, Result<Process, LaunchError>>;
+    /// Launches a client container next to a default executor's tasks. With an `owner` connection, it is a session.
+    fn launch_executor_child(
+        &self,
+        container: Container,
+        owner: Option<OwnedFd>,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>>;
+
     /// Makes and starts a container in another one.
     fn launch_guest(&self, guest: NestedLaunch)
     -> BoxFuture<'static, Result<Process, LaunchError>>;
@@ -70,7 +78,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     /// Forgets a container that has ended, and removes what it leaves but its sandbox.
     fn remove(&self, container_id: &str);
     /// Removes the sandbox of a container that has ended and was launched by a client of the agent that works here.
-    fn remove_sandbox(&self, work_dir: &Path, container_id: &str);
+    fn remove_sandbox(&self, work_dir: &Path, container_id: &str, executor_sandbox: Option<&Path>);
     /// Removes all images but these and those of containers.
     fn prune_images(&self, kept: Vec<String>) -> BoxFuture<'static, Result<(), ImageError>>;
     /// Resources of which containers get no more than they are to.

@@ -36,9 +36,7 @@ pub(crate) fn specify(
     spec: Spec,
     users: &SwitchUser,
 ) -> Result<Spec, IsolateError> {
-    if let Some(what) = own_part(guest) {
-        return Err(IsolateError::Refused(format!("a session cannot have its own {what}")));
-    }
+    check_joinable(&guest.command, guest.info.as_ref())?;
     let hosts = spec.user.clone();
     // an empty name would be the agent's
     let spec = match user_of(Some(&guest.command)) {
@@ -111,9 +109,12 @@ fn with_user(host: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
     spec
 }
 
-/// What a guest asks for that its host cannot lend it: then it has a place of its own.
-pub(crate) fn own_part(guest: &NestedLaunch) -> Option<&'static str> {
-    let info = guest.info.clone().unwrap_or_default();
+/// Rejects a container that requests more than joining its parent's namespaces can provide, as a session must not.
+pub(super) fn check_joinable(
+    command: &v1::CommandInfo,
+    info: Option<&v1::ContainerInfo>,
+) -> Result<(), IsolateError> {
+    let info = info.cloned().unwrap_or_default();
     let mut linux = info.linux_info.clone().unwrap_or_default();
     linux.share_cgroups.take_if(|shares| *shares);
     linux.share_pid_namespace.take_if(|shares| *shares);
@@ -124,9 +125,14 @@ pub(crate) fn own_part(guest: &NestedLaunch) -> Option<&'static str> {
         (!info.volumes.is_empty(), "volumes"),
         (!info.network_infos.is_empty() || info.hostname.is_some(), "networks"),
         (info.rlimit_info.is_some() || linux != v1::LinuxInfo::default(), "privileges and limits"),
-        (!guest.command.uris.is_empty(), "URIs"),
+        (!command.uris.is_empty(), "URIs"),
     ];
-    asked.into_iter().find_map(|(is_asked, what)| is_asked.then_some(what))
+    match asked.into_iter().find(|(is_asked, _)| *is_asked) {
+        Some((_, what)) => {
+            Err(IsolateError::Refused(format!("a session cannot have its own {what}")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Makes a sandbox in that of a container, whose user may have put anything in there, also what is others'. So it is made

@@ -15,7 +15,7 @@ use nix::errno::Errno;
 use nix::unistd::symlinkat;
 use protocol::v1;
 
-use super::nested::{GRACE, open_containers, own_part, specify};
+use super::nested::{GRACE, check_joinable, open_containers, specify};
 use crate::container::user::SwitchUser;
 use crate::container::{Container, RunningParent};
 use crate::launcher::Launcher;
@@ -41,7 +41,7 @@ pub(crate) fn describe(
     else {
         return Err(IsolateError::Refused("the parent container has terminated".into()));
     };
-    if guest.owner.is_some() || own_part(&guest).is_none() {
+    if guest.owner.is_some() || check_joinable(&guest.command, guest.info.as_ref()).is_ok() {
         let spec = specify(&guest, first, spec, users)?;
         return Ok(NestedPlan::Joined(Box::new(guest), Box::new(spec)));
     }

@@ -106,7 +106,8 @@ mod tests {
             let linux = v1::LinuxInfo { share_cgroups: shares, ..Default::default() };
             let linux_info = shares.is_some().then_some(linux);
             let info = v1::ContainerInfo { r#type: kind.into(), linux_info, ..Default::default() };
-            let parent = ParentExecutor { task_id: "t".to_owned(), ..ParentExecutor::default() };
+            let parent =
+                ParentExecutor { task_id: Some("t".to_owned()), ..ParentExecutor::default() };
             Container { info: Some(info), parent: Some(parent), ..Container::default() }
         };
         let is_taken = |container, holds_limits| {

@@ -58,9 +58,10 @@ pub(crate) fn make_nested(
     make_files(&parent.sandbox, None, parent_owner)?;
     point(&runs.join(LATEST), Path::new(name), own)?;
     make_files(sandbox, owner, owner)?;
+    let Some(task_id) = &parent.task_id else { return Ok(()) };
     let tasks = parent.sandbox.join("tasks");
     fs::create_dir_all(&tasks)?;
-    point(&tasks.join(&parent.task_id), &Path::new("../containers").join(own), own)
+    point(&tasks.join(task_id), &Path::new("../containers").join(own), own)
 }
 
 /// Makes the sandbox with its `stdout` and `stderr`.
@@ -169,7 +170,7 @@ mod tests {
         for (container_id, task_id) in [("c.1", "t"), ("c.2", "t"), ("c.2", "t"), ("c.3", "u")] {
             let parent = ParentExecutor {
                 sandbox: whole.clone(),
-                task_id: task_id.to_owned(),
+                task_id: Some(task_id.to_owned()),
                 ..ParentExecutor::default()
             };
             let own = nested(&whole, container_id);

@@ -109,7 +109,7 @@ impl Transition<'_> {
             return self.effect(Effect::AnswerGuest(reply, ContainerResponse::IsInUse));
         }
         let host = container_id::parent(id);
-        let refused = if self.is_container(id) {
+        let refused = if self.is_container(id) || self.is_of_group(id) {
             Some(ContainerResponse::IsInUse)
         } else if self.live.leaving.is_some() {
             Some(ContainerResponse::Refused("this agent is leaving its cluster".to_owned()))
@@ -124,9 +124,11 @@ impl Transition<'_> {
         if let Some(answer) = refused {
             return self.effect(Effect::AnswerGuest(reply, answer));
         }
-        let effect = if host.is_some() {
-            let share =
-                if has_limits(id, &launch) { share(&launch) } else { Allocation::default() };
+        let is_session = owner.is_some();
+        let effect = if let Some(container) = self.executor_child(id, &launch) {
+            Effect::LaunchExecutorChild(Box::new(container), owner)
+        } else if host.is_some() {
+            let share = own_allocation(id, &launch);
             let (id, info) = (id.to_owned(), launch.container.clone());
             let command = launch.command.clone().unwrap_or_default();
             Effect::LaunchGuest(Box::new(NestedLaunch { id, command, info, share, owner }))
@@ -135,7 +137,6 @@ impl Transition<'_> {
         };
         let live = LiveClientContainer { launching: Some(reply), ..LiveClientContainer::default() };
         self.live.guests.insert(id.to_owned(), live);
-        let is_session = matches!(&effect, Effect::LaunchGuest(guest) if guest.owner.is_some());
         let launch = Box::new(Wire(launch));
         self.change_guest(id, ClientContainerChange::Launched { launch, is_session });
         self.effect(effect);
@@ -165,6 +166,11 @@ impl Transition<'_> {
             let why =
                 format!("{host} is a session and has no sandbox; use its parent container instead");
             return Some(ContainerResponse::Refused(why));
+        }
+        if let Some((_, executor)) = self.default_executor(host) {
+            let is_terminating = executor.is_shut_down || executor.containers.is_empty();
+            return is_terminating
+                .then(|| ContainerResponse::Refused(format!("container {host} is terminating")));
         }
         let of_task = self.live.containers.get(host).map(|live| live.process);
         let of_guest = self.live.guests.get(host).map(|live| live.process);
@@ -200,7 +206,7 @@ impl Transition<'_> {
         }
     }
 
-    fn kill_guest(&mut self, id: &str, signal: i32) {
+    pub(super) fn kill_guest(&mut self, id: &str, signal: i32) {
         let container_id = id.to_owned();
         let live = self.live.guests.entry(container_id.clone()).or_default();
         // One that does not run yet is not started, whatever the signal.
@@ -233,7 +239,8 @@ impl Transition<'_> {
                 self.live.counts.container_launch_errors += u64::from(has_failed);
                 let answer = ContainerResponse::Refused(error_chain(&error));
                 self.answer_waiting(&id, &ContainerResponse::IsUnknown);
-                self.discard(id, true, reply.map(|reply| (reply, answer)));
+                let with_sandbox = error != LaunchFailure::SandboxExists;
+                self.discard(id, with_sandbox, reply.map(|reply| (reply, answer)));
             }
         }
     }
@@ -262,6 +269,7 @@ impl Transition<'_> {
             self.clean_up(id.to_owned());
         }
         self.end_guests_in(id);
+        self.executor_child_stopped(id);
         self.leave_when_empty();
     }
 
@@ -270,7 +278,9 @@ impl Transition<'_> {
         let runs = |host: &str| {
             let guest = self.state.guests.get(host);
             let is_guest = guest.is_some_and(|guest| guest.end.is_none());
-            is_guest || self.live.containers.contains_key(host)
+            is_guest
+                || self.live.containers.contains_key(host)
+                || self.default_executor(host).is_some()
         };
         container_id::parent(id).is_some_and(|host| !runs(host))
     }
@@ -320,7 +330,7 @@ impl Transition<'_> {
     /// The end of a session was there to be asked for long enough.
     pub(super) fn forget_guest(&mut self, id: String) {
         if self.state.guests.get(&id).is_some_and(|guest| guest.is_session && guest.end.is_some()) {
-            self.discard(id, false, None);
+            self.discard(id, true, None);
         }
     }
 
@@ -338,7 +348,7 @@ impl Transition<'_> {
         match found {
             _ if guest.end.is_some() => {
                 if guest.is_session || self.is_alone(id) {
-                    self.discard(container_id, false, None);
+                    self.discard(container_id, guest.is_session, None);
                 } else {
                     self.clean_up(container_id);
                 }
@@ -346,7 +356,9 @@ impl Transition<'_> {
             // Somebody may have emptied the runtime directory: what a standalone one has written stays for a while.
             RecoveredContainer::NeverRan => {
                 let is_nested = container_id::parent(id).is_some();
-                self.discard(container_id, is_nested, None);
+                // Under a default executor, the directory may be the sandbox of a completed task.
+                let with_sandbox = is_nested && self.executor_sandbox_above(id).is_none();
+                self.discard(container_id, with_sandbox, None);
             }
             RecoveredContainer::Gone(exit) => self.guest_exited(id, &exit),
             RecoveredContainer::Adopted { process } => {
@@ -379,6 +391,11 @@ pub(super) fn add_waiting(waiting: &mut Vec<Reply>, reply: Reply) {
 fn has_limits(id: &str, launch: &LaunchContainer) -> bool {
     let linux = launch.container.as_ref().and_then(|info| info.linux_info.as_ref());
     container_id::parent(id).is_none() || linux.is_some_and(|linux| !linux.share_cgroups())
+}
+
+/// Returns the resources of a nested container, which are empty if it shares its parent's cgroups.
+pub(super) fn own_allocation(id: &str, launch: &LaunchContainer) -> Allocation {
+    if has_limits(id, launch) { share(launch) } else { Allocation::default() }
 }
 
 fn share(launch: &LaunchContainer) -> Allocation {

@@ -140,7 +140,7 @@ impl Transition<'_> {
             user: framework.user.clone(),
             resources: executor.info.resources.clone(),
             info: executor.info.container.clone(),
-            task_id: executor.task_in(key, container_id)?.to_owned(),
+            task_id: Some(executor.task_in(key, container_id)?.to_owned()),
         };
         Some((own, Some(parent)))
     }

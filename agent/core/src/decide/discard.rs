@@ -38,7 +38,7 @@ impl Transition<'_> {
     /// Has all removed that a container has left but its sandbox. How it ended can still be asked for.
     pub(super) fn clean_up(&mut self, container_id: String) {
         self.live.cleaning.insert(container_id.clone(), Vec::new());
-        self.effect(Effect::Discard { container_id, with_sandbox: false });
+        self.effect(Effect::Discard { container_id, with_sandbox: false, executor_sandbox: None });
     }
 
     /// Has all removed that a container has left, once, and then says `then`. Its id is in use until that is done.
@@ -54,10 +54,11 @@ impl Transition<'_> {
         let is_first = !self.live.leftovers.contains_key(&id);
         self.live.leftovers.entry(id.clone()).or_default().extend(then);
         if is_first {
-            // A session works in its host's.
+            // A session uses its parent's sandbox, unless the parent is a default executor.
+            let executor_sandbox = self.executor_sandbox_above(&id);
             let is_session = self.state.guests.get(&id).is_some_and(|guest| guest.is_session);
-            let with_sandbox = with_sandbox && !is_session;
-            self.effect(Effect::Discard { container_id: id, with_sandbox });
+            let with_sandbox = with_sandbox && (!is_session || executor_sandbox.is_some());
+            self.effect(Effect::Discard { container_id: id, with_sandbox, executor_sandbox });
         }
     }
 
@@ -74,6 +75,7 @@ impl Transition<'_> {
         }
         self.answer_waiting(id, &ContainerResponse::IsUnknown);
         self.end_guests_in(id);
+        self.executor_child_stopped(id);
         let waiting = self.live.relaunches.keys();
         let free = waiting.filter(|it| container_id::belongs(id, it) && !self.is_going(it));
         for id in free.cloned().collect::<Vec<_>>() {

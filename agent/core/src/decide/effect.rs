@@ -1,5 +1,6 @@
 //! Effects that the runtime executes once the events before them are durable.
 
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,8 @@ pub enum Effect {
     ConfirmCheck(oneshot::Sender<bool>, bool),
     /// Make a client's container in another one.
     LaunchGuest(Box<NestedLaunch>),
+    /// Launch a client container next to a default executor's tasks. A session carries the connection to its client.
+    LaunchExecutorChild(Box<ContainerLaunch>, Option<OwnedFd>),
     LaunchStandalone(Box<ContainerLaunch>),
     /// An earlier run of the agent was starting this one: tell when it runs.
     AwaitGuestStart {
@@ -62,6 +65,8 @@ pub enum Effect {
     Discard {
         container_id: String,
         with_sandbox: bool,
+        /// The parent's sandbox, if the parent is a default executor.
+        executor_sandbox: Option<PathBuf>,
     },
     /// Remove the sandbox of a container that never ran.
     RemoveSandbox(PathBuf),

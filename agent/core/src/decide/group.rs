@@ -121,7 +121,7 @@ impl Transition<'_> {
         let is_idle = |executor: &Executor| {
             executor.is_default() && !executor.has_ended && executor.containers.is_empty()
         };
-        if executor.is_some_and(is_idle) {
+        if executor.is_some_and(is_idle) && self.stop_executor_children(key) {
             self.end_executor(key, DONE);
         }
     }

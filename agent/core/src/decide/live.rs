@@ -41,6 +41,8 @@ pub struct LiveState {
     pub(super) cleaning: BTreeMap<String, Vec<Removal>>,
     /// What is to be launched under ids of such.
     pub(super) relaunches: BTreeMap<String, Vec<Relaunch>>,
+    /// Killed client containers whose termination a default executor is waiting for.
+    pub(super) awaited_children: BTreeMap<String, ExecutorKey>,
     /// Executors whose resources changed in this turn.
     pub resized: BTreeSet<ExecutorKey>,
     /// What the agent would lend out revocably.

@@ -10,6 +10,7 @@ mod client_container;
 mod container;
 mod discard;
 mod effect;
+mod executor_children;
 mod group;
 mod group_call;
 mod input;

@@ -10,11 +10,14 @@
 //! The agent may crash between any two steps, so every step is idempotent.
 
 mod docker_config;
+mod launch;
 mod provision;
 mod resize;
 mod volumes;
 
 use std::collections::{BTreeSet, HashMap};
+use std::future::ready;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -136,49 +139,24 @@ impl MesosContainerizer {
 
 impl Containerizer for MesosContainerizer {
     fn launch(&self, container: Container) -> BoxFuture<'static, Result<Process, LaunchError>> {
-        let parts = Arc::clone(&self.parts);
-        // of one that had its id before
-        parts.unheld.remove(&container.id);
-        let cancelled = {
-            let mut containers = parts.containers();
-            let known = containers.entry(container.id.clone()).or_default();
-            known.share.clone_from(&container.share);
-            known.cancelled.clone()
-        };
-        async move {
-            let container = tokio::select! {
-                container = parts.complete(container) => container?,
-                () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
-            };
-            let turn = tokio::select! {
-                biased;
-                () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
-                turn = parts.reach(&container).then(|()| parts.turn(&container)) => turn,
-            };
-            let (container, spec) = {
-                let _turn = turn;
-                let parts = Arc::clone(&parts);
-                let prepared = tokio::task::spawn_blocking(move || parts.prepare(container));
-                prepared
-                    .await
-                    .map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))??
-            };
-            let copied = parts.copy_images(&spec, &cancelled).await;
-            if cancelled.is_cancelled() {
-                return Err(LaunchError::Cancelled);
-            }
-            copied?;
-            let fetched = parts.fetch(&container, spec.user.as_ref(), &cancelled).await;
-            if cancelled.is_cancelled() {
-                return Err(LaunchError::Cancelled);
-            }
-            fetched?;
-            parts.fetched(&container, &spec)?;
-            let process = parts.launcher.launch(&container.id, spec, None).await?;
-            parts.isolate(&container.id, process)?;
-            Ok(process)
+        self.start(container, None)
+    }
+
+    fn launch_executor_child(
+        &self,
+        container: Container,
+        owner: Option<OwnedFd>,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>> {
+        // Checked first: any other failure deletes the sandbox.
+        if container.sandbox.symlink_metadata().is_ok() {
+            return ready(Err(LaunchError::SandboxExists)).boxed();
         }
-        .boxed()
+        if owner.is_some()
+            && let Err(source) = nested::check_joinable(&container.command, container.info.as_ref())
+        {
+            return ready(Err(LaunchError::Isolate { isolator: "mesos", source })).boxed();
+        }
+        self.start(container, owner)
     }
 
     fn launch_guest(
@@ -329,7 +307,7 @@ impl Containerizer for MesosContainerizer {
         self.parts.unheld.remove(container_id);
     }
 
-    fn remove_sandbox(&self, work_dir: &Path, container_id: &str) {
+    fn remove_sandbox(&self, work_dir: &Path, container_id: &str, executor_sandbox: Option<&Path>) {
         // Of itself nothing else may be left.
         let spec_of = |id: &str| self.parts.launcher.directory(id).read_spec().ok();
         let (linked, own) = match container_id::parent(container_id) {
@@ -337,7 +315,9 @@ impl Containerizer for MesosContainerizer {
             Some(host) => {
                 let linked =
                     spec_of(host).map(|it| sandbox_layout::nested(&it.directory, container_id));
-                (linked, nested_isolated::place(container_id, spec_of))
+                let in_executor =
+                    executor_sandbox.map(|it| sandbox_layout::nested(it, container_id));
+                (linked, in_executor.or_else(|| nested_isolated::place(container_id, spec_of)))
             }
         };
         let guests = own.iter().flat_map(|own| sandbox::beside(own)).collect::<Vec<_>>();

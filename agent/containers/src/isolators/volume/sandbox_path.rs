@@ -262,7 +262,7 @@ mod tests {
         fs::create_dir_all(&sandbox).expect("a sandbox");
         let parent = has_parent.then(|| ParentExecutor {
             sandbox: work.to_owned(),
-            task_id: "t".to_owned(),
+            task_id: Some("t".to_owned()),
             ..ParentExecutor::default()
         });
         let container = Container { id: "p.c".to_owned(), sandbox, parent, ..Container::default() };

@@ -21,7 +21,9 @@ impl World {
     pub(super) fn launch_guest(&mut self, number: usize) {
         self.unknown += 1;
         let own = format!("g{}", self.unknown);
-        let of_tasks = self.containers.keys().cloned();
+        let pods = self.state.executors.values().filter(|executor| executor.is_default());
+        self.pods.extend(pods.map(|executor| executor.container_id.clone()));
+        let of_tasks = self.pods.iter().chain(self.containers.keys()).cloned();
         let hosts: Vec<String> = of_tasks.chain(self.guests.keys().cloned()).collect();
         let id = match hosts.get(number % (hosts.len() + 1)) {
             Some(host) => format!("{host}.{own}"),
@@ -35,7 +37,9 @@ impl World {
         if let Some(host) = container_id::parent(&id) {
             let of_task = self.containers.get(host).map(|(_, runs)| *runs);
             let runs = of_task.or_else(|| self.guests.get(host).copied());
-            assert_eq!(runs, Some(true), "{id} has a place to live in");
+            let has_tasks =
+                self.containers.keys().any(|task| container_id::parent(task) == Some(host));
+            assert!(runs.unwrap_or(has_tasks), "{id} has a place to live in");
         }
         self.uncleaned.insert(id.clone());
         assert!(self.guests.insert(id, false).is_none(), "a container is made once");

@@ -51,6 +51,8 @@ pub(super) struct World {
     pub(super) asked_by_clients: Vec<oneshot::Receiver<ContainerResponse>>,
     /// Updates as the master sees them, by task.
     pub(super) told: BTreeMap<TaskKey, Vec<v1::TaskStatus>>,
+    /// Containers of default executors that clients have seen.
+    pub(super) pods: BTreeSet<String>,
     pub(super) now: Instant,
 }
 
@@ -76,6 +78,7 @@ impl World {
             has_left: false,
             asked_by_clients: Vec::new(),
             told: BTreeMap::new(),
+            pods: BTreeSet::new(),
             now: Instant::now(),
         };
         world.decide(|turn| turn.start("boot", &v1::AgentInfo::default()));
@@ -108,9 +111,15 @@ impl World {
                 self.killed.insert(container_id);
             }
             Effect::LaunchGuest(guest) => self.guest_asked_for(guest.id),
-            Effect::LaunchStandalone(container) => self.guest_asked_for(container.id),
+            Effect::LaunchStandalone(container) | Effect::LaunchExecutorChild(container, _) => {
+                self.guest_asked_for(container.id)
+            }
             Effect::Discard { container_id, .. } => {
                 assert!(!self.guests.contains_key(&container_id), "{container_id} has ended");
+                let is_pod = self.pods.contains(&container_id);
+                let has_child =
+                    |id: &String| agent_model::container_id::parent(id) == Some(&container_id);
+                assert!(!is_pod || !self.guests.keys().any(has_child), "{container_id} is in use");
                 assert!(!self.leftovers.contains(&container_id), "it is removed once");
                 self.leftovers.push(container_id);
             }

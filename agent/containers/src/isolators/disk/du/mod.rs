@@ -56,6 +56,8 @@ struct TrackedContainer {
     /// is written there later is written by the others.
     left: BTreeMap<String, u64>,
     gained: Gained,
+    /// A client container under a default executor. It counts towards the executor's quota and adds nothing to it.
+    is_client: bool,
 }
 
 /// What has come to a container with its tasks, all added up. It never shrinks.
@@ -142,7 +144,9 @@ impl Disk {
         let more = new.unwrap_or(0).saturating_sub(bytes(&known.share).unwrap_or(0));
         known.gained.bytes = known.gained.bytes.saturating_add(more);
         known.share.clone_from(share);
-        if let Some(parent) = parent_of(&mut containers, container_id) {
+        if !known.is_client
+            && let Some(parent) = parent_of(&mut containers, container_id)
+        {
             parent.gained.unlimited += u64::from(new.is_none());
         }
     }
@@ -176,8 +180,11 @@ impl Disk {
         let parent = container_id::parent(container_id);
         let executor = parent.and_then(|id| containers.get(id)).filter(|it| it.used.is_empty());
         let Some(executor) = executor else { return own };
-        let tasks = || containers.iter().filter(|(id, _)| container_id::parent(id) == parent);
-        if tasks().any(|(id, _)| id.as_str() < container_id) {
+        let tasks = || {
+            containers.iter().filter(|(id, it)| !it.is_client && container_id::parent(id) == parent)
+        };
+        let is_client = containers.get(container_id).is_some_and(|it| it.is_client);
+        if is_client || tasks().any(|(id, _)| id.as_str() < container_id) {
             return own;
         }
         let mut all = of(executor);
@@ -269,6 +276,8 @@ impl Isolator for Disk {
 
     /// A sandbox whose container is not known is taken for what a task has left.
     fn announce(&self, container: &Container) {
+        let is_client = container.parent.as_ref().is_some_and(|it| it.task_id.is_none());
+        self.containers().entry(container.id.clone()).or_default().is_client = is_client;
         self.set_share(&container.id, &container.share);
     }
 

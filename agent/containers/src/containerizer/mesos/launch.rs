@@ -1,0 +1,69 @@
+//! The launch sequence of a container with its own sandbox and namespaces.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use agent_model::launch::Process;
+use agent_shim::container::spec::Streams;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use super::MesosContainerizer;
+use crate::container::{Container, LaunchError};
+
+impl MesosContainerizer {
+    /// Provisions, isolates and starts a container. With an `owner` connection, it is a session.
+    pub(super) fn start(
+        &self,
+        container: Container,
+        owner: Option<OwnedFd>,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>> {
+        let parts = Arc::clone(&self.parts);
+        // of one that had its id before
+        parts.unheld.remove(&container.id);
+        let cancelled = {
+            let mut containers = parts.containers();
+            let known = containers.entry(container.id.clone()).or_default();
+            known.share.clone_from(&container.share);
+            known.cancelled.clone()
+        };
+        async move {
+            let container = tokio::select! {
+                container = parts.complete(container) => container?,
+                () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
+            };
+            let turn = tokio::select! {
+                biased;
+                () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
+                turn = parts.reach(&container).then(|()| parts.turn(&container)) => turn,
+            };
+            let (container, mut spec) = {
+                let _turn = turn;
+                let parts = Arc::clone(&parts);
+                let prepared = tokio::task::spawn_blocking(move || parts.prepare(container));
+                prepared
+                    .await
+                    .map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))??
+            };
+            let copied = parts.copy_images(&spec, &cancelled).await;
+            if cancelled.is_cancelled() {
+                return Err(LaunchError::Cancelled);
+            }
+            copied?;
+            let fetched = parts.fetch(&container, spec.user.as_ref(), &cancelled).await;
+            if cancelled.is_cancelled() {
+                return Err(LaunchError::Cancelled);
+            }
+            fetched?;
+            parts.fetched(&container, &spec)?;
+            if owner.is_some() {
+                let terminal = spec.streams.and_then(|streams| streams.terminal);
+                spec.streams = Some(Streams { terminal, is_session: true, has_no_input: false });
+            }
+            let process = parts.launcher.launch(&container.id, spec, owner).await?;
+            parts.isolate(&container.id, process)?;
+            Ok(process)
+        }
+        .boxed()
+    }
+}
