@@ -340,7 +340,7 @@ async fn secrets_come_by_their_names_and_stay_with_their_task() {
     });
     master.launch(with_secrets("guesses", "true", "moon")).await;
     let status = master.wait_state("guesses", TaskFailed).await;
-    assert!(status.message().contains("the secret 'moon'"), "{}", status.message());
+    assert!(status.message().contains("cannot resolve secret 'moon'"), "{}", status.message());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -221,7 +221,7 @@ async fn a_pod_that_cannot_join_all_its_networks_keeps_no_port() {
     for task in [stays, with_port("fails", "true", port)] {
         master.launch_group_on(executor_in(&container), vec![task]).await;
     }
-    assert!(end(&master, "fails").await.message().contains("no network 'moon'"));
+    assert!(end(&master, "fails").await.message().contains("cannot find network 'moon'"));
     assert_eq!(bridge.taken(), 0);
     check_reached(&master, work.path(), &bridge, port).await;
 }

@@ -75,7 +75,7 @@ async fn resource_limits_that_cannot_be_fail_the_launch() {
             json!({ "soft": 200, "hard": 100 }),
             "RLMT_NOFILE: the soft limit exceeds the hard limit",
         ),
-        ("half", json!({ "soft": 100 }), "RLMT_NOFILE: either both"),
+        ("half", json!({ "soft": 100 }), "RLMT_NOFILE: set both"),
         // No kernel lets anybody have as many files open.
         ("endless", json!({}), "cannot set resource limit RLMT_NOFILE"),
     ] {

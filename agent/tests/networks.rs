@@ -117,7 +117,7 @@ async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
     let unknown = json!({ "network_infos": [{ "name": "moon" }] });
     master.launch(in_container(task("moon", "true"), &unknown)).await;
     let status = master.wait_state("moon", TaskFailed).await;
-    assert!(status.message().contains("no network 'moon'"), "{}", status.message());
+    assert!(status.message().contains("cannot find network 'moon'"), "{}", status.message());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -343,7 +343,7 @@ mod tests {
         check(f64::NAN, ("mem", 64.0), "resource 'mem'");
         check(64.0, ("mem", 63.0), "'mem' (63)");
         check(64.0, ("mem", f64::NAN), "'mem' (NaN)");
-        check(64.0, ("cpus", 1.0), "'cpus', and none");
+        check(64.0, ("cpus", 1.0), "'cpus' requires a request");
         check(64.0, ("disk", 64.0), "not 'disk'");
     }
 

@@ -163,9 +163,9 @@ mod tests {
         drop(served);
         assert!(path.exists(), "it is left");
         check(&path, Ok(()));
-        check(&work.path().join("agent.sock"), Err("there is own, too"));
+        check(&work.path().join("agent.sock"), Err("it contains own"));
         check(Path::new("systemd:agent"), Err("must be absolute"));
-        check(&work.path().join("long".repeat(30)), Err("at most 107 bytes"));
+        check(&work.path().join("long".repeat(30)), Err("the maximum is 107"));
         fs::remove_file(&path).expect("removed");
         fs::write(&path, "no socket").expect("written");
         check(&path, Err("in use"));

@@ -98,7 +98,7 @@ fn show(
         return place.mount(&source, spec);
     }
     if found == Found::Inside {
-        return refuse("cannot be BIDIRECTIONAL: it contains the host's /proc");
+        return refuse("cannot be BIDIRECTIONAL: it contains a proc mount of the host processes");
     }
     if find(&mounts, &source, "devpts") != Found::Nowhere {
         return refuse("cannot be BIDIRECTIONAL: it contains the host's terminals");

@@ -175,5 +175,5 @@ fn what_an_older_agent_had_elsewhere_is_not_taken_for_empty() {
     let agent = fixture.agent(&[("a", 1), ("b", 1)]);
     agent.find(&Fixture::volume("a")).expect("it has its place");
     let why = agent.find(&Fixture::volume("b")).expect_err("it has none").to_string();
-    assert!(why.contains("volumes/roles/r/b is not there"), "{why}");
+    assert!(why.contains("volumes/roles/r/b is missing"), "{why}");
 }
