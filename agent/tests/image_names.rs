@@ -62,7 +62,11 @@ async fn an_archive_without_a_tag_is_the_latest() {
     for (id, name) in [("bare", "tiny"), ("latest", "tiny:latest")] {
         said(&master, work.path(), in_container(task(id, "true"), &image(name))).await;
     }
-    assert!(refusal(&master, of_image("other", &image("tiny:1"))).await.contains("cannot find tiny:1.tar"));
+    assert!(
+        refusal(&master, of_image("other", &image("tiny:1")))
+            .await
+            .contains("cannot find tiny:1.tar")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

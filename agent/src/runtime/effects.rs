@@ -119,11 +119,7 @@ impl Effects {
             Effect::Discard { container_id, with_sandbox, executor_sandbox } => {
                 self.discard(container_id, with_sandbox, executor_sandbox);
             }
-            Effect::RemoveSandbox(sandbox) => drop(tokio::task::spawn_blocking(move || {
-                if let Err(error) = remove(&sandbox) {
-                    tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
-                }
-            })),
+            Effect::RemoveSandbox(sandbox) => remove_sandbox(sandbox),
             Effect::Signal { container_id, number } => {
                 self.containerizer.signal(&container_id, number);
             }
@@ -283,4 +279,12 @@ impl Effects {
         let ended = self.containerizer.wait(&container_id);
         self.hear(ended.map(|exit| Input::Exited { executor, container_id, exit }));
     }
+}
+
+fn remove_sandbox(sandbox: PathBuf) {
+    tokio::task::spawn_blocking(move || {
+        if let Err(error) = remove(&sandbox) {
+            tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove sandbox");
+        }
+    });
 }

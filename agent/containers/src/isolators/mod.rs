@@ -94,7 +94,7 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// See [`Containerizer::adopt`].
+    /// Registers a container with persistent volumes that a previous agent run launched. Must not block.
     fn adopt(&self, _container: &Container) {}
 
     /// Takes the persistent volumes from a container that runs which are not among its resources any more.

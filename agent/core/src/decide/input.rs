@@ -57,7 +57,7 @@ pub enum Input {
         container_id: String,
         exit: Exit,
     },
-    /// [`Effect::ChangeVolumes`] is done.
+    /// [`super::Effect::ChangeVolumes`] is done.
     VolumesChanged {
         executor: ExecutorKey,
         container_id: String,

@@ -112,7 +112,7 @@ impl World {
             }
             Effect::LaunchGuest(guest) => self.guest_asked_for(guest.id),
             Effect::LaunchStandalone(container) | Effect::LaunchExecutorChild(container, _) => {
-                self.guest_asked_for(container.id)
+                self.guest_asked_for(container.id);
             }
             Effect::Discard { container_id, .. } => {
                 assert!(!self.guests.contains_key(&container_id), "{container_id} has ended");

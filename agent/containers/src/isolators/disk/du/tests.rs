@@ -183,3 +183,17 @@ fn too_much_is_told_in_numbers() {
     let tiny = exceeded(1000, &DiskUsage { bytes: 4096, is_whole: true }).expect("too much");
     assert_eq!(tiny.message, "Disk usage (4096B) exceeds quota (1000B)");
 }
+
+#[test]
+fn a_client_container_does_not_lift_the_quota_of_its_default_executor() {
+    let isolator = Disk::new("/run".into(), "/work".into(), Duration::ZERO, true);
+    for (id, text) in [("pod", "disk:10"), ("pod.task", "disk:4")] {
+        let resources = protocol::resource::parse(text, "*").expect("resources");
+        isolator.set_share(id, &Allocation { resources, ..Allocation::default() });
+    }
+    let parent = Some(agent_model::launch::ParentExecutor::default());
+    isolator.announce(&Container { id: "pod.client".to_owned(), parent, ..Container::default() });
+    let (quotas, place) = (isolator.quotas("pod.task"), Path::new(EXECUTOR));
+    let limit = isolator.limit("pod.task", place, &quotas[place], Gained::default());
+    assert_eq!(limit, Some(10 * MEBIBYTE));
+}

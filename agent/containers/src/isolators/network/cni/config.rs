@@ -123,6 +123,9 @@ mod tests {
         write("c.txt", r#"{"name":"third","type":"bridge"}"#);
         assert_eq!(Network::find(directory.path(), "first").expect("a network").name, "first");
         let error = Network::find(directory.path(), "third").expect_err("none");
-        assert!(error.contains("cannot find network 'third'") && error.contains("b.conflist"), "{error}");
+        assert!(
+            error.contains("cannot find network 'third'") && error.contains("b.conflist"),
+            "{error}"
+        );
     }
 }
