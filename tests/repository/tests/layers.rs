@@ -7,6 +7,16 @@ use crate::tree::{check, files, lines, root, shown};
 
 /// The top-level modules of each layered crate, lowest first.
 const LAYERS: &[(&str, &str)] = &[
+    ("agent", "checkpoint runtime http run"),
+    (
+        "agent/containers",
+        "download launcher storage fetcher images container checks isolators containerizer",
+    ),
+    ("agent/core", "outlet state history decide"),
+    (
+        "agent/shim",
+        "allocator cgroups container executable runtime_directory switchboard exec_in_container fork_server supervisor entry",
+    ),
     ("journal", "types storage reader raft service"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),
 ];

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use crate::tree;
+
 /// The packages that `package` needs to run, as cargo resolves them.
 fn dependencies(package: &str) -> Vec<String> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
@@ -61,6 +63,35 @@ fn the_journal_knows_no_mesos() {
 fn the_protocol_only_translates() {
     check("protocol", &["rand", "redb", "openraft", "nix", "tracing-subscriber"]);
     check("protocol", &ours_but(&["protocol"]));
+}
+
+/// The sources are checked too, because `protocol` brings in tokio and `std` has a clock and I/O.
+#[test]
+fn the_agent_core_has_no_io_clock_or_randomness() {
+    check("agent-core", &["agent-sys", "agent-shim", "agent-containers", "nix", "rand", "redb"]);
+    let forbidden = [
+        "tokio",
+        "::now()",
+        ".elapsed()",
+        "new_v4",
+        "HashMap",
+        "fs::",
+        "std::env",
+        "std::process",
+        "std::thread",
+    ];
+    for folder in ["agent/core/src", "agent/model/src"] {
+        let sources = tree::files(&tree::root().join(folder), &[".rs"]);
+        for file in sources.iter().filter(|file| !tree::shown(file).contains("/tests")) {
+            for line in tree::lines(file).iter().take_while(|line| *line != "mod tests {") {
+                assert!(
+                    !forbidden.iter().any(|it| line.contains(it)),
+                    "{}: {line}",
+                    file.display()
+                );
+            }
+        }
+    }
 }
 
 #[test]
