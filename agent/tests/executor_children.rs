@@ -112,16 +112,27 @@ async fn containers_share_the_cgroup_and_ipc_namespace_of_the_executor() {
     let (master, agent) = connected(work.path(), &flags).await;
     let (pod, own) = launch_pod(&master, "t").await;
     Output::of_user(agent.port, &[&pod, &own, "writer"], "root", "echo shared > /dev/shm/file");
-    let script = "cat /dev/shm/file /proc/self/cgroup";
+    let script = "cat /dev/shm/file; exec sleep 1000";
     let mut session = Output::session(agent.port, &[&pod, "reader"], script, true);
     session.expect("shared");
-    session.expect(&pod);
-    let script = "cat /proc/self/cgroup";
-    let response = call(agent.port, "LAUNCH_CONTAINER", &[&pod, "own"], with_limits(script));
+    assert!(memory_cgroup(&pod, "reader").contains(&pod));
+    let limited = with_limits("exec sleep 1000");
+    let response = call(agent.port, "LAUNCH_CONTAINER", &[&pod, "own"], limited);
     assert_eq!(response.status, 200, "{}", response.text());
-    assert_eq!(wait(agent.port, &[&pod, "own"]), Some(0));
-    let stdout = sandbox(work.path(), "pod").join("containers/own/stdout");
-    let groups = fs::read_to_string(stdout).expect("output");
+    assert!(memory_cgroup(&pod, "own").ends_with(&format!("{pod}/own")));
+}
+
+/// Returns the memory cgroup, as the host sees it, of the `sleep` process in a nested container.
+fn memory_cgroup(pod: &str, name: &str) -> String {
+    let sandbox = format!("{pod}/containers/{name}");
+    let groups = poll("process", || {
+        let mut processes = fs::read_dir("/proc").ok()?.flatten().map(|entry| entry.path());
+        let process = processes.find(|it| {
+            it.join("cwd").read_link().is_ok_and(|cwd| cwd.ends_with(&sandbox))
+                && fs::read_to_string(it.join("comm")).is_ok_and(|comm| comm.trim() == "sleep")
+        })?;
+        fs::read_to_string(process.join("cgroup")).ok()
+    });
     let memory = groups.lines().find(|it| it.contains(":memory:") || it.starts_with("0::"));
-    assert!(memory.is_some_and(|it| it.ends_with(&format!("{pod}/own"))), "{groups}");
+    memory.expect("a memory cgroup").to_owned()
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::container_id;
 
-/// Where a disk has its volumes, see [`Volume::directory`].
+/// Where a disk has its volumes, see `VolumePath::directory`.
 pub const ROLES: &str = "volumes/roles";
 
 /// One persistent volume of the agent.

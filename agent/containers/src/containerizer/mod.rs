@@ -87,7 +87,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     fn counts(&self) -> ContainerizerCounters;
 }
 
-/// See [`Containerizer::counts`].
+/// See `Containerizer::counts`.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct ContainerizerCounters {
     pub fetcher: fetcher::Statistics,

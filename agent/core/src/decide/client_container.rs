@@ -367,7 +367,9 @@ impl Transition<'_> {
                     let (container_id, share) = (container_id.clone(), share(&guest.launch));
                     self.effect(Effect::Update { container_id, share });
                 }
-                let live = LiveClientContainer { process, ..LiveClientContainer::default() };
+                let is_killed = self.live.awaited_children.contains_key(id);
+                let live =
+                    LiveClientContainer { process, is_killed, ..LiveClientContainer::default() };
                 self.live.guests.insert(container_id.clone(), live);
                 if process.is_some() {
                     self.await_guest(container_id);

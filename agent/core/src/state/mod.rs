@@ -155,7 +155,7 @@ pub struct Task {
     /// How often in a row its health check was told to have failed.
     #[serde(default)]
     pub failures: u32,
-    /// The latest updates, oldest first, acknowledged or not; at most [`STATUS_LIMIT`].
+    /// The latest updates, oldest first, acknowledged or not; at most `STATUS_LIMIT`.
     pub statuses: Vec<Wire<v1::TaskStatus>>,
     pub unacknowledged: Unacknowledged,
 }

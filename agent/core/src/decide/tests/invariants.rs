@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use agent_model::container_id;
 use agent_model::keys::{ExecutorKey, TaskKey};
 use protocol::v1;
 
@@ -39,7 +40,12 @@ impl World {
         {
             let containers = executor.running_containers();
             let lingers = executor.is_default() && !executor.tasks.is_empty();
-            assert!(lingers || !containers.is_empty(), "{key:?} has a container");
+            let is_child = |id: &&String| container_id::parent(id) == Some(&executor.container_id);
+            let running = self.state.guests.iter().filter(|(_, it)| it.end.is_none());
+            let children: Vec<_> = running.map(|(id, _)| id).filter(is_child).collect();
+            let awaits_kills =
+                !children.is_empty() && children.iter().all(|id| self.killed.contains(*id));
+            assert!(lingers || awaits_kills || !containers.is_empty(), "{key:?} has a container");
             for container_id in containers {
                 assert!(self.containers.contains_key(&container_id), "{key:?} has its containers");
                 let goes = executor.preempted.contains(&container_id);

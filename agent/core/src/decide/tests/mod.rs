@@ -225,6 +225,12 @@ proptest! {
             world.run(&Step::Started(0));
             world.run(&Step::Exited(0, 0));
             world.run(&Step::Acknowledge(0));
+            // A default executor waits for the client containers that it has killed.
+            if !world.live.awaited_children.is_empty() {
+                world.run(&Step::GuestStarted(0));
+                world.run(&Step::GuestExited(0));
+                world.run(&Step::Discarded(0));
+            }
         }
         world.end_guests();
         prop_assert_eq!(refold(&world.log), world.state.clone(), "the disk says what memory says");

@@ -191,9 +191,10 @@ fn a_client_container_does_not_lift_the_quota_of_its_default_executor() {
         let resources = protocol::resource::parse(text, "*").expect("resources");
         isolator.set_share(id, &Allocation { resources, ..Allocation::default() });
     }
+    let before = isolator.gained("pod");
     let parent = Some(agent_model::launch::ParentExecutor::default());
     isolator.announce(&Container { id: "pod.client".to_owned(), parent, ..Container::default() });
     let (quotas, place) = (isolator.quotas("pod.task"), Path::new(EXECUTOR));
-    let limit = isolator.limit("pod.task", place, &quotas[place], Gained::default());
+    let limit = isolator.limit("pod.task", place, &quotas[place], before);
     assert_eq!(limit, Some(10 * MEBIBYTE));
 }
