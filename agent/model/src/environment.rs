@@ -37,7 +37,7 @@ pub struct ExecutorContext<'a> {
 /// The agent's variables, for any container.
 pub fn variables(facts: &ExecutorContext<'_>) -> Vec<(String, String)> {
     let framework_id = facts.framework.id.as_ref().map_or("", |id| &id.value);
-    let ip = facts.agent_address.rsplit_once(':').map_or("", |(ip, _)| ip);
+    let ip = protocol::address::split(facts.agent_address).map_or("", |(ip, _)| ip);
     let mut variables = vec![
         ("LIBPROCESS_IP", ip.to_owned()),
         ("LIBPROCESS_PORT", "0".to_owned()),
@@ -73,7 +73,7 @@ pub fn variables(facts: &ExecutorContext<'_>) -> Vec<(String, String)> {
 
 /// The agent's variables, for a container that belongs to no framework.
 pub fn of_standalone(agent_address: &str, sandbox: &Path) -> Vec<(String, String)> {
-    let ip = agent_address.rsplit_once(':').map_or("", |(ip, _)| ip);
+    let ip = protocol::address::split(agent_address).map_or("", |(ip, _)| ip);
     let own = [("MESOS_CONTAINER_IP", ip), ("PATH", DEFAULT_PATH)];
     let mut variables = own.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
     set_sandbox(&mut variables, sandbox);

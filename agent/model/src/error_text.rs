@@ -15,7 +15,9 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
 }
 
 /// Leaves out what is too much to be read.
-pub fn shorten(mut text: String) -> String {
+pub fn shorten(text: String) -> String {
+    // Mask first: a truncated URI could no longer be recognized.
+    let mut text = protocol::redact::redacted(text);
     if let Some(end) = (0..=TEXT_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end))
         && end < text.len()
     {

@@ -10,13 +10,12 @@ use agent_model::container_id;
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::tokens::{Claims, Tokens};
 use http::{HeaderMap, StatusCode};
-use protocol::access::{
-    Acls, Action, Credentials, CredentialsError, Rights, authorization, runs_as, user_of,
-};
+use protocol::access::{Action, Rights, authorization, runs_as, user_of};
 use protocol::files::FileError;
 use protocol::v1::agent::call::LaunchContainer;
 use protocol::v1::secret::Reference;
 use protocol::v1::{CommandInfo, FrameworkInfo};
+use protocol_server::security::Security;
 
 use super::Api;
 use super::reply::{self, Reply};
@@ -28,8 +27,7 @@ const OWN_CONTAINERS: &str = "An executor token only allows access to the execut
 /// What an agent knows of who somebody is and what he may do.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    credentials: Credentials,
-    acls: Option<Arc<Acls>>,
+    pub(super) security: Arc<Security>,
     /// Those of executors, if they have any.
     tokens: Option<Tokens>,
     /// Whose names are proven.
@@ -66,11 +64,8 @@ pub(super) enum Use<'a> {
 }
 
 impl Access {
-    /// Reads what the flags name.
-    ///
-    /// # Errors
-    /// A file cannot be read.
-    pub(crate) fn load(config: &Config, tokens: Option<Tokens>) -> Result<Self, CredentialsError> {
+    /// Determines from the flags which realms require authentication.
+    pub(crate) fn new(config: &Config, tokens: Option<Tokens>, security: Arc<Security>) -> Self {
         let flags = &config.access;
         let realms = [
             (flags.operators.authenticate_http_readonly, Realm::ReadOnly),
@@ -78,13 +73,7 @@ impl Access {
             (config.secrets.authenticate_http_executors, Realm::Executor),
         ];
         let closed = realms.into_iter().filter(|(is_closed, _)| *is_closed);
-        let credentials = flags.http_credentials.as_deref().map(Credentials::load).transpose()?;
-        Ok(Self {
-            credentials: credentials.unwrap_or_default(),
-            acls: flags.operators.acls.clone().map(Arc::new),
-            tokens,
-            closed: closed.map(|(_, realm)| realm).collect(),
-        })
+        Self { security, tokens, closed: closed.map(|(_, realm)| realm).collect() }
     }
 
     /// Who sends a request.
@@ -94,7 +83,7 @@ impl Access {
         headers: &HeaderMap,
     ) -> Result<Caller, Box<Reply>> {
         let operator = |name: Option<&str>| {
-            Caller::Operator(Rights::new(self.acls.clone(), name.map(Into::into)))
+            Caller::Operator(Rights::new(self.security.acls(), name.map(Into::into)))
         };
         if !self.closed.contains(&realm) {
             return Ok(operator(None));
@@ -105,7 +94,8 @@ impl Access {
         if let Some(claims) = self.tokens.as_ref().and_then(claims) {
             return Ok(Caller::Executor(claims));
         }
-        let known = self.credentials.find(header).filter(|_| realm != Realm::Executor);
+        let credentials = self.security.credentials();
+        let known = credentials.find(header).filter(|_| realm != Realm::Executor);
         known.map(|name| operator(Some(name))).ok_or_else(|| {
             let problem = if token.is_some() { ", error=\"invalid_token\"" } else { "" };
             let (basic, bearer) = match realm {

@@ -187,7 +187,7 @@ pub(super) async fn input(
                 Err(error) => return reply::bad_request(error.to_string()),
             };
             match take_record((api, asker), &record, record_as, &mut container).await {
-                Ok(true) => coming.is_here(),
+                Ok(true) => coming.received(),
                 Ok(false) => return reply::empty(),
                 Err(refusal) => return *refusal,
             }

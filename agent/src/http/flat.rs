@@ -1,44 +1,12 @@
 //! Renders resources in the flat JSON form of the classic endpoints.
 
-use std::collections::BTreeMap;
-
 use protocol::v1;
-use protocol::v1::value::Type;
+use protocol_server::flat_resources::FlatResources;
 use serde_json::{Value, json};
 
 /// Sums by name, the four well-known scalars always there; ranges and sets as text.
 pub(super) fn flat<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> Value {
-    let mut scalars: BTreeMap<String, f64> =
-        ["cpus", "gpus", "mem", "disk"].map(|name| (name.to_owned(), 0.0)).into();
-    let mut ranges: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    let mut sets: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for resource in resources {
-        let suffix = if resource.revocable.is_some() { "_revocable" } else { "" };
-        let name = format!("{}{suffix}", resource.name);
-        match resource.r#type() {
-            Type::Scalar => {
-                let value = resource.scalar.as_ref().map_or(0.0, |scalar| scalar.value);
-                let sum = scalars.entry(name).or_default();
-                *sum = ((*sum + value) * 1000.0).round() / 1000.0;
-            }
-            Type::Ranges => {
-                let own = resource.ranges.iter().flat_map(|ranges| &ranges.range);
-                let parts = own.map(|range| format!("{}-{}", range.begin, range.end));
-                ranges.entry(name).or_default().extend(parts);
-            }
-            Type::Set => {
-                let items = resource.set.iter().flat_map(|set| set.item.iter().cloned());
-                sets.entry(name).or_default().extend(items);
-            }
-            Type::Text => {}
-        }
-    }
-    let scalars = scalars.into_iter().map(|(name, value)| (name, json!(value)));
-    let ranges =
-        ranges.into_iter().map(|(name, parts)| (name, json!(format!("[{}]", parts.join(", ")))));
-    let sets =
-        sets.into_iter().map(|(name, items)| (name, json!(format!("{{{}}}", items.join(", ")))));
-    Value::Object(scalars.chain(ranges).chain(sets).collect())
+    json!(resources.into_iter().collect::<FlatResources<'_>>())
 }
 
 /// The role that resources of an executor or task were allocated to.

@@ -4,7 +4,6 @@ mod access;
 mod attach;
 mod bodies;
 mod classic;
-mod connections;
 mod containers;
 mod executor;
 mod files;
@@ -36,11 +35,15 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use libprocess::{Origin, Protocol};
-use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::TcpUserTimeout;
 use protocol::access::Action;
+use protocol::redact;
 use protocol::tls::{self, Accepted, Tls};
+use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query};
+use protocol_server::limits::{self, Connection, ConnectionLimiter};
+use protocol_server::logging;
+use protocol_server::metrics::host;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc};
@@ -50,7 +53,6 @@ use tokio_util::either::Either;
 
 pub(crate) use self::access::Access;
 use self::access::{Caller, Realm};
-use self::connections::{ConnectionLimiter, ConnectionSlot};
 use self::reply::Reply;
 use self::request::Query;
 use crate::runtime::event_loop::SharedData;
@@ -59,9 +61,6 @@ use crate::runtime::gc;
 /// Connections at the same time. Each executor holds one, and opens a second for its calls. Beyond that, those go that have
 /// asked for nothing for longest.
 const CONNECTIONS: usize = 16_384;
-/// How long a connection may wait for the head of a request. Long: clients such as pymesos keep theirs
-/// open from one call to the next, and fail the next one if it has been closed meanwhile.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Largest head of a request, and what is read of a connection at a time.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 /// How long a connection may take to say its last words when others need its place. Short: one after the other is asked
@@ -140,10 +139,9 @@ pub(crate) async fn serve(
     tls: Option<Tls>,
     api: Arc<Api>,
 ) {
-    // the rest is for containers
-    let files =
-        getrlimit(Resource::RLIMIT_NOFILE).map_or(CONNECTIONS, |(soft, _)| soft as usize / 4);
-    let seats = ConnectionLimiter::new(CONNECTIONS.min(files));
+    // Three quarters of the descriptors are left for containers.
+    let files = limits::open_files() / 4;
+    let limiter = ConnectionLimiter::new(CONNECTIONS.min(files));
     let v0 = v0::Frontend::start(Arc::clone(&api), tls.clone());
     loop {
         match accept(&port, socket.as_ref()).await {
@@ -152,17 +150,17 @@ pub(crate) async fn serve(
                     Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip()),
                     Either::Right(_) => None,
                 };
-                let seat = seats.take(peer).await;
+                let slot = limiter.acquire(peer).await;
                 let (api, tls, v0) = (Arc::clone(&api), tls.clone(), v0.clone());
                 tokio::spawn(async move {
                     match stream {
                         Either::Left(stream) => {
-                            if let Err(error) = serve_tcp(stream, tls.as_ref(), api, v0, seat).await
+                            if let Err(error) = serve_tcp(stream, tls.as_ref(), api, v0, slot).await
                             {
                                 tracing::debug!(%error, "cannot set up connection");
                             }
                         }
-                        Either::Right(stream) => serve_connection(stream, api, seat, true).await,
+                        Either::Right(stream) => serve_connection(stream, api, slot, true).await,
                     }
                 });
             }
@@ -180,25 +178,25 @@ async fn serve_tcp(
     tls: Option<&Tls>,
     api: Arc<Api>,
     v0: Option<Arc<v0::Frontend>>,
-    seat: ConnectionSlot,
+    slot: Connection,
 ) -> io::Result<()> {
     let peer = stream.peer_addr()?;
-    let stream = accept_tls(tls, stream, &seat).await?;
+    let stream = accept_tls(tls, stream, &slot).await?;
     let origin = Origin { peer, is_tls: matches!(stream, Either::Right(_)) };
     let (protocol, stream) = tokio::select! {
         biased;
-        sniffed = timeout(HEAD_TIMEOUT, libprocess::sniff(stream)) => sniffed??,
-        () = seat.asked_to_leave() => return Ok(()),
+        sniffed = timeout(IDLE_TIMEOUT, libprocess::sniff(stream)) => sniffed??,
+        () = slot.evicted() => return Ok(()),
     };
     if let (Protocol::V0, Some(v0)) = (protocol, v0) {
         let mut request = None;
-        let pin = || request.get_or_insert_with(|| seat.note_request()).keep();
+        let pin = || request.get_or_insert_with(|| slot.start_request()).protect();
         tokio::select! {
             () = Box::pin(v0.serve(stream, origin, pin)) => {}
-            () = seat.asked_to_leave() => {}
+            () = slot.evicted() => {}
         }
     } else {
-        serve_connection(stream, api, seat, false).await;
+        serve_connection(stream, api, slot, false).await;
     }
     Ok(())
 }
@@ -207,11 +205,11 @@ async fn serve_tcp(
 async fn accept_tls(
     tls: Option<&Tls>,
     stream: TcpStream,
-    seat: &ConnectionSlot,
+    slot: &Connection,
 ) -> io::Result<Accepted> {
     tokio::select! {
         accepted = tls::accept(tls, stream) => accepted,
-        () = seat.asked_to_leave() => Err(io::ErrorKind::TimedOut.into()),
+        () = slot.evicted() => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
@@ -240,25 +238,26 @@ async fn accept(
 async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     api: Arc<Api>,
-    seat: ConnectionSlot,
+    slot: Connection,
     is_socket: bool,
 ) {
     let service = service_fn(|mut request: Request<Incoming>| {
-        let (api, running) = (Arc::clone(&api), seat.note_request());
-        request.extensions_mut().insert(running.leave());
+        keep_last_headers(request.headers_mut());
+        let (api, running) = (Arc::clone(&api), slot.start_request());
+        request.extensions_mut().insert(running.eviction());
         if !request.is_end_stream() {
-            request.extensions_mut().insert(running.coming());
+            request.extensions_mut().insert(running.expect_body());
         }
         async move {
             let mut reply = route(&api, request, is_socket).await;
             if reply.extensions().get::<executor::Subscribed>().is_some() {
-                running.keep();
+                running.protect();
             }
             // The bodies below no longer say it.
             if let Some(size) = reply.body().size_hint().exact().filter(|size| *size > 0) {
                 reply.headers_mut().insert(CONTENT_LENGTH, size.into());
             }
-            let reply = bodies::count(reply, running.leave());
+            let reply = bodies::count(reply, running.eviction());
             // it runs until the last of the answer is written
             Ok::<_, Infallible>(reply.map(|body| {
                 body.map_frame(move |frame| {
@@ -270,11 +269,12 @@ async fn serve_connection(
     });
     let mut builder = Builder::new(TokioExecutor::new()).http1_only();
     let mut http1 = builder.http1();
-    http1.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    http1.title_case_headers(true);
+    http1.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let served = tokio::select! {
         served = connection.as_mut() => served,
-        () = seat.asked_to_leave() => {
+        () = slot.evicted() => {
             connection.as_mut().graceful_shutdown();
             timeout(GOODBYE, connection).await.unwrap_or(Ok(()))
         }
@@ -287,8 +287,8 @@ async fn serve_connection(
 /// Finds the handler by the longest known path that is a prefix of the request's, segment by
 /// segment (semantics 317). Everything is also below `/slave(1)`. By their socket executors find what is theirs.
 async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply {
-    let accepts_gzip = request::accepts_gzip(&request);
-    let path = request::decode(request.uri().path());
+    let accepts_gzip = gzip::is_accepted(request.headers());
+    let path = query::decode(request.uri().path());
     let path = path.strip_prefix("/slave(1)").unwrap_or(&path).to_owned();
     let query = request::Query::of(&request);
     let is = |prefix: &str| {
@@ -302,7 +302,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     }
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
-        () if is("/api/v1") => Realm::ReadWrite,
+        () if is("/api/v1") || is("/logging/toggle") => Realm::ReadWrite,
         () if is("/health") => return reply::empty(),
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
@@ -318,6 +318,9 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         }
         () if is("/api/v1/resource_provider") => reply::not_implemented(),
         () if is("/api/v1") => operator::handle(api, &asker, request).await,
+        () if is("/logging/toggle") => {
+            toggle_logging(&asker, request.uri()).unwrap_or_else(|error| *error)
+        }
         () if is("/files/download") => return files::download(api, &asker, &query).await,
         () if is("/files/browse") => files::browse(api, &asker, &query).await,
         () if is("/files/read") => files::read(api, &asker, &query).await,
@@ -344,24 +347,38 @@ async fn read(
     }
     Ok(match () {
         () if is("/state") => block_in_place(|| {
-            Ok::<_, Box<Reply>>(reply::view(&classic::state(api, asker)?, query))
+            Ok::<_, Box<Reply>>(reply::view(&masked(classic::state(api, asker)?), query))
         })?,
         () if is("/flags") => {
             asker.check(Action::ViewFlags, None)?;
-            reply::view(&classic::flags(api), query)
+            reply::view(&masked(classic::flags(api)), query)
         }
         () if is("/monitor/statistics") => {
-            reply::view(&classic::statistics(api, asker).await, query)
+            reply::view(&masked(classic::statistics(api, asker).await), query)
         }
         () if is("/containers") => {
-            reply::view(&classic::containers(api, asker, query).await?, query)
+            reply::view(&masked(classic::containers(api, asker, query).await?), query)
         }
         () if is("/metrics/snapshot") => reply::view(&metrics::snapshot(api), query),
         () if is("/metrics") => metrics::prometheus(api),
-        () if is("/system/stats.json") => reply::view(&metrics::system(), query),
+        () if is("/system/stats.json") => {
+            reply::view(&serde_json::json!(host::statistics()), query)
+        }
         () if is("/files/debug") => {
             reply::view(&block_in_place(|| files::debug(api, asker))?, query)
         }
         () => reply::not_found(),
     })
+}
+
+fn masked(mut view: serde_json::Value) -> serde_json::Value {
+    redact::json(&mut view);
+    view
+}
+
+fn toggle_logging(caller: &Caller, uri: &http::Uri) -> Result<Reply, Box<Reply>> {
+    caller.check(Action::GetEndpoints, Some("/logging/toggle"))?;
+    caller.check(Action::SetLogLevel, None)?;
+    let result = logging::toggle(uri.query().unwrap_or_default());
+    Ok(result.map_or_else(reply::bad_request, |text| reply::text(StatusCode::OK, text)))
 }

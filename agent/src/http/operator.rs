@@ -9,9 +9,11 @@ use protocol::access::Action;
 use protocol::agents::Draining;
 use protocol::files::FILE;
 use protocol::media::ContentType;
+use protocol::redact::redacted;
 use protocol::v1::agent::call::{self, GetContainers};
 use protocol::v1::agent::{Call, Response, response};
 use protocol::{build_info, v1};
+use protocol_server::logging;
 use tokio::task::block_in_place;
 
 use super::access::Caller;
@@ -50,6 +52,7 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
         list_files: posted.call.list_files,
         read_file: posted.call.read_file,
         prune_images: posted.call.prune_images,
+        set_logging_level: posted.call.set_logging_level,
         ..Call::default()
     };
     let checked = match kind {
@@ -61,6 +64,10 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
     if let Err(refusal) = checked {
         return *refusal;
     }
+    if let (call::Type::SetLoggingLevel, Some(set)) = (kind, posted.call.set_logging_level) {
+        let result = logging::set_level(set.level, set.duration.nanoseconds);
+        return result.map_or_else(reply::bad_request, |()| reply::empty());
+    }
     if kind == call::Type::PruneImages {
         return prune_images(api, &posted.call).await;
     }
@@ -70,7 +77,7 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
     let _turn = OptionFuture::from(is_view(kind).then(|| VIEWS.acquire())).await;
     match answer(api, asker, kind, &posted.call).await {
         Ok(response) => {
-            let encoded = block_in_place(|| posted.answer_as.encode(&response));
+            let encoded = block_in_place(|| posted.answer_as.encode(&redacted(response)));
             reply::message(posted.answer_as, encoded)
         }
         Err(refusal) => *refusal,
@@ -86,6 +93,7 @@ fn validate(call: &Call) -> Result<call::Type, String> {
     };
     match kind {
         T::GetMetrics if call.get_metrics.is_none() => missing("get_metrics"),
+        T::SetLoggingLevel if call.set_logging_level.is_none() => missing("set_logging_level"),
         T::ListFiles if call.list_files.is_none() => missing("list_files"),
         T::ReadFile if call.read_file.is_none() => missing("read_file"),
         _ => Ok(kind),
@@ -122,8 +130,10 @@ async fn answer(
         }
         T::GetFlags => {
             let flags = api.config.flags().into_iter();
-            let flags =
-                flags.map(|(name, value)| v1::Flag { name: name.to_owned(), value: Some(value) });
+            let flags = flags.map(|(name, value)| v1::Flag {
+                name: name.to_owned(),
+                value: Some(redacted(value)),
+            });
             answer.get_flags = Some(response::GetFlags { flags: flags.collect() });
             R::GetFlags
         }
@@ -132,13 +142,15 @@ async fn answer(
             R::GetVersion
         }
         T::GetMetrics => {
-            let metrics = metrics::all(api).into_iter();
-            let metrics = metrics.map(|(name, value)| v1::Metric { name, value: Some(value) });
+            let metrics = metrics::all(api);
+            let metrics = metrics
+                .values()
+                .map(|(name, value)| v1::Metric { name: name.to_owned(), value: Some(value) });
             answer.get_metrics = Some(response::GetMetrics { metrics: metrics.collect() });
             R::GetMetrics
         }
         T::GetLoggingLevel => {
-            let level = protocol::LOGGING_LEVEL;
+            let level = logging::level();
             answer.get_logging_level = Some(response::GetLoggingLevel { level });
             R::GetLoggingLevel
         }

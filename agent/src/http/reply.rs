@@ -1,16 +1,13 @@
 //! Builds HTTP responses.
 
-use std::io::Write;
-
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use protocol::jsonp;
 use protocol::media::{ContentType, RECORDIO};
+use protocol_server::http::gzip;
 
 use super::request::{MESSAGE_CONTENT_TYPE, PostedCall, Query};
 
@@ -19,8 +16,6 @@ pub(super) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 /// An answer.
 pub(super) type Reply = Response<Body>;
 
-/// Bodies from this size on are compressed for clients that allow it (semantics 37).
-const COMPRESS_FROM_BYTES: usize = 1024;
 const TEXT: &str = "text/plain; charset=utf-8";
 
 fn whole(status: StatusCode, content_type: Option<&str>, body: Vec<u8>) -> Reply {
@@ -128,8 +123,8 @@ pub(super) fn records<M>(posted: &PostedCall<M>, body: Body) -> Reply {
 pub(super) fn compress(reply: Reply, is_allowed: bool) -> Reply {
     use http_body_util::combinators::UnsyncBoxBody as Boxed;
     use hyper::body::Body as _;
-    let size = reply.body().size_hint().exact().unwrap_or(0) as usize;
-    if !is_allowed || size < COMPRESS_FROM_BYTES {
+    let size = reply.body().size_hint().exact().unwrap_or(0);
+    if !is_allowed || size < gzip::MIN_BYTES {
         return reply;
     }
     let (mut head, body) = reply.into_parts();
@@ -137,8 +132,6 @@ pub(super) fn compress(reply: Reply, is_allowed: bool) -> Reply {
     let body = futures::FutureExt::now_or_never(body.collect());
     let whole =
         body.and_then(Result::ok).map(http_body_util::Collected::to_bytes).unwrap_or_default();
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    // Writing to memory does not fail.
-    let packed = encoder.write_all(&whole).and_then(|()| encoder.finish()).unwrap_or_default();
+    let packed = gzip::compress(&whole);
     Response::from_parts(head, Boxed::new(Full::new(packed.into()).map_err(|never| match never {})))
 }

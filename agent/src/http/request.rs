@@ -1,23 +1,22 @@
 //! Parses requests and enforces their size and time limits.
 
-use std::io::Read;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use flate2::read::GzDecoder;
-use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderName};
+use http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, HeaderName};
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use protocol::json::{JsonError, JsonMessage};
 use protocol::media::{self, ContentType, DecodeError, RECORDIO};
 use protocol::pb::{Checked, ProtobufError};
+use protocol_server::http::gzip::{self, DecompressError};
+use protocol_server::limits::PendingBody;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::bodies::Part;
-use super::connections::PendingBody;
 use super::reply::{self, Reply};
 
 /// Largest body, and that of executors: one that subscribes again sends all its unacknowledged updates in one.
@@ -46,42 +45,12 @@ impl Query {
     }
 
     fn parse(query: &str) -> Self {
-        let pairs = query.split('&').filter(|pair| !pair.is_empty()).take(QUERY_LIMIT);
-        let decode = |text: &str| decode(&text.replace('+', " "));
-        let pair = |pair: &str| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decode(name), decode(value))
-        };
-        Self(pairs.map(pair).collect())
+        Self(protocol_server::http::query::pairs(query).take(QUERY_LIMIT).collect())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
-}
-
-/// Undoes percent encoding; what is not valid stays as it is.
-pub(super) fn decode(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let hex = after.get(..2).and_then(|hex| std::str::from_utf8(hex).ok());
-        let value = hex.filter(|_| *first == b'%').and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        bytes.push(value.unwrap_or(*first));
-        rest = if value.is_some() { &after[2..] } else { after };
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-pub(super) fn accepts_gzip<B>(request: &Request<B>) -> bool {
-    let header = request.headers().get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-    header.is_some_and(|header| {
-        header.split(',').any(|coding| {
-            let mut parts = coding.split(';').map(str::trim);
-            let is_gzip = matches!(parts.next(), Some("gzip" | "*"));
-            is_gzip && !parts.any(|part| matches!(part, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"))
-        })
-    })
 }
 
 fn header<'a, B>(request: &'a Request<B>, name: &HeaderName) -> Option<&'a str> {
@@ -138,7 +107,7 @@ where
             return Err(Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, message)));
         }
     };
-    coming.is_here();
+    coming.received();
     let decode =
         move |body: &[u8]| content_type.decode(body).map_err(|error| Box::new(undecodable(&error)));
     let (call, part) = if body.len() <= SMALL_BYTES && !packed {
@@ -271,16 +240,12 @@ async fn read_body(mut body: Incoming, limit: usize, part: &Part) -> Result<Byte
 
 /// Undoes gzip, and stops once there is more than a body may have: a few bytes can hold gigabytes.
 fn unpack(body: &[u8], limit: usize) -> Result<Bytes, Box<Reply>> {
-    let mut unpacked = Vec::new();
-    let mut limited = GzDecoder::new(body).take(limit as u64 + 1);
-    let read = limited.read_to_end(&mut unpacked);
-    read.map_err(|error| {
-        Box::new(reply::bad_request(format!("The body is not valid gzip: {error}")))
-    })?;
-    if unpacked.len() > limit {
-        return Err(Box::new(larger(limit)));
-    }
-    Ok(unpacked.into())
+    gzip::decompress(body, limit).map(Bytes::from).map_err(|error| {
+        Box::new(match error {
+            DecompressError::TooLarge => larger(limit),
+            DecompressError::Invalid(_) => reply::bad_request(error.to_string()),
+        })
+    })
 }
 
 /// Throws away what still comes: a connection that is closed with bytes unread is reset, and the client
@@ -331,10 +296,7 @@ mod tests {
     }
 
     fn packed_zeros(bytes: usize) -> Vec<u8> {
-        use std::io::Write;
-        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        encoder.write_all(&vec![0; bytes]).expect("memory takes all");
-        encoder.finish().expect("memory takes all")
+        gzip::compress(&vec![0; bytes])
     }
 
     #[test]
@@ -347,23 +309,5 @@ mod tests {
         check_unpacked(b"no gzip at all", Err(StatusCode::BAD_REQUEST));
         let half = packed_zeros(1000);
         check_unpacked(&half[..half.len() / 2], Err(StatusCode::BAD_REQUEST));
-    }
-
-    #[test]
-    fn gzip_is_used_only_where_it_is_allowed() {
-        for (header, expected) in [
-            (Some("gzip"), true),
-            (Some("deflate, gzip;q=0.5"), true),
-            (Some("*"), true),
-            (Some("gzip;q=0"), false),
-            (Some("identity"), false),
-            (None, false),
-        ] {
-            let mut request = Request::new(());
-            if let Some(header) = header {
-                request.headers_mut().insert(ACCEPT_ENCODING, header.parse().expect("valid"));
-            }
-            assert_eq!(accepts_gzip(&request), expected, "{header:?}");
-        }
     }
 }

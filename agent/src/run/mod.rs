@@ -35,12 +35,13 @@ use agent_model::volume::DiskSource;
 use agent_shim::cgroups::Cgroups;
 use agent_shim::container::image_root::Backend;
 use agent_shim::runtime_directory::RuntimeDirectory;
+use agent_sys::rlimit::Limit;
 use agent_sys::{directory_id, kernel, open_files};
 use nix::sys::stat::{Mode, umask};
-use protocol::access::{Credential, CredentialsError};
-use protocol::rpc::ConnectOptions;
-use protocol::tls::{Tls, TlsError};
+use protocol::access::CredentialsError;
+use protocol::tls::TlsError;
 use protocol::v1;
+use protocol_server::security::{Security, Sources as SecuritySources};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -138,14 +139,14 @@ pub enum RunError {
 pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
     let goodbyes = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     keep_apart();
-    let tls = Tls::load(&config.tls)?;
-    let credential = config.access.credential.as_deref().map(Credential::load).transpose()?;
+    let security = load_security(&config)?;
+    let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (listener, port, address) = listen::port(&config).await?;
     make_directories(&mut config)?;
     let info = info::describe(&config, address.ip(), port)?;
     let oversubscription = Oversubscription::new(&config.oversubscription)?;
     let tokens = tokens(&config)?;
-    let access = Access::load(&config, tokens.clone())?;
+    let access = Access::new(&config, tokens.clone(), Arc::clone(&security));
     let (log, state) = open_checkpoint(&config, &info)?;
     let (inputs, received) = mpsc::channel(INPUT_LIMIT);
     let cgroups = cgroups(&config);
@@ -153,8 +154,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
     config.images.image_provisioner_backend = Some(backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = Arc::new(VolumeDirectories::new(&config.work_dir));
-    let isolation =
-        Isolation::choose(&config, &cgroups, open_files::raise(), Arc::clone(&volumes))?;
+    let isolation = Isolation::choose(&config, &cgroups, raise_open_files(), Arc::clone(&volumes))?;
     let containerizer = Arc::new(containerizer(&config, address, isolation)?);
     let mut turns = EventLoop {
         known: SharedData::new(state),
@@ -166,6 +166,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
         },
         log,
         inputs: received,
+        security: Arc::clone(&security),
         effects: Effects::new(containerizer.clone(), inputs.clone(), &config.work_dir, volumes),
         parked: VecDeque::new(),
     };
@@ -181,12 +182,9 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
     let lent = oversubscription.run(turns.known.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
     let goodbyes = unregister_on(goodbyes, inputs.clone());
-    let session = Session::new(
-        inputs,
-        (config.master.0.clone(), ConnectOptions { tls: tls.clone(), credential }),
-        config.registration_backoff_factor,
-    )
-    .with_zookeeper(config.master.zookeeper());
+    let masters = (config.master.0.clone(), security.connect_options());
+    let session = Session::new(inputs, masters, config.registration_backoff_factor)
+        .with_zookeeper(config.master.zookeeper());
     let ended = tokio::select! {
         ended = turns.run() => match ended? {
             StopReason::Left => Ok(()),
@@ -194,6 +192,8 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
             StopReason::Gone => Err(RunError::Gone(config.work_dir)),
         },
         () = goodbyes => Ok(()),
+        () = reloads => Ok(()),
+        () = protect_memory(cgroups.as_deref().ok()) => Ok(()),
         () = http::serve(listener, socket, tls, Arc::new(api)) => Ok(()),
         () = session.run() => Ok(()),
         () = collected => Ok(()),
@@ -205,6 +205,34 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
         cgroups.leave();
     }
     ended
+}
+
+fn load_security(config: &Config) -> Result<Arc<Security>, RunError> {
+    let sources = SecuritySources {
+        tls: config.tls.clone(),
+        credential: config.access.credential.clone(),
+        credentials: config.access.http_credentials.clone(),
+        acls: config.access.operators.acls.clone(),
+    };
+    Security::load(sources).map(Arc::new)
+}
+
+/// Raises the open-file limit. Returns the previous one for containers, because some programs
+/// misbehave with a high limit.
+fn raise_open_files() -> Option<Limit> {
+    let previous = protocol_server::limits::raise_open_files();
+    open_files::reserve();
+    previous.map(|(soft, hard)| Limit { resource: nix::libc::RLIMIT_NOFILE, soft, hard })
+}
+
+/// Keeps `memory.low` of the cgroups above the containers current. Never completes.
+async fn protect_memory(cgroups: Option<&Cgroups>) {
+    while let Some(cgroups) = cgroups.filter(|cgroups| cgroups.is_unified()).cloned() {
+        // Joining fails only at shutdown.
+        let _ = tokio::task::spawn_blocking(move || cgroups.propagate_memory_protection()).await;
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    }
+    std::future::pending::<()>().await;
 }
 
 /// Has programs that this process runs take nothing after it that somebody has given it alone.
@@ -339,7 +367,7 @@ fn containerizer(
     let secrets = secret_resolver::resolver(resolver.clone())
         .map_err(|source| RunError::File { path: resolver.unwrap_or_default(), source })?;
     let stall_timeout = config.fetcher.fetcher_stall_timeout;
-    let web = HttpClient::new(config.tls.ssl_ca_file.as_deref(), stall_timeout)?;
+    let web = HttpClient::new(Some(&config.tls), stall_timeout)?;
     let work_dir = &config.work_dir;
     let hadoop = Hadoop::new(launcher.clone(), work_dir, &config.fetcher);
     let sources = Sources { web: web.clone(), hadoop, hidden: isolation.hidden.clone() };

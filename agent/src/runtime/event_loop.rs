@@ -8,6 +8,7 @@ use agent_core::decide::live::LiveState;
 use agent_core::decide::{Effect, Input, Settings, StopReason, Transition};
 use agent_core::history::History;
 use agent_core::state::State;
+use protocol_server::security::Security;
 use tokio::sync::mpsc;
 use tokio::time::sleep_until;
 
@@ -54,6 +55,8 @@ impl SharedData {
 pub(crate) struct EventLoop {
     pub(crate) known: SharedData,
     pub(crate) settings: Settings,
+    /// The source of `settings.acls`, which SIGHUP can replace.
+    pub(crate) security: Arc<Security>,
     pub(crate) log: Log,
     pub(crate) inputs: mpsc::Receiver<Input>,
     pub(crate) effects: Effects,
@@ -105,6 +108,7 @@ impl EventLoop {
         &mut self,
         decision: impl FnOnce(&mut Transition<'_>),
     ) -> Result<(), CheckpointError> {
+        self.settings.acls = self.security.acls();
         let known = self.known.clone();
         let mut known = known.write();
         let AgentData { state, live, history } = &mut *known;

@@ -109,3 +109,8 @@ fn replay_needs_no_master() {
 fn the_master_does_not_depend_on_the_replay_tools() {
     check("master", &["replay"]);
 }
+
+#[test]
+fn shared_server_code_depends_on_neither_daemon() {
+    check("protocol-server", &ours_but(&["protocol"]));
+}

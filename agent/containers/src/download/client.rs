@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::io;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -22,9 +21,10 @@ use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use protocol::tls::{self, TlsError};
+use protocol::tls::{Authorities, TlsError, TlsFlags};
 use tokio::net::TcpStream;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tower::Service;
 
 /// Asks servers outside the cluster.
@@ -38,12 +38,19 @@ pub struct HttpClient {
 
 impl HttpClient {
     /// Proxies are those that the environment names, as for curl.
-    pub fn new(ca_file: Option<&Path>, stall_timeout: Duration) -> Result<Self, TlsError> {
-        Ok(Self::through(Matcher::from_env(), trusted(ca_file)?, stall_timeout))
+    pub fn new(cluster: Option<&TlsFlags>, stall_timeout: Duration) -> Result<Self, TlsError> {
+        Ok(Self::through(Matcher::from_env(), trusted(cluster)?, stall_timeout))
     }
 
-    fn through(proxies: Matcher, trusted: RootCertStore, stall_timeout: Duration) -> Self {
-        let tls = ClientConfig::builder().with_root_certificates(trusted).with_no_client_auth();
+    fn through(
+        proxies: Matcher,
+        trusted: Arc<dyn ServerCertVerifier>,
+        stall_timeout: Duration,
+    ) -> Self {
+        let tls = ClientConfig::builder()
+            .dangerous()
+            .with_custom_certificate_verifier(trusted)
+            .with_no_client_auth();
         let (proxies, mut direct) = (Arc::new(proxies), HttpConnector::new());
         direct.enforce_http(false);
         let way = Way { direct, proxies: Arc::clone(&proxies) };
@@ -71,21 +78,22 @@ impl HttpClient {
     }
 }
 
-/// Whom this machine believes, or else the public authorities, and those that sign the cluster's certificates.
-fn trusted(ca_file: Option<&Path>) -> Result<RootCertStore, TlsError> {
+/// Trusts the host's CAs (or the public ones if it has none) and the cluster's CAs.
+fn trusted(cluster: Option<&TlsFlags>) -> Result<Arc<dyn ServerCertVerifier>, TlsError> {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
         tracing::warn!(%error, "cannot load some of the host's trusted CA certificates");
     }
-    let mut trusted = RootCertStore::empty();
-    trusted.add_parsable_certificates(found.certs);
-    if trusted.is_empty() {
-        trusted = tls::roots(None)?;
+    let mut trusted = if found.certs.is_empty() {
+        Authorities::load(None, None)?
+    } else {
+        Authorities::from_certificates(found.certs)
+    };
+    if let Some(flags) = cluster.filter(|it| it.ssl_ca_file.is_some() || it.ssl_ca_dir.is_some()) {
+        trusted
+            .merge(Authorities::load(flags.ssl_ca_file.as_deref(), flags.ssl_ca_dir.as_deref())?);
     }
-    if ca_file.is_some() {
-        trusted.extend(tls::roots(ca_file)?.roots);
-    }
-    Ok(trusted)
+    trusted.server_verifier()
 }
 
 /// Connects to servers, or to the proxies before them.
@@ -169,7 +177,7 @@ impl Write for Hop {
 
 #[cfg(test)]
 mod tests {
-    use protocol::tls::{Tls, TlsFlags};
+    use protocol::tls::{self, Tls};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -205,7 +213,8 @@ mod tests {
             }
         });
         for (ca_file, is_believed) in [(Some(&*certificate), true), (None, false)] {
-            let trusted = trusted(ca_file).expect("certificates");
+            let cluster = TlsFlags { ssl_ca_file: ca_file.map(Into::into), ..TlsFlags::default() };
+            let trusted = trusted(Some(&cluster)).expect("certificates");
             let web = HttpClient::through(Matcher::builder().build(), trusted, STALL_TIMEOUT);
             let answer = web.ask(get(&format!("https://localhost:{port}/"))).await;
             assert_eq!(answer.is_ok(), is_believed, "{answer:?}");
@@ -217,7 +226,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = format!("http://me:secret@{}", listener.local_addr().expect("an address"));
         let proxies = Matcher::builder().all(proxy).no("near.example").build();
-        let web = HttpClient::through(proxies, RootCertStore::empty(), STALL_TIMEOUT);
+        let web = HttpClient::through(proxies, trusted(None).expect("certificates"), STALL_TIMEOUT);
         for (address, expected) in [
             ("http://far.example/a", "GET http://far.example/a HTTP/1.1"),
             ("https://far.example/a", "CONNECT far.example:443 HTTP/1.1"),

@@ -5,6 +5,7 @@ use agent_model::keys::{ExecutorKey, TaskKey};
 use prost::Message;
 use protocol::agents::{Update, from_agent};
 use protocol::v1;
+use protocol::v1::network_info::Protocol;
 use protocol::v1::task_status::{Reason, Source};
 
 use super::live::UPDATE_RETRY_FIRST;
@@ -80,8 +81,9 @@ impl Transition<'_> {
     pub(super) fn container_status(&self, container_id: &str) -> v1::ContainerStatus {
         let live = self.live.containers.get(container_id);
         let joined = live.map(|live| live.networks.clone()).unwrap_or_default();
+        let protocol = if self.settings.ip.contains(':') { Protocol::IPv6 } else { Protocol::IPv4 };
         let address = v1::network_info::IpAddress {
-            protocol: Some(v1::network_info::Protocol::IPv4.into()),
+            protocol: Some(protocol.into()),
             ip_address: Some(self.settings.ip.clone()),
         };
         let network = v1::NetworkInfo { ip_addresses: vec![address], ..Default::default() };
@@ -96,6 +98,7 @@ impl Transition<'_> {
     /// Stores an update; it goes out at once if none of this task waits before it. The end of a task that the agent
     /// never had is only sent, if there is no room for it.
     pub(super) fn store(&mut self, framework_id: &str, status: v1::TaskStatus) {
+        let status = protocol::redact::redacted(status);
         let key = TaskKey {
             framework_id: framework_id.to_owned(),
             task_id: status.task_id.value.clone(),

@@ -36,7 +36,7 @@ pub(super) fn switch_on(directory: &Path, controller: &str) -> io::Result<()> {
     }
 }
 
-fn step_aside(directory: &Path) -> io::Result<()> {
+pub(super) fn step_aside(directory: &Path) -> io::Result<()> {
     let aside = place(directory);
     for pid in files::processes(directory)? {
         make(&aside)?;

@@ -10,6 +10,7 @@
 //!
 //! No state is stored: the kernel is queried instead, so an agent finds all its cgroups after a crash.
 
+mod delegation;
 pub mod files;
 pub(crate) mod leaf;
 mod sweep;
@@ -181,6 +182,9 @@ impl Cgroups {
         let mut chain: Vec<_> =
             base.ancestors().take_while(|above| above.starts_with(hierarchy)).collect();
         chain.reverse();
+        if self.is_unified {
+            delegation::prepare(&chain, subsystem.v2_controller().is_some())?;
+        }
         if subsystem == Subsystem::Cpuset && !self.is_unified {
             inherit_cpuset(&chain).map_err(|error| {
                 format!("cannot initialize the cpuset of {}: {error}", base.display())

@@ -85,3 +85,31 @@ fn a_killer_that_was_killed_leaves_nobody_frozen() {
     assert!(Tree::new(group.path().to_owned(), false).end(), "no process is left");
     assert_eq!(fs::read_to_string(state).expect("read"), "THAWED");
 }
+
+#[test]
+fn the_agent_leaves_a_delegated_cgroup_before_enabling_controllers() {
+    let (mount, cgroups, agent) = fake(true);
+    let (unit, pid) = (mount.path().join("mesos"), std::process::id().to_string());
+    fs::create_dir(&unit).expect("created");
+    fs::write(unit.join("cgroup.type"), "domain\n").expect("written");
+    fs::write(unit.join("cgroup.procs"), &pid).expect("written");
+    cgroups.open(Subsystem::Cpu).expect("usable");
+    assert_eq!(fs::read_to_string(leaf::place(&unit).join("cgroup.procs")).expect("a leaf"), pid);
+    fs::write(mount.path().join(agent).join("cgroup.type"), "domain invalid\n").expect("written");
+    assert!(cgroups.open(Subsystem::Freezer).expect_err("unusable").contains("domain invalid"));
+}
+
+#[test]
+fn ancestors_protect_the_memory_of_all_their_containers() {
+    let (mount, cgroups, agent) = fake(true);
+    let top = mount.path().join(agent);
+    for (path, low) in [("a", "10"), ("b", "20"), (".", "0"), ("../other", "5"), ("..", "0")] {
+        fs::create_dir_all(top.join(path)).expect("created");
+        fs::write(top.join(path).join("memory.low"), low).expect("written");
+    }
+    cgroups.propagate_memory_protection();
+    assert_eq!(
+        [".", ".."].map(|path| files::number(&top.join(path), "memory.low")),
+        [Some(30), Some(35)]
+    );
+}

@@ -1,0 +1,26 @@
+//! HTTP request parsing that matches Mesos.
+
+pub mod gzip;
+pub mod query;
+
+use std::time::Duration;
+
+use http::HeaderMap;
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderName};
+
+/// How long a connection may wait for its next request. It is long because clients such as pymesos
+/// fail a call if their idle connection has been closed.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// Keeps only the last value of each repeated content negotiation header, as Mesos does. mesos-go
+/// sends two `Accept` headers and relies on the second.
+pub fn keep_last_headers(headers: &mut HeaderMap) {
+    let messages = ["message-accept", "message-content-type"].map(HeaderName::from_static);
+    for name in
+        [ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE].into_iter().chain(messages)
+    {
+        if let Some(last) = headers.get_all(&name).iter().skip(1).last().cloned() {
+            headers.insert(name, last);
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! A daemon's certificates, credentials and ACLs, and their reload on SIGHUP.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use protocol::access::{Acls, Credential, Credentials, CredentialsError};
+use protocol::reloadable::Reloadable;
+use protocol::rpc::ConnectOptions;
+use protocol::tls::{CertificateInfo, Tls, TlsError, TlsFlags};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::metrics::Metrics;
+
+/// Interval between warnings about an invalid or expiring certificate.
+const CERTIFICATE_CHECK: Duration = Duration::from_secs(3600);
+
+/// The flags that name the security settings.
+#[derive(Clone, Debug, Default)]
+pub struct Sources {
+    /// Certificate, key and CAs.
+    pub tls: TlsFlags,
+    /// The credential that this daemon presents.
+    pub credential: Option<PathBuf>,
+    /// The credentials that this daemon accepts.
+    pub credentials: Option<PathBuf>,
+    /// The ACLs as parsed at startup.
+    pub acls: Option<Acls>,
+}
+
+/// The security settings in effect.
+#[derive(Debug, Default)]
+pub struct Security {
+    sources: Sources,
+    connect: ConnectOptions,
+    credentials: Reloadable<Credentials>,
+    acls: Option<Reloadable<Acls>>,
+    reloads: AtomicU64,
+    last_reload_failed: AtomicBool,
+}
+
+type ReloadError = Box<dyn Error + Send + Sync>;
+
+impl Security {
+    /// Reads all files.
+    pub fn load<E: From<TlsError> + From<CredentialsError>>(sources: Sources) -> Result<Self, E> {
+        let tls = Tls::load(&sources.tls)?;
+        let credential = sources.credential.as_deref().map(Credential::load).transpose()?;
+        let credentials = sources.credentials.as_deref().map(Credentials::load).transpose()?;
+        Ok(Self {
+            connect: ConnectOptions { tls, credential },
+            credentials: Reloadable::new(credentials.unwrap_or_default()),
+            acls: sources.acls.clone().map(Reloadable::new),
+            sources,
+            ..Self::default()
+        })
+    }
+
+    /// Returns this daemon's TLS configuration and credential. Both follow later reloads.
+    pub fn connect_options(&self) -> ConnectOptions {
+        self.connect.clone()
+    }
+
+    /// Returns the credentials that are currently accepted.
+    pub fn credentials(&self) -> Arc<Credentials> {
+        self.credentials.get()
+    }
+
+    /// Returns the current ACLs, if any are configured.
+    pub fn acls(&self) -> Option<Arc<Acls>> {
+        self.acls.as_ref().map(Reloadable::get)
+    }
+
+    /// Adds the `security/*` metrics.
+    pub fn add_metrics(&self, metrics: &mut Metrics) {
+        let expiry = self.certificate().and_then(|it| it.not_after.duration_since(UNIX_EPOCH).ok());
+        metrics.gauge("security/certificate_expiry_secs", expiry.unwrap_or_default().as_secs_f64());
+        metrics.counter("security/reloads", self.reloads.load(Ordering::Acquire) as f64);
+        let failed = self.last_reload_failed.load(Ordering::Relaxed);
+        metrics.gauge("security/last_reload_failed", f64::from(u8::from(failed)));
+    }
+
+    /// Installs the SIGHUP handler immediately. The returned future performs the reloads and warns
+    /// about the certificate; it never completes.
+    pub fn watch(self: Arc<Self>) -> impl Future<Output = ()> {
+        let mut hangups = signal(SignalKind::hangup())
+            .inspect_err(|error| tracing::error!(%error, "cannot install the SIGHUP handler"))
+            .ok();
+        async move {
+            loop {
+                if let Some(warning) =
+                    self.certificate().and_then(|it| it.warning(SystemTime::now()))
+                {
+                    tracing::warn!("{warning}");
+                }
+                tokio::select! {
+                    Some(()) = async { hangups.as_mut()?.recv().await } => {}
+                    () = tokio::time::sleep(CERTIFICATE_CHECK) => continue,
+                }
+                let security = Arc::clone(&self);
+                // Joining fails only at shutdown.
+                let _ = tokio::task::spawn_blocking(move || security.reload()).await;
+            }
+        }
+    }
+
+    fn certificate(&self) -> Option<CertificateInfo> {
+        self.connect.tls.as_ref()?.certificate()
+    }
+
+    fn reload(&self) {
+        let result = self.try_reload();
+        self.last_reload_failed.store(result.is_err(), Ordering::Relaxed);
+        if let Err(error) = result {
+            tracing::error!(error, "cannot reload security settings; keeping the previous ones");
+        } else {
+            tracing::info!("reloaded certificates, credentials and ACLs");
+        }
+        self.reloads.fetch_add(1, Ordering::Release);
+    }
+
+    /// Applies all files, or none if any is invalid.
+    fn try_reload(&self) -> Result<(), ReloadError> {
+        let acls = self.sources.acls.as_ref().map(Acls::reread).transpose()?;
+        let next = Self::load::<ReloadError>(Sources { acls, ..self.sources.clone() })?;
+        let defect = |of: &Self| of.certificate()?.defect(SystemTime::now());
+        if let (None, Some(defect)) = (defect(self), defect(&next)) {
+            return Err(defect.into());
+        }
+        if let (Some(current), Some(next)) = (&self.connect.credential, &next.connect.credential) {
+            if current.principal != next.principal {
+                return Err("changing the principal in --credential requires a restart".into());
+            }
+            current.set_secret(next.secret());
+        }
+        if let (Some(current), Some(next)) = (&self.connect.tls, &next.connect.tls) {
+            current.replace(next);
+        }
+        if let (Some(current), Some(next)) = (&self.acls, next.acls()) {
+            current.set(next);
+        }
+        self.credentials.set(next.credentials());
+        Ok(())
+    }
+}
