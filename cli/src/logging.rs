@@ -1,22 +1,24 @@
-//! Sets up what is logged, once per process: lines on stderr, and in a file if a daemon is to keep one.
+//! Sets up logging to stderr and an optional file, with runtime verbosity and URI passwords masked.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use anyhow::Context;
+use protocol::redact;
 use tracing::Level;
-use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
+use tracing_subscriber::reload;
+
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// Crates below ours that tell their whole life at `info`.
-const TALKATIVE: [&str; 4] = ["h2", "hyper", "hyper_util", "tower"];
+/// Libraries that log too much at `info`.
+const NOISY_CRATES: [&str; 4] = ["h2", "hyper", "hyper_util", "tower"];
 
-/// How much is logged, by the names that Mesos has for it and those of Rust.
+/// The configured log level, in Mesos's or Rust's spelling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LoggingLevel(Level);
 
@@ -24,16 +26,25 @@ impl LoggingLevel {
     pub(crate) const INFO: Self = Self(Level::INFO);
     pub(crate) const WARNING: Self = Self(Level::WARN);
 
-    /// Others' lines below a warning are shown only to those who ask for debugging, and openraft's
-    /// below an error: it warns of a peer that is down at every heartbeat, where the journal says so
-    /// once.
+    /// Builds the filter. Below debug level, libraries log only warnings, and openraft only errors:
+    /// it would warn about a dead peer at every heartbeat.
     fn targets(self) -> Targets {
         let theirs = |most| if self.0 > Level::INFO { self.0 } else { self.0.min(most) };
         Targets::new()
             .with_default(self.0)
-            .with_targets(TALKATIVE.map(|name| (name, theirs(Level::WARN))))
+            .with_targets(NOISY_CRATES.map(|name| (name, theirs(Level::WARN))))
             .with_target("openraft", theirs(Level::ERROR))
             .with_target("zookeeper_client", theirs(Level::ERROR))
+    }
+
+    /// Applies a `SET_LOGGING_LEVEL` verbosity: 1 is debug, 2 is trace, and 3 includes libraries.
+    fn with_verbosity(self, verbosity: u32) -> Targets {
+        match verbosity {
+            0 => self.targets(),
+            1 => self.targets().with_default(self.0.max(Level::DEBUG)),
+            2 => self.targets().with_default(Level::TRACE),
+            _ => Self(Level::TRACE).targets(),
+        }
     }
 }
 
@@ -47,7 +58,11 @@ impl FromStr for LoggingLevel {
             "info" => Level::INFO,
             "warning" | "warn" => Level::WARN,
             "error" => Level::ERROR,
-            _ => return Err(format!("'{text}' is none of trace, debug, info, warning, error")),
+            _ => {
+                return Err(format!(
+                    "unknown level '{text}'; expected trace, debug, info, warning or error"
+                ));
+            }
         }))
     }
 }
@@ -55,20 +70,39 @@ impl FromStr for LoggingLevel {
 /// To be called once, before anything is logged.
 pub(crate) fn start(level: LoggingLevel, file: Option<&Path>) -> anyhow::Result<()> {
     let is_colourful = file.is_none() && io::stderr().is_terminal();
-    let writer = match file {
-        Some(file) => BoxMakeWriter::new(io::stderr.and(open(file)?)),
-        None => BoxMakeWriter::new(io::stderr),
-    };
+    let file = file.map(open).transpose()?.map(Arc::new);
+    let writer = move || RedactingWriter(file.clone());
     let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(is_colourful);
-    tracing_subscriber::registry().with(lines.with_filter(level.targets())).init();
+    let (filter, handle) = reload::Layer::new(level.targets());
+    tracing_subscriber::registry().with(filter).with(lines).init();
+    protocol_server::logging::on_change(move |verbosity| {
+        // Fails only if the subscriber was dropped, which the global one never is.
+        let _ = handle.reload(level.with_verbosity(verbosity));
+    });
     Ok(())
 }
 
-/// Others may cut the file short meanwhile.
+/// Writes to stderr and the log file. The formatter passes each event in a single write.
+struct RedactingWriter(Option<Arc<File>>);
+
+impl Write for RedactingWriter {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event);
+        let text = redact::uri_passwords(&text);
+        let to_file = self.0.as_deref().map_or(Ok(()), |mut file| file.write_all(text.as_bytes()));
+        io::stderr().write_all(text.as_bytes()).and(to_file).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Opens the log for appending, so that external rotation can truncate it.
 fn open(path: &Path) -> anyhow::Result<File> {
     let opened = path.parent().map_or(Ok(()), fs::create_dir_all);
     let opened = opened.and_then(|()| File::options().append(true).create(true).open(path));
-    opened.with_context(|| format!("cannot write the log {}", path.display()))
+    opened.with_context(|| format!("cannot open log file {}", path.display()))
 }
 
 #[cfg(test)]
@@ -83,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn others_talk_less_than_we_do() {
+    fn libraries_are_quieter() {
         let info = LoggingLevel::INFO.targets();
         assert!(info.would_enable("master", &Level::INFO));
         assert!(!info.would_enable("h2::codec", &Level::INFO));

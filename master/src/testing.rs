@@ -7,6 +7,7 @@ use protocol::rpc::ConnectOptions;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use crate::frontends::quorum_auth::QuorumAuth;
 use crate::quorum::rpc::{Place, QuorumService};
 use crate::quorum::threads::Threads;
 use crate::quorum::transport::Grpc;
@@ -32,7 +33,7 @@ pub async fn open_journal(
     let service =
         QuorumService { address, dir, place, way: ConnectOptions::default(), may_join: false };
     tokio::spawn(async move {
-        serve(listener, None, Services::new(service)).await;
+        serve(listener, None, Services::new(QuorumAuth::Open, service)).await;
         drop(threads);
     });
     Ok(journal)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::access::Credential;
 use protocol::agents::to_agent;
-use protocol::quorum::IdentifyRequest;
+use protocol::quorum::{ChangeRequest, Frame, IdentifyRequest, ShowRequest, change_request};
 use protocol::rpc;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -200,4 +200,39 @@ async fn only_masters_take_part_in_a_quorum() {
     let stranger = identify(rpc::ConnectOptions::default()).await;
     assert_eq!(stranger.expect_err("refused"), tonic::Code::Unauthenticated);
     identify(rpc::ConnectOptions { credential: Some(own), tls: None }).await.expect("known");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_quorum_is_protected_without_a_shared_credential() {
+    use tonic::Code::{PermissionDenied, Unauthenticated};
+    let known = credentials();
+    let credentials = format!("--credentials={}", known.path().display());
+    let acls = json!({"mark_agents_gone": [
+        {"principals": {"values": ["web"]}, "agents": {"type": "NONE"}}]});
+    let flags = [&credentials, "--authenticate-agents", &format!("--acls={acls}")];
+    let mut cluster = Cluster::start_with(3, &flags).await;
+    let old = cluster.leader().await;
+    cluster.stop(&old).await;
+    let leader = cluster.leader().await;
+    let client = |principal: Option<&str>| {
+        let credential = principal.map(|name| Credential::new(name, "s"));
+        rpc::quorum_client(
+            rpc::channel(&leader, &rpc::ConnectOptions { credential, tls: None })
+                .expect("an address"),
+        )
+    };
+    for principal in [None, Some("ops"), Some("mesolith-peer")] {
+        let error = client(principal).ask(Frame::default()).await.expect_err("not a peer");
+        assert_eq!(error.code(), Unauthenticated, "{principal:?}");
+    }
+    let members = client(None).show(ShowRequest {}).await.expect("readable").into_inner().members;
+    let node_id = members.iter().find(|member| member.address == old).expect("a member").node_id;
+    let _joining = cluster.start_blank(&old, &[&flags[..], &["--join"]].concat()).await;
+    let replace =
+        ChangeRequest { kind: change_request::Kind::Replace.into(), address: old, node_id };
+    for (principal, code) in [(None, Unauthenticated), (Some("web"), PermissionDenied)] {
+        let error = client(principal).change(replace.clone()).await.expect_err("rejected");
+        assert_eq!(error.code(), code);
+    }
+    client(Some("ops")).change(replace).await.expect("authorized");
 }

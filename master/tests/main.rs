@@ -15,4 +15,5 @@ mod rates;
 mod resume;
 mod three_masters;
 mod v0;
+mod views;
 mod world;

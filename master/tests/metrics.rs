@@ -90,7 +90,8 @@ struct Documented {
 
 /// All names of the table in the docs.
 fn documented() -> Vec<Documented> {
-    let rows = include_str!("../../docs/METRICS.md").lines();
+    let rows =
+        include_str!("../../docs/METRICS.md").lines().take_while(|row| *row != "## Agent metrics");
     let cells = rows.filter_map(|row| row.strip_prefix("| `"));
     cells
         .map(|row| {
@@ -223,4 +224,32 @@ async fn counters_of_the_cluster_go_on_with_another_leader() {
     for name in ["master/tasks_finished", "master/slave_registrations", &of] {
         assert!(after[name] > 0.0, "{name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn operations_are_counted_by_type_and_state() {
+    use protocol::agents::{Confirm, from_agent};
+    let cluster = Cluster::start(1).await;
+    let address = &cluster.leader().await;
+    let mut scheduler = Scheduler::subscribe(address, info("reserving")).await;
+    let mut agent = Agent::connect(address, hello("cpus:4;mem:1024")).await;
+    let offer = scheduler.offer().await;
+    let reserve = |id: &str, cpus: f64| {
+        json!({"type": "RESERVE", "id": {"value": id}, "reserve": {"resources": [{
+            "name": "cpus", "type": "SCALAR", "scalar": {"value": cpus},
+            "reservations": [{"type": "DYNAMIC", "role": "test"}]}]}})
+    };
+    let operations = [reserve("fits", 1.0), reserve("too-large", 9.0)];
+    let accept = json!({"offer_ids": [offer["id"]], "operations": operations});
+    scheduler.accepted(json!({"type": "ACCEPT", "accept": accept})).await;
+    let counts = || async move {
+        let all = snapshot(address).await;
+        assert_eq!(all.keys().filter(|name| name.starts_with("master/operations/")).count(), 81);
+        ["reserve/pending", "reserve/finished", "error", "total", "create/total"]
+            .map(|name| all[&format!("master/operations/{name}")] as u64)
+    };
+    let index = agent.reserved().await;
+    eventually("a pending operation", || async { counts().await == [1, 0, 1, 2, 0] }).await;
+    agent.say(from_agent::Message::Confirm(Confirm { index })).await;
+    eventually("a finished operation", || async { counts().await == [0, 1, 1, 2, 0] }).await;
 }

@@ -9,7 +9,7 @@ const MASTER_PORT: u16 = 5050;
 /// Where a master or agent listens.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(transparent)]
-pub(crate) struct Address(String);
+pub(crate) struct Address(String, #[serde(skip)] Option<String>);
 
 /// Why a text is no address.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,17 @@ pub(crate) enum AddressError {
 impl Address {
     /// The address of a port on a host.
     pub(crate) fn new(host: &str, port: u16) -> Self {
-        Self(format!("{host}:{port}"))
+        Self(protocol::address::join(host, port), None)
+    }
+
+    /// Adds a host name that the server's certificate may name instead of this address.
+    pub(crate) fn with_hostname(self, hostname: &str) -> Self {
+        Self(self.0, Some(hostname.to_owned()))
+    }
+
+    /// Returns the name set by [`with_hostname`](Self::with_hostname).
+    pub(super) fn hostname(&self) -> Option<&str> {
+        self.1.as_deref()
     }
 
     /// Its host, without the brackets of IPv6.

@@ -122,7 +122,14 @@ pub(super) async fn secure(
     stream: TcpStream,
 ) -> io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
     let Some(trust) = trust() else { return Ok(Either::Left(stream)) };
-    let host = address.host().to_owned();
-    let name = ServerName::try_from(host).map_err(io::Error::other)?;
-    trust.connector.connect(name, stream).await.map(Either::Right)
+    let name = |host: &str| ServerName::try_from(host.to_owned()).map_err(io::Error::other);
+    let result = trust.connector.connect(name(address.host())?, stream).await;
+    match (result, address.hostname()) {
+        // An agent is reached by IP address, but its certificate may name only its host.
+        (Err(error), Some(hostname)) if error.kind() == io::ErrorKind::InvalidData => {
+            let stream = TcpStream::connect(address.as_str()).await?;
+            trust.connector.connect(name(hostname)?, stream).await.map(Either::Right)
+        }
+        (result, _) => result.map(Either::Right),
+    }
 }

@@ -301,4 +301,5 @@ fn agent_address(offer: &Offer) -> Address {
     let host = address.and_then(|address| address.ip.as_ref().or(address.hostname.as_ref()));
     let port = address.and_then(|address| u16::try_from(address.port).ok());
     Address::new(host.unwrap_or(&offer.hostname), port.unwrap_or(5051))
+        .with_hostname(&offer.hostname)
 }

@@ -249,7 +249,7 @@ fn named(agent: &Agent, id: &str) -> Option<MachineId> {
     agent.agent_info.id.as_ref().filter(|it| it.value == id)?;
     // its pid is slave(1)@ip:port
     let (_, address) = agent.pid().split_once('@')?;
-    let (ip, _) = address.rsplit_once(':')?;
+    let (ip, _) = protocol::address::split(address)?;
     Some(machine(&agent.agent_info.hostname, ip))
 }
 

@@ -83,8 +83,8 @@ pub(super) async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<A
         .with_context(|| format!("agent {agent_id} is not registered"))?;
     // The pid names the address that the agent listens on; its hostname need not resolve here.
     let pid = agent.pid.as_deref().and_then(|pid| pid.split_once('@'));
-    if let Some(address) = pid.and_then(|(_, address)| address.parse().ok()) {
-        return Ok(address);
+    if let Some(address) = pid.and_then(|(_, address)| address.parse::<Address>().ok()) {
+        return Ok(address.with_hostname(&agent.agent_info.hostname));
     }
     let port = u16::try_from(agent.agent_info.port()).context("the agent has an invalid port")?;
     Ok(Address::new(&agent.agent_info.hostname, port))

@@ -6,23 +6,23 @@ pub(crate) mod rate_limit;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use protocol::access::{self, Acls, Credential, Credentials, CredentialsError, authorization};
+use protocol::access::{self, Credentials, CredentialsError, authorization};
+use protocol_server::security::Security;
 use statemachine::Principal;
 
 pub(crate) use permissions::Rights;
 
 use crate::config::AccessFlags;
 
-/// What this master knows of who somebody is and what he may do.
-#[derive(Debug)]
+/// Authenticates and authorizes clients.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
-    credentials: Credentials,
-    acls: Option<Arc<Acls>>,
-    /// Whose principals are proven.
+    pub(crate) security: Arc<Security>,
+    /// The realms that require authentication.
     closed: Vec<Realm>,
 }
 
-/// Those who ask, as Mesos parts them.
+/// Mesos's authentication realms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Realm {
     /// Operators who only read.
@@ -47,7 +47,7 @@ impl Realm {
     }
 }
 
-/// Why nobody can prove who he is.
+/// An invalid authentication configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
     /// A file with credentials is of no use.
@@ -58,16 +58,13 @@ pub enum AccessError {
     Unknown(&'static str),
 }
 
-/// Somebody has to prove who he is, and does not.
+/// A request failed authentication in this realm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unproven(pub(crate) Realm);
 
 impl Access {
-    /// Reads what the flags name.
-    ///
-    /// # Errors
-    /// A file cannot be read, or somebody has to prove who he is and cannot.
-    pub(crate) fn load(flags: &AccessFlags) -> Result<Self, AccessError> {
+    /// Fails if authentication is required without `--credentials`.
+    pub(crate) fn new(flags: &AccessFlags, security: Arc<Security>) -> Result<Self, AccessError> {
         let operators = &flags.operators;
         let realms = [
             (operators.authenticate_http_readonly, Realm::ReadOnly, "authenticate-http-readonly"),
@@ -83,15 +80,10 @@ impl Access {
         if let (Some((.., flag)), None) = (closed.clone().next(), &flags.credentials) {
             return Err(AccessError::Unknown(flag));
         }
-        let credentials = flags.credentials.as_deref().map(Credentials::load).transpose()?;
-        Ok(Self {
-            credentials: credentials.unwrap_or_default(),
-            acls: operators.acls.clone().map(Arc::new),
-            closed: closed.map(|(_, realm, _)| *realm).collect(),
-        })
+        Ok(Self { security, closed: closed.map(|(_, realm, _)| *realm).collect() })
     }
 
-    /// Who somebody is; none where nobody has to prove that.
+    /// Returns the authenticated principal, or `None` if the realm requires no authentication.
     pub(crate) fn authenticate(
         &self,
         realm: Realm,
@@ -100,7 +92,8 @@ impl Access {
         if !self.closed.contains(&realm) {
             return Ok(None);
         }
-        let principal = self.credentials.find(authorization(headers));
+        let credentials = self.credentials();
+        let principal = credentials.find(authorization(headers));
         principal.map(|principal| Some(principal.into())).ok_or(Unproven(realm))
     }
 
@@ -109,17 +102,18 @@ impl Access {
         self.closed.contains(&realm)
     }
 
-    pub(crate) fn credentials(&self) -> &Credentials {
-        &self.credentials
+    /// Checks whether any realm requires authentication.
+    pub(crate) fn requires_any(&self) -> bool {
+        !self.closed.is_empty()
     }
 
-    /// What somebody may do.
+    /// Returns the credentials that are currently accepted.
+    pub(crate) fn credentials(&self) -> Arc<Credentials> {
+        self.security.credentials()
+    }
+
+    /// Returns a principal's permissions under the current ACLs.
     pub(crate) fn rights(&self, principal: Option<&Principal>) -> Rights {
-        Rights(access::Rights::new(self.acls.clone(), principal.map(|it| it.0.clone())))
+        Rights(access::Rights::new(self.security.acls(), principal.map(|it| it.0.clone())))
     }
-}
-
-/// Whether a request to the quorum comes from who may speak for a master.
-pub(crate) fn is_master(own: Option<&Credential>, headers: &HeaderMap) -> bool {
-    own.is_none_or(|own| own.is_proven_by(authorization(headers)))
 }

@@ -26,7 +26,8 @@ pub struct AccessFlags {
     )]
     pub credential: Option<PathBuf>,
     /// Require frameworks to authenticate
-    #[arg(long, help_heading = "Authentication and authorization", visible_alias = "authenticate-frameworks", env = "MESOLITH_AUTHENTICATE_HTTP_FRAMEWORKS",
+    #[arg(long, help_heading = "Authentication and authorization",
+          visible_alias = "authenticate-frameworks", env = "MESOLITH_AUTHENTICATE_HTTP_FRAMEWORKS",
           aliases = ["authenticate_http_frameworks", "authenticate_frameworks", "authenticate"],
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = clap::ArgAction::Set)]

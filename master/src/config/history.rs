@@ -30,7 +30,8 @@ pub struct HistoryFlags {
     )]
     pub max_completed_tasks_per_framework: u32,
     /// How long a completed framework and its tasks are retained. Default: no age limit
-    #[arg(long, help_heading = "Completed frameworks and tasks", alias = "max_completed_framework_age", env = "MESOLITH_MAX_COMPLETED_FRAMEWORK_AGE",
+    #[arg(long, help_heading = "Completed frameworks and tasks",
+          alias = "max_completed_framework_age", env = "MESOLITH_MAX_COMPLETED_FRAMEWORK_AGE",
           value_parser = duration_text::parse)]
     pub max_completed_framework_age: Option<Duration>,
     /// How long a completed task is retained. Default: no age limit

@@ -12,6 +12,7 @@ use protocol::v1::DomainInfo;
 use statemachine::Settings;
 
 mod access;
+mod address;
 mod allocation;
 mod history;
 mod minimums;
@@ -219,58 +220,6 @@ impl Config {
         self.agent_ping_timeout * self.max_agent_ping_timeouts
     }
 
-    /// Host and port that others reach this master at.
-    pub(crate) fn advertised(&self) -> (String, u16) {
-        let ip = self.advertise_ip.unwrap_or(self.ip);
-        let ip = if ip.is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { ip };
-        (ip.to_string(), self.advertise_port.unwrap_or(self.port))
-    }
-
-    /// The name that clients are shown.
-    pub(crate) fn public_hostname(&self) -> String {
-        self.hostname.clone().unwrap_or_else(|| self.advertised().0)
-    }
-
-    /// Where clients are sent, as host:port.
-    pub(crate) fn public_address(&self) -> String {
-        match &self.hostname {
-            Some(hostname) => format!("{hostname}:{}", self.advertised().1),
-            None => self.address(),
-        }
-    }
-
-    /// This master's name in the quorum, as host:port: as the list of founders has it, if it does.
-    pub fn address(&self) -> String {
-        let mine = self.names();
-        let listed = self.masters.iter().find(|address| mine.contains(address));
-        listed.cloned().unwrap_or_else(|| {
-            let (host, port) = self.advertised();
-            let host = self.hostname.clone().unwrap_or(host);
-            format!("{host}:{port}")
-        })
-    }
-
-    /// Whether this master may be the one that others reach at `address`. It was perhaps added by a name
-    /// or an address of its machine that it does not know of.
-    pub(crate) fn is_at(&self, address: &str) -> bool {
-        let (_, own_port) = self.advertised();
-        let Some((host, port)) = address.rsplit_once(':') else { return false };
-        let is_unknown = self.ip.is_unspecified() || host.parse::<IpAddr>().is_err();
-        self.names().iter().any(|name| name == address)
-            || (is_unknown && port.parse() == Ok(own_port))
-    }
-
-    /// The names under which the list of founders may have this master.
-    pub(crate) fn names(&self) -> Vec<String> {
-        let (host, port) = self.advertised();
-        let mut hosts = vec![host];
-        hosts.extend(self.hostname.clone());
-        if self.ip.is_unspecified() || self.ip.is_loopback() {
-            hosts.push("localhost".to_owned());
-        }
-        hosts.into_iter().map(|host| format!("{host}:{port}")).collect()
-    }
-
     /// The log that this master keeps itself.
     pub fn own_log(&self) -> Option<PathBuf> {
         self.log_dir.as_ref().map(|directory| directory.join("mesolith-master.log"))
@@ -339,7 +288,7 @@ impl Config {
         flags.extend(self.journal.flags());
         flags.extend(self.zookeeper.flags());
         flags.sort_unstable();
-        flags
+        flags.into_iter().map(|(name, value)| (name, protocol::redact::redacted(value))).collect()
     }
 }
 

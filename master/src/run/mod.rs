@@ -1,5 +1,6 @@
 //! Master startup and shutdown.
 
+mod capacity;
 mod discovery;
 pub(crate) mod server;
 
@@ -9,9 +10,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use journal::{Identity, Journal, OpenError};
-use protocol::access::Credential;
+use protocol::access::CredentialsError;
 use protocol::rpc::ConnectOptions;
-use protocol::tls::{Tls, TlsError};
+use protocol::tls::TlsError;
+use protocol_server::security::{Security, Sources};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -19,6 +21,7 @@ use crate::auth::rate_limit::Admission;
 use crate::auth::{Access, AccessError};
 use crate::config::clock;
 use crate::config::{Config, QuorumError};
+use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap::{self, FormError};
 use crate::quorum::leadership::LeadershipWatch;
@@ -69,6 +72,12 @@ pub enum RunError {
     Form(#[from] FormError),
 }
 
+impl From<CredentialsError> for RunError {
+    fn from(error: CredentialsError) -> Self {
+        Self::Access(error.into())
+    }
+}
+
 /// Runs a master until `shutdown` is done.
 ///
 /// # Errors
@@ -91,27 +100,38 @@ pub async fn run_on(
     if let Ok(address) = listener.local_addr() {
         config.port = address.port();
     }
+    config.resolve_addresses();
     if !config.join {
         config.founders()?;
     }
     let (config, threads) = (Arc::new(config), Threads::start().map_err(RunError::Threads)?);
-    let (tls, access) = (Tls::load(&config.tls)?, Access::load(&config.access)?);
-    let credential = config.access.credential.as_deref().map(Credential::load).transpose();
-    let way =
-        ConnectOptions { tls: tls.clone(), credential: credential.map_err(AccessError::from)? };
+    let security = Arc::new(Security::load::<RunError>(Sources {
+        tls: config.tls.clone(),
+        credential: config.access.credential.clone(),
+        credentials: config.access.credentials.clone(),
+        acls: config.access.operators.acls.clone(),
+    })?);
+    let access = Access::new(&config.access, Arc::clone(&security))?;
+    let reloads = security.watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
     let (place, seen) = watch::channel(Place::Waiting(identity.clone()));
-    let doors = Services::new(QuorumService {
-        address: config.address(),
-        dir: config.work_dir.clone(),
-        place: place.clone(),
-        way: way.clone(),
-        may_join: config.join,
-    });
+    let (quorum_auth, way) = QuorumAuth::new(&config, &access, seen.clone());
+    let doors = Services::new(
+        quorum_auth.clone(),
+        QuorumService {
+            address: config.address(),
+            dir: config.work_dir.clone(),
+            place: place.clone(),
+            way: way.clone(),
+            may_join: config.join,
+        },
+    );
     tracing::info!(address = %config.address(), "master listening");
-    let served = tokio::spawn(serve(listener, tls, doors.clone()));
+    let served = tokio::spawn(serve(listener, way.tls.clone(), doors.clone()));
     let ran = tokio::select! {
         () = shutdown => Ok(()),
+        () = reloads => Ok(()),
+        () = quorum_auth.run() => Ok(()),
         failed = work((&config, &threads), (&way, access), identity, (place, seen), &doors) => failed,
     };
     served.abort();

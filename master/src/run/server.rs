@@ -5,51 +5,48 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use libprocess::{Dialer, Origin, Protocol, Replay};
-use protocol::access::Credential;
 use protocol::agents::agents_server::AgentsServer;
 use protocol::quorum::quorum_server::QuorumServer;
 use protocol::rpc;
 use protocol::tls::{self, Accepted, Tls};
+use protocol_server::http::IDLE_TIMEOUT;
+use protocol_server::limits::ActiveRequest;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tower::ServiceExt;
 
-use crate::auth::is_master;
+use super::capacity::{Capacity, Slot};
 use crate::frontends::agents::AgentsService;
+use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
+use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
 use crate::frontends::v0;
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 
-/// Connections that may be open at a time; more wait to be accepted.
-const CONNECTIONS_MAX: usize = 32_768;
-/// How long a connection may wait for the head of a request. Long: clients such as pymesos keep theirs
-/// open from one call to the next, and fail the next one if it has been closed meanwhile.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// The largest head of a request.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// How often a silent HTTP/2 connection is tried.
+/// Interval between HTTP/2 keepalive pings.
 const KEEPALIVE: Duration = Duration::from_secs(10);
-/// How long its peer may take to answer. Long: agents that fall silent are found out by their pings,
-/// and must not be taken for ones that hung up (semantics 221, 223).
+/// Longer than the agent ping timeout, so that a silent agent is not reported as disconnected.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long to wait after the system would accept no connection.
+/// Delay after a failed accept.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// What connections are answered with.
+/// The request handlers behind the port.
 #[derive(Clone, Debug)]
 pub(crate) struct Services {
     quorum: QuorumServer<QuorumService>,
-    /// What masters prove with that they are masters, if they have to.
-    credential: Option<Credential>,
+    quorum_auth: QuorumAuth,
     tls: Option<Tls>,
     /// Set once this master has its place.
     master: Arc<OnceLock<Open>>,
@@ -63,10 +60,9 @@ struct Open {
 }
 
 impl Services {
-    pub(crate) fn new(quorum: QuorumService) -> Self {
-        let credential = quorum.way.credential.clone();
+    pub(crate) fn new(quorum_auth: QuorumAuth, quorum: QuorumService) -> Self {
         let tls = quorum.way.tls.clone();
-        Self { quorum: rpc::quorum_server(quorum), credential, tls, master: Arc::default() }
+        Self { quorum: rpc::quorum_server(quorum), quorum_auth, tls, master: Arc::default() }
     }
 
     /// From now on clients and agents are served.
@@ -87,13 +83,14 @@ impl Services {
         }
     }
 
-    async fn answer(self, request: Request<Incoming>) -> Response<Body> {
+    async fn answer(self, request: Request<Incoming>, active: &ActiveRequest) -> Response<Body> {
         let path = request.uri().path();
         if path.starts_with("/mesolith.quorum.") {
-            if !is_master(self.credential.as_ref(), request.headers()) {
-                let status =
-                    Status::unauthenticated("this is for masters: --credential says who they are");
+            if let Err(status) = self.quorum_auth.check(path, request.headers()).await {
                 return status.into_http::<tonic::body::Body>().map(boxed);
+            }
+            if is_raft(path) {
+                active.pin();
             }
             return grpc(self.quorum.oneshot(request).await);
         }
@@ -102,7 +99,7 @@ impl Services {
             Some(open) if is_agents => grpc(open.agents.oneshot(request).await),
             Some(open) => api::answer(open.master, request).await,
             None if is_agents => {
-                let status = Status::unavailable("this master has no place in a quorum yet");
+                let status = Status::unavailable("this master has not joined a quorum yet");
                 status.into_http::<tonic::body::Body>().map(boxed)
             }
             None => early(path),
@@ -117,7 +114,14 @@ fn grpc(answered: Result<Response<tonic::body::Body>, Infallible>) -> Response<B
     }
 }
 
-/// Answers before this master has its place.
+fn overloaded() -> Response<Body> {
+    let mut response =
+        ApiError::Unavailable("Connection limit reached; retry later".to_owned()).into_response();
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+/// Responds while this master has not joined a quorum.
 fn early(path: &str) -> Response<Body> {
     let code = match path {
         "/health" | "/master/health" => StatusCode::OK,
@@ -129,30 +133,36 @@ fn early(path: &str) -> Response<Body> {
     response
 }
 
-/// Accepts connections for ever. Dropped, it ends them all.
+/// Accepts connections until dropped, which also closes them.
 pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Services) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut capacity = Capacity::new();
     let mut connections = JoinSet::new();
     loop {
-        let Ok(permit) = room.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, address)) => {
-                // without it a small answer waits for the acknowledgement of the one before
                 if let Err(error) = stream.set_nodelay(true) {
-                    tracing::debug!(%error, "a connection keeps its delay");
+                    tracing::debug!(%error, "cannot set TCP_NODELAY");
                 }
                 let Ok(local) = stream.local_addr() else { continue };
                 let (doors, tls) = (doors.clone(), tls.clone());
+                let slot = capacity.admit(address.ip()).await;
                 connections.spawn(async move {
-                    match tls::accept(tls.as_ref(), stream).await {
-                        Ok(stream) => select_protocol(stream, address, local, doors).await,
-                        Err(error) => tracing::debug!(%error, "a connection is no use"),
+                    let served = async {
+                        match tls::accept(tls.as_ref(), stream).await {
+                            Ok(stream) => {
+                                select_protocol(stream, address, local, doors, &slot).await
+                            }
+                            Err(error) => tracing::debug!(%error, %address, "TLS handshake failed"),
+                        }
+                    };
+                    tokio::select! {
+                        () = served => {}
+                        () = slot.connection.evicted() => {}
                     }
-                    drop(permit);
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "no connection can be accepted");
+                tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_AGAIN).await;
             }
         }
@@ -166,12 +176,15 @@ async fn select_protocol(
     peer: SocketAddr,
     local: SocketAddr,
     services: Services,
+    slot: &Slot,
 ) {
     let origin = Origin { peer, is_tls: matches!(stream, Accepted::Right(_)) };
-    match tokio::time::timeout(HEAD_TIMEOUT, libprocess::sniff(stream)).await {
-        Ok(Ok((Protocol::Http, stream))) => converse(stream, Peer(peer.ip()), services).await,
+    match tokio::time::timeout(IDLE_TIMEOUT, libprocess::sniff(stream)).await {
+        Ok(Ok((Protocol::Http, stream))) => converse(stream, Peer(peer.ip()), services, slot).await,
+        Ok(Ok((Protocol::V0, _))) if slot.is_reserved => {}
         // A driver does not replace a closed connection, so it waits for the master to start.
         Ok(Ok((Protocol::V0, stream))) => loop {
+            let _active = slot.connection.start_request();
             if let Some(open) = services.master.get() {
                 return Box::pin(open.v0.clone().serve(stream, origin, local)).await;
             }
@@ -181,15 +194,14 @@ async fn select_protocol(
     }
 }
 
-async fn converse(stream: Replay<Accepted>, peer: Peer, doors: Services) {
+async fn converse(stream: Replay<Accepted>, peer: Peer, doors: Services, slot: &Slot) {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    // without half_close: that a scheduler is gone shows in the end of what it sends, at once, and no
-    // sooner than with the next heartbeat if that end might be its request's alone
+    // Half-close stays off, so that end of input immediately reveals a disconnected scheduler.
     builder
         .http1()
         .timer(TokioTimer::new())
         .title_case_headers(true)
-        .header_read_timeout(HEAD_TIMEOUT)
+        .header_read_timeout(IDLE_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX);
     builder
         .http2()
@@ -201,9 +213,20 @@ async fn converse(stream: Replay<Accepted>, peer: Peer, doors: Services) {
     let answer = service_fn(move |mut request: Request<Incoming>| {
         let doors = doors.clone();
         request.extensions_mut().insert(peer);
-        async move { Ok::<_, Infallible>(doors.answer(request).await) }
+        let (active, is_allowed) =
+            (slot.connection.start_request(), slot.allows(request.uri().path()));
+        async move {
+            let response =
+                if is_allowed { doors.answer(request, &active).await } else { overloaded() };
+            // The body owns the guard, so a streaming connection is never considered idle.
+            let hold = move |error| {
+                let _active = &active;
+                error
+            };
+            Ok::<_, Infallible>(response.map(|body| boxed(body.map_err(hold))))
+        }
     });
     if let Err(error) = builder.serve_connection(TokioIo::new(stream), answer).await {
-        tracing::debug!(error, "a connection ended early");
+        tracing::debug!(error, "connection closed with an error");
     }
 }

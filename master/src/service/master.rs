@@ -1,7 +1,7 @@
 //! State shared by all parts of a running master.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use tokio::sync::Semaphore;
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
 use crate::config::Config;
-use crate::frontends::http::read::Written;
 use crate::leader::{Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
+use crate::service::render::Rendered;
 use crate::sessions::confirmed::Confirmed;
 use crate::sessions::render_pool::RenderPool;
 use crate::sessions::streams::Streams;
@@ -40,7 +40,7 @@ pub(crate) struct Master {
     /// How far agents have done as they were told.
     pub(crate) confirmed: Confirmed,
     /// Where long answers are written.
-    pub(crate) desk: RenderPool<Written>,
+    pub(crate) desk: RenderPool<Rendered>,
     /// Room for those who listen to events.
     pub(crate) listeners: Arc<Semaphore>,
     pub(crate) started: Time,
@@ -116,7 +116,7 @@ impl Master {
             version: Some(protocol::API_VERSION.to_owned()),
             address: Some(v1::Address {
                 hostname: Some(hostname),
-                ip: ip.map(|ip| ip.to_string()),
+                ip: host.parse::<IpAddr>().ok().map(|ip| ip.to_string()),
                 port: i32::from(port),
             }),
             domain: None,
@@ -146,5 +146,5 @@ impl Master {
 
 /// The libprocess address that clients take apart to find a master.
 fn pid(host: &str, port: u16) -> String {
-    format!("master@{host}:{port}")
+    format!("master@{}", protocol::address::join(host, port))
 }

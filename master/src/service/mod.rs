@@ -2,6 +2,9 @@
 
 pub(crate) mod caller;
 pub(crate) mod effects;
+pub(crate) mod leader_info;
 pub(crate) mod master;
 pub(crate) mod metrics;
+pub(crate) mod operator;
+pub(crate) mod render;
 pub(crate) mod scheduler;

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protocol::v1::offer::operation;
 use protocol::v1::scheduler::{call, event};
+use protocol_server::metrics::Metrics;
 use statemachine::{FrameworkId, State};
 
-use super::name::Metrics;
+use super::operations::OperationCounts;
 use super::timer::Timer;
 
 /// Counters by name, without `master/`, that are there before anything has been counted.
@@ -99,6 +100,8 @@ pub(crate) struct Meter {
     pub(crate) store: Timer,
     /// Decisions that may leave and have not been sent yet.
     pub(crate) unsent: Level,
+    /// Completed resource operations.
+    pub(crate) operations: OperationCounts,
 }
 
 /// What passes between a framework and this master.

@@ -1,5 +1,5 @@
-//! Process-local counters and timers, and the metric set that they are reported in.
+//! Process-local counters and timers.
 
 pub(crate) mod counters;
-pub(crate) mod name;
+pub(crate) mod operations;
 pub(crate) mod timer;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use super::name::Metrics;
+use protocol_server::metrics::Metrics;
 
 /// How many of the latest times are looked at.
 const SAMPLES_MAX: usize = 1000;

@@ -6,6 +6,7 @@ pub(crate) mod operator;
 pub(crate) mod redaction;
 pub(crate) mod response;
 pub(crate) mod roles;
+mod sum;
 #[cfg(test)]
 mod tests;
 
@@ -62,17 +63,17 @@ pub(crate) fn used<'a>(
     executors: impl Iterator<Item = &'a Arc<Executor>>,
     agents: impl IntoIterator<Item = &'a Agent>,
 ) -> BTreeMap<Role, Resources> {
-    let mut used: BTreeMap<(AgentId, Role), Resources> = BTreeMap::new();
+    let mut used: BTreeMap<(AgentId, Role), Vec<&Resources>> = BTreeMap::new();
     for task in tasks.filter(|task| task.holds()) {
-        used.entry((task.agent, task.role.clone())).or_default().add_all(&task.resources);
+        used.entry((task.agent, task.role.clone())).or_default().push(&task.resources);
     }
     for executor in executors.filter(|executor| executor.holds) {
         let held = used.entry((executor.key.agent, executor.role.clone())).or_default();
-        held.add_all(&executor.resources);
+        held.push(&executor.resources);
     }
     for agent in agents {
         for (_, role, held) in agent.lingers() {
-            used.entry((agent.id, role.clone())).or_default().add_all(held);
+            used.entry((agent.id, role.clone())).or_default().push(held);
         }
     }
     over_agents(used)
@@ -83,19 +84,20 @@ pub(crate) fn offered<'a>(
     state: &State,
     offers: impl IntoIterator<Item = &'a OfferId>,
 ) -> BTreeMap<Role, Resources> {
-    let mut offered: BTreeMap<(AgentId, Role), Resources> = BTreeMap::new();
+    let mut offered: BTreeMap<(AgentId, Role), Vec<&Resources>> = BTreeMap::new();
     for offer in offers.into_iter().filter_map(|offer| state.offers.get(offer)) {
-        offered.entry((offer.agent, offer.role.clone())).or_default().add_all(&offer.resources);
+        offered.entry((offer.agent, offer.role.clone())).or_default().push(&offer.resources);
     }
     over_agents(offered)
 }
 
-fn over_agents(each: BTreeMap<(AgentId, Role), Resources>) -> BTreeMap<Role, Resources> {
-    let mut by_role: BTreeMap<Role, Resources> = BTreeMap::new();
-    for ((_, role), resources) in each {
-        by_role.entry(role).or_default().add_all(&resources.distinct());
+fn over_agents(each: BTreeMap<(AgentId, Role), Vec<&Resources>>) -> BTreeMap<Role, Resources> {
+    let mut by_role: BTreeMap<Role, Vec<Resources>> = BTreeMap::new();
+    for ((_, role), parts) in each {
+        by_role.entry(role).or_default().push(sum::sum(&parts).distinct());
     }
-    by_role
+    let total = |parts: &[Resources]| sum::sum(&parts.iter().collect::<Vec<_>>());
+    by_role.into_iter().map(|(role, parts)| (role, total(&parts))).collect()
 }
 
 /// The sum over all roles.

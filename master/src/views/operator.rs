@@ -1,5 +1,6 @@
 //! Events of the operator API's SUBSCRIBE stream.
 
+use protocol::redact::redacted;
 use protocol::v1::master::Event;
 use protocol::v1::master::event::{
     AgentAdded, AgentRemoved, FrameworkAdded, FrameworkRemoved, FrameworkUpdated, TaskAdded,
@@ -16,7 +17,7 @@ pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {
     Some(match message {
         OperatorMessage::TaskAdded(added) => {
             let framework = state.frameworks.get(&added.key.framework)?;
-            let task = task::write(state, framework, added);
+            let task = redacted(task::write(state, framework, added));
             Event { task_added: Some(TaskAdded { task }), ..of_type(Type::TaskAdded) }
         }
         OperatorMessage::TaskUpdated(updated, said) => {
@@ -24,7 +25,7 @@ pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {
             let subject = status::Subject::of_task(updated);
             let updated = TaskUpdated {
                 framework_id: (*framework.wire_id).into(),
-                status: status::write(state, &subject, said),
+                status: redacted(status::write(state, &subject, said)),
                 state: updated.state as i32,
             };
             Event { task_updated: Some(updated), ..of_type(Type::TaskUpdated) }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol::redact::redacted;
 use protocol::v1;
 use protocol::v1::master::response::{
     GetAgents, GetExecutors, GetFrameworks, GetOperations, GetState, GetTasks, get_agents,
@@ -36,14 +37,15 @@ pub fn state(state: &State) -> GetState {
 pub(crate) fn tasks(state: &State) -> GetTasks {
     let mut answer = GetTasks::default();
     for framework in state.frameworks.values() {
-        let write = |it: &Arc<Task>| task::write(state, framework, it);
+        let write = |it: &Arc<Task>| redacted(task::write(state, framework, it));
         answer.tasks.extend(active_tasks(state, framework).map(write));
         answer.unreachable_tasks.extend(unreachable_tasks(state, framework).map(write));
         answer.completed_tasks.extend(framework.completed.iter().map(write));
     }
     for completed in &state.completed_frameworks {
         let framework = &completed.framework;
-        let ended = framework.completed.iter().map(|it| task::write(state, framework, it));
+        let ended =
+            framework.completed.iter().map(|it| redacted(task::write(state, framework, it)));
         answer.completed_tasks.extend(ended);
     }
     answer
@@ -58,7 +60,7 @@ pub(crate) fn operations(state: &State) -> GetOperations {
 /// Custom executors. Mesos does not list those of agents out of reach either.
 pub(crate) fn executors(state: &State) -> GetExecutors {
     let write = |executor: &Arc<statemachine::task::Executor>| get_executors::Executor {
-        executor_info: task::write_executor(executor),
+        executor_info: redacted(task::write_executor(executor)),
         agent_id: state.agent_text(executor.key.agent).into(),
     };
     GetExecutors {

@@ -10,9 +10,7 @@ use http::request::Parts;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use protocol::access::Action;
-use protocol::files::{self, FileError, Wanted};
-use protocol::v1::master::response::{ListFiles, ReadFile, Type};
-use protocol::v1::master::{Call, Response as Answer};
+use protocol::files::{self, Wanted};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio_util::codec::{BytesCodec, FramedRead};
@@ -22,36 +20,10 @@ use crate::frontends::http::body::{ApiError, Body, boxed, whole};
 use crate::frontends::http::caller;
 use crate::frontends::http::route::{Files, parameter};
 use crate::service::master::Master;
+use crate::service::operator::log_file::{LOG, blocking, resolve};
 use crate::views::json::to_vec;
 
-/// The log's name for clients.
-const LOG: &str = "/master/log";
 const BYTES: &str = "application/octet-stream";
-
-impl From<FileError> for ApiError {
-    fn from(error: FileError) -> Self {
-        match error {
-            FileError::Forbidden(why) => Self::Forbidden(why),
-            FileError::NotFound => Self::Unknown(String::new()),
-            FileError::Directory => Self::BadRequest(error.to_string()),
-            FileError::Io(_) => Self::Unavailable(error.to_string()),
-        }
-    }
-}
-
-/// The file that a client's path names.
-fn resolve(master: &Master, path: &str) -> Result<PathBuf, FileError> {
-    let log = master.config.shown_log().filter(|_| path == LOG);
-    log.ok_or(FileError::NotFound)
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, FileError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    let done = done.map_err(|error| FileError::Io(std::io::Error::other(error)));
-    Ok(done.and_then(|done| done)?)
-}
 
 /// Answers one request.
 pub(crate) async fn answer(
@@ -106,22 +78,4 @@ async fn download(path: &str, real: PathBuf) -> Result<Response<Body>, ApiError>
         response.headers_mut().insert(CONTENT_DISPOSITION, disposition);
     }
     Ok(response)
-}
-
-/// Answers `LIST_FILES`.
-pub(crate) async fn list(master: &Master, call: Call) -> Result<Answer, ApiError> {
-    let path = call.list_files.unwrap_or_default().path;
-    let real = resolve(master, &path)?;
-    let file_infos = blocking(move || files::list(&real, &path, files::numbers)).await?;
-    let list_files = Some(ListFiles { file_infos });
-    Ok(Answer { r#type: Some(Type::ListFiles.into()), list_files, ..Answer::default() })
-}
-
-/// Answers `READ_FILE`.
-pub(crate) async fn read(master: &Master, call: Call) -> Result<Answer, ApiError> {
-    let asked = call.read_file.unwrap_or_default();
-    let real = resolve(master, &asked.path)?;
-    let part = blocking(move || files::read(&real, asked.offset, asked.length)).await?;
-    let read_file = Some(ReadFile { size: part.size, data: part.data });
-    Ok(Answer { r#type: Some(Type::ReadFile.into()), read_file, ..Answer::default() })
 }

@@ -1,6 +1,9 @@
 //! The endpoints that predate the v1 API. As in Mesos, read-only endpoints accept any method.
 
 pub(crate) mod files;
+mod maintenance;
+mod resources;
+mod roles;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,14 +17,14 @@ use protocol::{build_info, duration_text, jsonp};
 use statemachine::State;
 
 use super::http::body::{ApiError, Body, json, redirect, status, whole};
-use super::http::change::Change;
+use super::http::change;
 use super::http::read;
 use super::http::route::{Endpoint, parameter};
 use super::http::{caller, leader, outcome};
-use super::v1::{maintenance, operator, quota, resource_calls, weights};
 use crate::auth::Rights;
 use crate::service::master::Master;
 use crate::service::metrics;
+use crate::service::{leader_info, operator};
 use crate::views::classic::{self, Host, Page};
 use crate::views::json::to_vec;
 use crate::wire::convert::seconds;
@@ -50,16 +53,17 @@ pub(crate) async fn answer(
         Endpoint::Redirect => {
             return Ok(redirect(&format!("//{}", leader::leader(master)?)));
         }
-        Endpoint::Version | Endpoint::Flags => {}
+        Endpoint::LoggingToggle => return toggle_logging(master, parts),
+        Endpoint::Version | Endpoint::Flags | Endpoint::SystemStats => {}
         Endpoint::MetricsSnapshot => check_timeout(parts.uri.query().unwrap_or_default())?,
         Endpoint::MaintenanceSchedule
         | Endpoint::MaintenanceStatus
         | Endpoint::MachineDown
         | Endpoint::MachineUp => {
-            return maintenance::classic(master, endpoint, parts, body).await;
+            return maintenance::handle(master, endpoint, parts, body).await;
         }
         Endpoint::Teardown => {
-            let change = Change::read(master, parts, body)?;
+            let change = change::read(master, parts, body)?;
             if parts.method != Method::POST {
                 return Err(ApiError::MethodNotAllowed("POST", parts.method.to_string()));
             }
@@ -68,15 +72,16 @@ pub(crate) async fn answer(
                 let text = "Missing 'frameworkId' query parameter in the request body";
                 return Err(ApiError::BadRequest(text.to_owned()));
             };
-            return operator::teardown(master, &change, &wire_id).await;
+            operator::teardown(master, &change, &wire_id).await?;
+            return Ok(status(StatusCode::OK));
         }
-        Endpoint::Quota => return quota::classic(master, parts, body).await,
-        Endpoint::Weights => return weights::answer(master, parts, body).await,
+        Endpoint::Quota => return roles::handle_quota(master, parts, body).await,
+        Endpoint::Weights => return roles::handle_weights(master, parts, body).await,
         Endpoint::Reserve
         | Endpoint::Unreserve
         | Endpoint::CreateVolumes
         | Endpoint::DestroyVolumes => {
-            return resource_calls::answer_form(master, endpoint, parts, body).await;
+            return resources::handle(master, endpoint, parts, body).await;
         }
         Endpoint::Outcome => {
             leader::readable(master, &parts.uri).await?;
@@ -127,6 +132,7 @@ fn write(
             let metrics = metrics::snapshot(master, rights);
             to_vec(&metrics.values().collect::<BTreeMap<_, _>>())
         }
+        Endpoint::SystemStats => to_vec(&protocol_server::metrics::host::statistics()),
         Endpoint::State => classic::state(state, &host(master, rights)),
         Endpoint::StateSummary => {
             let hostname = master.config.public_hostname();
@@ -142,6 +148,7 @@ fn write(
         Endpoint::Roles => to_vec(&classic::roles(state, rights)),
         Endpoint::Health
         | Endpoint::Redirect
+        | Endpoint::LoggingToggle
         | Endpoint::Teardown
         | Endpoint::MaintenanceSchedule
         | Endpoint::MaintenanceStatus
@@ -165,10 +172,20 @@ struct Version {
     mesolith_version: &'static str,
 }
 
+fn toggle_logging(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiError> {
+    let rights = caller::rights(master, parts);
+    rights.check(Action::GetEndpoints, Some("/logging/toggle")).map_err(ApiError::Forbidden)?;
+    rights.check(Action::SetLogLevel, None).map_err(ApiError::Forbidden)?;
+    let text = protocol_server::logging::toggle(parts.uri.query().unwrap_or_default());
+    Ok(whole("text/plain; charset=utf-8", text.map_err(ApiError::BadRequest)?))
+}
+
 fn page(query: &str) -> Page {
+    // A negative limit means no limit; the Mesos CLI sends -1.
+    let limit = parameter(query, "limit").and_then(|text| text.parse::<i128>().ok());
     let number = |name: &str| parameter(query, name).and_then(|text| text.parse().ok());
     Page {
-        limit: number("limit").unwrap_or(TASKS_SHOWN),
+        limit: limit.map_or(TASKS_SHOWN, |limit| limit.try_into().unwrap_or(usize::MAX)),
         offset: number("offset").unwrap_or(0),
         ascending: parameter(query, "order").as_deref() == Some("asc"),
         framework_id: parameter(query, "framework_id"),
@@ -185,7 +202,7 @@ fn host(master: &Master, rights: &Rights) -> Host {
         id: master.journal.identity().cluster_id,
         pid: master.pid(),
         hostname: master.config.public_hostname(),
-        leader: leader::info(master),
+        leader: leader_info::info(master),
         cluster: master.config.cluster.clone(),
         domain: master.config.allocation.domain.clone(),
         flags: flags.into_iter().collect(),
@@ -206,6 +223,7 @@ mod tests {
     fn pages_have_a_hundred_tasks_newest_first() {
         check("", (100, 0, false));
         check("limit=5&offset=7&order=asc", (5, 7, true));
+        check("order=asc&limit=-1", (usize::MAX, 0, true));
         check("order=des", (100, 0, false));
         check("order=ASC&limit=x", (100, 0, false));
     }

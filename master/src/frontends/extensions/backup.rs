@@ -60,16 +60,16 @@ pub(crate) async fn answer(master: &Master, parts: &Parts) -> Result<Response<Bo
 
 /// A backup contains secrets in plaintext. It needs the permission to add a master, which would receive the same data.
 fn authorize(master: &Master, parts: &Parts) -> Result<(), ApiError> {
-    let own = master.config.access.credential.as_deref().map(protocol::access::Credential::load);
-    if let Some(Ok(own)) = &own
-        && crate::auth::is_master(Some(own), &parts.headers)
-    {
-        return Ok(());
+    let header = protocol::access::authorization(&parts.headers);
+    if let Some(own) = master.access.security.connect_options().credential {
+        let denied = || ApiError::Forbidden("A backup requires the masters' --credential".into());
+        return own.is_proven_by(header).then_some(()).ok_or_else(denied);
     }
-    if own.is_some() || master.config.access.credentials.is_some() {
-        return Err(ApiError::Forbidden("A backup requires the masters' --credential".into()));
+    let principal = master.access.credentials().find(header).map(Into::into);
+    if principal.is_none() && master.access.requires_any() {
+        return Err(ApiError::Unproven(crate::auth::Realm::ReadWrite));
     }
-    let rights = caller::rights(master, parts);
+    let rights = master.access.rights(principal.as_ref());
     rights.check(protocol::access::Action::ChangeQuorum, None).map_err(ApiError::Forbidden)?;
     rights.check_all().map_err(ApiError::Forbidden)
 }

@@ -1,10 +1,8 @@
 //! Request bodies, response bodies and error responses.
 
-use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flate2::read::GzDecoder;
 use http::header::{
     ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
 };
@@ -13,10 +11,12 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use protocol::media::ContentType;
+use protocol_server::http::gzip::{self, DecompressError};
 use statemachine::Rejection;
 
 use super::outcome::OUTCOME;
 use crate::auth::{Realm, Unproven};
+use crate::service::operator::OperatorError;
 
 /// The largest body of a request.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -91,7 +91,11 @@ pub(crate) async fn collect(
         }
     };
     match headers.get(CONTENT_ENCODING).map(HeaderValue::as_bytes) {
-        Some(b"gzip") => unpack(&body),
+        Some(b"gzip") => match gzip::decompress(&body, BODY_BYTES_MAX) {
+            Ok(body) => Ok(body.into()),
+            Err(DecompressError::TooLarge) => Err(BodyError::TooLarge),
+            Err(error) => Err(BodyError::Broken(error.to_string())),
+        },
         _ => Ok(body),
     }
 }
@@ -102,17 +106,6 @@ async fn drain(mut incoming: Incoming) {
     let rest = async { while let Some(Ok(_)) = incoming.frame().await {} };
     // one that is slow has had the answer all the same
     let _ = tokio::time::timeout(BODY_TIMEOUT, rest).await;
-}
-
-fn unpack(body: &[u8]) -> Result<Bytes, BodyError> {
-    let mut unpacked = Vec::new();
-    let mut limited = GzDecoder::new(body).take(BODY_BYTES_MAX as u64 + 1);
-    let read = limited.read_to_end(&mut unpacked);
-    read.map_err(|error| BodyError::Broken(format!("the body is no gzip: {error}")))?;
-    if unpacked.len() > BODY_BYTES_MAX {
-        return Err(BodyError::TooLarge);
-    }
-    Ok(unpacked.into())
 }
 
 /// A request that is not carried out.
@@ -148,6 +141,20 @@ pub(crate) enum ApiError {
 impl From<Unproven> for ApiError {
     fn from(Unproven(realm): Unproven) -> Self {
         Self::Unproven(realm)
+    }
+}
+
+impl From<OperatorError> for ApiError {
+    fn from(error: OperatorError) -> Self {
+        match error {
+            OperatorError::Invalid(text) => Self::BadRequest(text),
+            OperatorError::Forbidden(text) => Self::Forbidden(text),
+            OperatorError::NotFound(text) => Self::Unknown(text),
+            OperatorError::Unsupported(text) => Self::NotImplemented(text),
+            OperatorError::Unavailable(text) => Self::Unavailable(text),
+            OperatorError::Rejected(rejection) => rejection.into(),
+            OperatorError::LeadershipLost => Self::Undecided,
+        }
     }
 }
 

@@ -3,69 +3,25 @@
 use http::header::{ETAG, HeaderName, HeaderValue, IF_MATCH};
 use http::request::Parts;
 use http::{HeaderMap, Response};
-use protocol::access::Action;
-use statemachine::operation::Request;
-use statemachine::{Command, Guarded, Rejection, Reply, Tag};
+use statemachine::Tag;
 
 use super::body::{ApiError, Body};
 use super::{caller, leader};
-use crate::auth::Rights;
-use crate::leader::Caller;
 use crate::service::master::Master;
+use crate::service::operator::Change;
 
 /// In a request: what the call is known by, however often it comes (draft-ietf-httpapi-idempotency-key-header).
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
-/// A change that is asked for.
-#[derive(Clone, Debug)]
-pub(crate) struct Change {
-    /// In which this master leads.
-    term: u64,
-    caller: Caller,
-    rights: Rights,
-    call: Option<Tag>,
-    seen: Option<Tag>,
-}
-
-impl Change {
-    /// What a request asks of the leader.
-    ///
-    /// # Errors
-    /// Another master leads, or none.
-    pub(crate) fn read(master: &Master, parts: &Parts, body: &[u8]) -> Result<Self, ApiError> {
-        let term = leader::leading(master, &parts.uri)?;
-        let (caller, rights) = (caller::operator(parts), caller::rights(master, parts));
-        Ok(Self { term, caller, rights, call: call(parts, body), seen: seen(&parts.headers)? })
-    }
-
-    /// Refuses if its caller may not do `action` to `object`, or to whatever there is.
-    pub(crate) fn check(&self, action: Action, object: Option<&str>) -> Result<(), ApiError> {
-        self.rights.check(action, object).map_err(ApiError::Forbidden)
-    }
-
-    /// Refuses if its caller may not convert resources in this way.
-    pub(crate) fn check_conversion(&self, request: &Request) -> Result<(), ApiError> {
-        self.rights.check_conversion(request).map_err(ApiError::Forbidden)
-    }
-
-    /// Has it decided.
-    ///
-    /// # Errors
-    /// Leadership went, and the outcome is not known; inside, the command was rejected.
-    pub(crate) async fn ask(
-        &self,
-        master: &Master,
-        command: impl Into<Command>,
-    ) -> Result<Result<Reply, Rejection>, ApiError> {
-        let mut command = command.into();
-        // A rejection or a no-op commits nothing, so a deposed leader could otherwise decide it on stale state.
-        leader::confirm(master).await?;
-        if self.call.is_some() || self.seen.is_some() {
-            let (call, seen) = (self.call.clone(), self.seen.clone());
-            command = Guarded { call, seen, command: Box::new(command) }.into();
-        }
-        leader::ask(master, self.term, (command, 0), self.caller.clone()).await
-    }
+/// Builds the context of a mutating request. Fails unless this master leads.
+pub(crate) fn read(master: &Master, parts: &Parts, body: &[u8]) -> Result<Change, ApiError> {
+    Ok(Change {
+        term: leader::leading(master, &parts.uri)?,
+        caller: caller::operator(parts),
+        rights: caller::rights(master, parts),
+        idempotency_key: call(parts, body),
+        precondition: seen(&parts.headers)?,
+    })
 }
 
 /// Names a call by its key and all that it asks for: under the same key another call is another one.

@@ -37,6 +37,7 @@ use crate::service::master::Master;
 /// Answers one HTTP request.
 pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> Response<Body> {
     let (mut parts, incoming) = request.into_parts();
+    protocol_server::http::keep_last_headers(&mut parts.headers);
     let is_head = parts.method == Method::HEAD;
     let body = match collect(incoming, &parts.headers).await {
         Ok(body) => body,

@@ -1,6 +1,7 @@
 //! Routes a path to its handler by the longest prefix of whole segments.
 
 use http::Method;
+pub(crate) use protocol_server::http::query::{decode, parameter, parameters};
 
 use crate::auth::Realm;
 
@@ -42,6 +43,8 @@ pub(crate) enum Endpoint {
     Flags,
     Redirect,
     MetricsSnapshot,
+    SystemStats,
+    LoggingToggle,
     Teardown,
     MaintenanceSchedule,
     MaintenanceStatus,
@@ -57,7 +60,7 @@ pub(crate) enum Endpoint {
 }
 
 /// Known paths, without the `/master` that may stand before each.
-const ROUTES: [(&str, Route); 35] = [
+const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
@@ -73,6 +76,8 @@ const ROUTES: [(&str, Route); 35] = [
     ("files/debug", Route::Files(Files::Debug)),
     ("outcome", Route::Classic(Endpoint::Outcome)),
     ("health", Route::Classic(Endpoint::Health)),
+    ("system/stats.json", Route::Classic(Endpoint::SystemStats)),
+    ("logging/toggle", Route::Classic(Endpoint::LoggingToggle)),
     ("version", Route::Classic(Endpoint::Version)),
     ("state", Route::Classic(Endpoint::State)),
     ("state-summary", Route::Classic(Endpoint::StateSummary)),
@@ -98,7 +103,7 @@ const ROUTES: [(&str, Route); 35] = [
 impl Route {
     /// The handler of a path, if it has one.
     pub(crate) fn find(path: &str) -> Option<Self> {
-        let decoded = decode(path)?;
+        let decoded = decode(path);
         let path = decoded.strip_prefix('/')?;
         let path = path.strip_prefix("master/").unwrap_or(path);
         if path.split('/').any(|segment| segment == "..") {
@@ -133,12 +138,14 @@ impl Route {
                 | Endpoint::Roles
                 | Endpoint::Flags
                 | Endpoint::MetricsSnapshot
+                | Endpoint::SystemStats
                 | Endpoint::MaintenanceStatus
                 | Endpoint::Outcome => Realm::ReadOnly,
                 Endpoint::Teardown
                 | Endpoint::MaintenanceSchedule
                 | Endpoint::MachineDown
                 | Endpoint::MachineUp
+                | Endpoint::LoggingToggle
                 | Endpoint::Quota
                 | Endpoint::Weights
                 | Endpoint::Reserve
@@ -148,40 +155,6 @@ impl Route {
             },
         })
     }
-}
-
-/// Resolves `%xx`; none if that makes no text.
-pub(crate) fn decode(text: &str) -> Option<String> {
-    if !text.contains('%') {
-        return Some(text.to_owned());
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        rest = tail;
-        if *first != b'%' {
-            bytes.push(*first);
-            continue;
-        }
-        let (digits, tail) = tail.split_at_checked(2)?;
-        let digits = std::str::from_utf8(digits).ok()?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        rest = tail;
-    }
-    String::from_utf8(bytes).ok()
-}
-
-/// One parameter of a query or a form, decoded.
-pub(crate) fn parameter(text: &str, name: &str) -> Option<String> {
-    parameters(text, name).next()
-}
-
-/// All parameters of this name.
-pub(crate) fn parameters(text: &str, name: &str) -> impl Iterator<Item = String> {
-    text.split('&').filter_map(move |pair| {
-        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        (decode(key)? == name).then(|| decode(&value.replace('+', " "))).flatten()
-    })
 }
 
 #[cfg(test)]

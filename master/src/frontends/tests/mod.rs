@@ -14,8 +14,8 @@ use statemachine::{
     AgentId, Command, Effect, FrameworkId, OfferId, State, agent, framework, offer,
 };
 
-use super::v1::{agent_calls, maintenance, operator, quota, resource_calls, weights};
 use crate::auth::Rights;
+use crate::service::operator::{self, agents, maintenance, quota, weights};
 use crate::service::scheduler::command::command;
 use crate::service::scheduler::subscribe::{read_subscribe, read_update};
 use crate::wire::validate;
@@ -98,11 +98,11 @@ fn operator_command(state: &State, call: master::Call) -> Option<Command> {
         | Type::DestroyVolumes
         | Type::GrowVolume
         | Type::ShrinkVolume => {
-            let (name, request) = resource_calls::read(&call)?;
+            let (name, request) = operator::resources::read(&call)?;
             Operate { agent: parse(&name), request }.into()
         }
         Type::MarkAgentGone | Type::DrainAgent | Type::DeactivateAgent | Type::ReactivateAgent => {
-            agent_calls::command(parse(agent_calls::agent_id(&call))?, &call).ok()?
+            agents::command(parse(agents::agent_id(&call))?, &call).ok()?
         }
         Type::UpdateMaintenanceSchedule | Type::StartMaintenance | Type::StopMaintenance => {
             maintenance::command(call)

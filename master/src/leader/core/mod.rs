@@ -225,12 +225,15 @@ impl<T> Core<T> {
             principal: caller.principal.clone().filter(|_| caller.is_proven),
             settings: self.settings.clone(),
         };
+        let recorded = turn.records.len();
         let decided = decide(&mut self.state, &context, command).and_then(|decision| {
             let cause = command.cause().to_owned();
             let Caller { principal, origin, .. } = caller;
             let record = Record { cause, principal, origin, events: decision.events };
             self.keep(turn, record).map(|()| (decision.reply, decision.effects))
         });
+        let events = turn.records.get(recorded).map_or(&[][..], |record| &record.events);
+        self.meter.operations.record(command, events, &self.state);
         let (outcome, effects) = match decided {
             Ok((reply, effects)) => (Ok(reply), effects),
             Err(rejection) => (Err(rejection), Vec::new()),
@@ -267,6 +270,7 @@ impl<T> Core<T> {
     }
 
     fn close(&mut self, turn: Turn<T>) -> (Option<Proposal>, Option<Release<T>>) {
+        self.meter.operations.record_removals(&turn.before, &self.state);
         let release = Release { state: self.state.clone(), decided: turn.decided };
         let proposal = (!turn.written.is_empty()).then(|| {
             self.proposed += 1;

@@ -1,11 +1,11 @@
 //! Cluster-wide resource, agent, framework and task metrics.
 
 use protocol::v1::task_status;
+use protocol_server::metrics::Metrics;
 use statemachine::agent::Spared;
 use statemachine::resources::{Name, Resources};
 use statemachine::{Source, State, TaskState};
 
-use crate::telemetry::name::Metrics;
 use crate::views::is_active;
 
 /// Adds resources, agents, frameworks and tasks.
@@ -18,15 +18,17 @@ pub(super) fn add(metrics: &mut Metrics, state: &State) {
 }
 
 fn add_resources(metrics: &mut Metrics, state: &State) {
+    // Ports have no metric, and merging scattered ranges is expensive.
+    let without_ports = |all: &Resources| all.filtered(|it| it.name != Name::Ports);
     let mut total = Resources::default();
     let mut used = Resources::default();
     let mut held = Resources::default();
     for agent in state.agents.values().filter(|agent| agent.unreachable_since.is_none()) {
-        total.add_all(&agent.total);
+        total.add_all(&without_ports(&agent.total));
         // a shared volume is there once, however many use it or are offered it
-        used.add_all(&agent.used.distinct());
-        let mut both = agent.used.clone();
-        both.add_all(&agent.offered);
+        used.add_all(&without_ports(&agent.used).distinct());
+        let mut both = without_ports(&agent.used);
+        both.add_all(&without_ports(&agent.offered));
         held.add_all(&both.distinct());
     }
     for name in [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus] {

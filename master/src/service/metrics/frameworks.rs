@@ -3,12 +3,12 @@
 
 use std::fmt::Write;
 
+use protocol_server::metrics::{Kind, Labelled, Metrics};
 use statemachine::framework::Framework;
 use statemachine::{State, TaskState};
 
 use super::cluster::short;
 use crate::telemetry::counters::Counters;
-use crate::telemetry::name::{Kind, Labelled, Metrics};
 use crate::wire::convert::framework;
 
 /// Adds all frameworks that are not over.

@@ -6,7 +6,7 @@ mod frameworks;
 mod host;
 mod roles;
 
-use crate::telemetry::name::Metrics;
+use protocol_server::metrics::Metrics;
 
 use crate::auth::Rights;
 
@@ -21,6 +21,7 @@ pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
     let state = &master.committed.load().state;
     let mut metrics = Metrics::default();
     cluster::add(&mut metrics, state);
+    master.counters.meter.operations.add_to(&mut metrics, state);
     roles::add(&mut metrics, state, &master.config.settings());
     if master.config.publish_per_framework_metrics {
         frameworks::add(&mut metrics, state, &master.counters);
@@ -37,7 +38,8 @@ pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
     metrics.gauge("master/event_queue_messages", master.inbox.waiting() as f64);
     master.counters.add_to(&mut metrics);
     add_journal(&mut metrics, master);
-    host::add(&mut metrics);
+    protocol_server::metrics::host::add(&mut metrics);
+    master.access.security.add_metrics(&mut metrics);
     if !rights.sees_all() {
         metrics.keep_unlabelled();
     }

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol_server::metrics::{Kind, Labelled, Metrics};
 use statemachine::resources::{Name, Quantities};
 use statemachine::{Role, Settings, State};
-
-use crate::telemetry::name::{Kind, Labelled, Metrics};
 
 /// Adds all roles that somebody is in, that hold something or that have a quota.
 pub(super) fn add(metrics: &mut Metrics, state: &State, settings: &Settings) {

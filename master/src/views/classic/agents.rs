@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use protocol::v1::value::Type;
 use protocol::v1::{Attribute, DomainInfo, DrainInfo, Resource};
+use protocol_server::flat_resources::FlatResources;
 use serde::Serialize;
 use serde::ser::SerializeMap;
 use statemachine::agent::Agent;
 use statemachine::resources::Resources;
 use statemachine::{Connection, State};
 
-use super::resources::{Flat, flat};
+use super::resources::flat;
 use super::{List, list};
 use crate::views::{offered, total, used_on_agent};
 use crate::wire::convert::{self, agent, seconds};
@@ -184,7 +185,7 @@ fn reserved(resources: &Resources) -> BTreeMap<String, Resources> {
 
 fn reserved_flat(resources: &Resources) -> BTreeMap<String, serde_json::Value> {
     let flat_one = |held: &Resources| -> serde_json::Value {
-        let flat: Flat<'_> = flat(held);
+        let flat: FlatResources<'_> = flat(held);
         small(&flat)
     };
     reserved(resources).into_iter().map(|(role, held)| (role, flat_one(&held))).collect()

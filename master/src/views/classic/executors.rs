@@ -1,5 +1,6 @@
 //! Custom executors in `/state` and `/frameworks`.
 
+use protocol::redact::redacted;
 use protocol::v1::executor_info;
 use protocol::v1::{CommandInfo, Environment, ExecutorInfo, Label};
 use serde::Serialize;
@@ -46,7 +47,7 @@ struct Uri {
 
 impl ExecutorView {
     pub(super) fn of(state: &State, framework: &Framework, it: &Executor) -> Self {
-        let info: ExecutorInfo = task::write_executor(it);
+        let info: ExecutorInfo = redacted(task::write_executor(it));
         let kind = info.r#type.and_then(|kind| executor_info::Type::try_from(kind).ok());
         Self {
             executor_id: info.executor_id.value,

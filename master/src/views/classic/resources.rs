@@ -1,72 +1,20 @@
 //! Converts state machine resources to the flat JSON of the classic endpoints.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use protocol_server::flat_resources::{Amount, FlatResources};
+use statemachine::resources::{Resource, Value};
 
-use serde::ser::{Serialize, SerializeMap, Serializer};
-use statemachine::resources::{Ranges, Resource, Scalar, Value};
-
-/// Scalars that are always there.
-const ALWAYS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
-
-/// A flat object of a sum of resources.
-#[derive(Debug)]
-pub(super) struct Flat<'a>(BTreeMap<String, Sum<'a>>);
-
-#[derive(Debug)]
-enum Sum<'a> {
-    Scalar(Scalar),
-    Ranges(Vec<&'a Ranges>),
-    Set(BTreeSet<&'a Arc<str>>),
-}
-
-/// The flat object of resources, whatever they are reserved for.
-pub(super) fn flat<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Flat<'a> {
-    let mut entries: BTreeMap<String, Sum<'a>> = BTreeMap::new();
+/// Sums resources by name, regardless of reservations.
+pub(super) fn flat<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> FlatResources<'a> {
+    let mut flat = FlatResources::default();
     for resource in resources {
-        let suffix = if resource.revocable { "_revocable" } else { "" };
-        let name = format!("{}{suffix}", resource.name);
-        let sum = entries.entry(name).or_insert_with(|| match &resource.value {
-            Value::Scalar(_) => Sum::Scalar(Scalar(0)),
-            Value::Ranges(_) => Sum::Ranges(Vec::new()),
-            Value::Set(_) => Sum::Set(BTreeSet::new()),
-        });
-        match (sum, &resource.value) {
-            (Sum::Scalar(sum), Value::Scalar(more)) => sum.0 += more.0,
-            (Sum::Ranges(sum), Value::Ranges(more)) => sum.push(more),
-            (Sum::Set(sum), Value::Set(more)) => sum.extend(more),
-            _ => {}
-        }
+        let amount = match &resource.value {
+            Value::Scalar(scalar) => Amount::Scalar(scalar.to_f64()),
+            Value::Ranges(ranges) => Amount::Ranges(ranges.iter().collect()),
+            Value::Set(items) => Amount::Set(items.iter().map(AsRef::as_ref).collect()),
+        };
+        flat.add(resource.name.as_str(), resource.revocable, amount);
     }
-    Flat(entries)
-}
-
-impl Serialize for Flat<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        for name in ALWAYS.iter().filter(|name| !self.0.contains_key(**name)) {
-            map.serialize_entry(name, &0.0)?;
-        }
-        for (name, sum) in &self.0 {
-            match sum {
-                Sum::Scalar(scalar) => map.serialize_entry(name, &scalar.to_f64())?,
-                Sum::Ranges(ranges) => map.serialize_entry(name, &ranges_text(ranges))?,
-                Sum::Set(set) => map.serialize_entry(name, &set_text(set))?,
-            }
-        }
-        map.end()
-    }
-}
-
-fn ranges_text(ranges: &[&Ranges]) -> String {
-    let union = Ranges::new(ranges.iter().flat_map(|ranges| ranges.iter()));
-    let texts: Vec<_> = union.iter().map(|(begin, end)| format!("{begin}-{end}")).collect();
-    format!("[{}]", texts.join(", "))
-}
-
-fn set_text(set: &BTreeSet<&Arc<str>>) -> String {
-    let items: Vec<_> = set.iter().map(|item| &***item).collect();
-    format!("{{{}}}", items.join(", "))
+    flat
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::redact::redacted;
 use protocol::v1::value::Scalar;
 use protocol::v1::{self, TaskStatus};
 use serde::Serialize;
@@ -53,7 +54,7 @@ struct StatusView {
 
 impl TaskView {
     pub(super) fn of(state: &State, framework: &Framework, it: &Task) -> Self {
-        let written = task::write(state, framework, it);
+        let written = redacted(task::write(state, framework, it));
         Self {
             state: written.state().as_str_name(),
             id: written.task_id.value,

@@ -178,7 +178,7 @@ pub(crate) fn host_port(agent: &Agent) -> (&str, i32) {
 /// The libprocess address that clients take apart to find the agent.
 pub(crate) fn pid(agent: &Agent) -> String {
     let (host, port) = host_port(agent);
-    format!("slave(1)@{host}:{port}")
+    format!("slave(1)@{}", protocol::address::join(host, port as u16))
 }
 
 /// The capabilities that it said it has, in order of their numbers.

@@ -1,17 +1,13 @@
 //! `GET_WEIGHTS` and `UPDATE_WEIGHTS`.
 
-use http::request::Parts;
-use http::{Method, Response, StatusCode};
 use protocol::access::Action;
 use protocol::role;
 use protocol::v1::WeightInfo;
 use statemachine::cluster::Weigh;
 use statemachine::{Role, State};
 
+use super::{Change, OperatorError};
 use crate::auth::Rights;
-use crate::frontends::http::body::{ApiError, Body, json, status};
-use crate::frontends::http::change::Change;
-use crate::frontends::http::{caller, read};
 use crate::service::master::Master;
 
 /// The weights that operators have set, of roles that may be viewed.
@@ -29,44 +25,18 @@ pub(crate) async fn update(
     master: &Master,
     change: &Change,
     infos: &[WeightInfo],
-) -> Result<Response<Body>, ApiError> {
-    let command = command(infos).map_err(ApiError::BadRequest)?;
+) -> Result<(), OperatorError> {
+    let command = command(infos).map_err(OperatorError::Invalid)?;
     for (role, _) in &command.weights {
         change.check(Action::UpdateWeights, Some(role))?;
     }
-    change.ask(master, command).await??;
-    Ok(status(StatusCode::OK))
+    change.submit(master, command).await??;
+    Ok(())
 }
 
 /// What is asked for, or what is wrong with it.
 pub(crate) fn command(infos: &[WeightInfo]) -> Result<Weigh, String> {
     Ok(Weigh { weights: infos.iter().map(read_info).collect::<Result<_, _>>()? })
-}
-
-/// `GET /weights` and `PUT /weights`: arrays of the same objects.
-pub(crate) async fn answer(
-    master: &Master,
-    parts: &Parts,
-    body: &[u8],
-) -> Result<Response<Body>, ApiError> {
-    match parts.method {
-        Method::GET => {
-            let seen = read::seen(master, parts).await?;
-            let shown = list(seen.state(), &caller::rights(master, parts));
-            let written: Vec<_> = shown.iter().map(protocol::json::to_vec).collect();
-            let array = [b"[".as_slice(), &written.join(b",".as_slice()), b"]"].concat();
-            Ok(seen.mark(json(array)))
-        }
-        Method::PUT => {
-            let change = Change::read(master, parts, body)?;
-            let infos: Vec<WeightInfo> =
-                protocol::json::list_from_slice(body).map_err(|error| {
-                    ApiError::BadRequest(format!("Failed to parse the weights: {error}"))
-                })?;
-            update(master, &change, &infos).await
-        }
-        _ => Err(ApiError::MethodNotAllowed("GET, PUT", parts.method.to_string())),
-    }
 }
 
 fn read_info(info: &WeightInfo) -> Result<(Role, u64), String> {

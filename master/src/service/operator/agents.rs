@@ -1,6 +1,5 @@
 //! `MARK_AGENT_GONE`, `DRAIN_AGENT`, `DEACTIVATE_AGENT` and `REACTIVATE_AGENT`.
 
-use http::{Response, StatusCode};
 use protocol::access::Action;
 use protocol::google::Duration;
 use protocol::v1::master::call::Type;
@@ -8,16 +7,15 @@ use protocol::v1::master::{Call, call};
 use statemachine::agent::{Deactivate, DrainAgent, MarkGone, Reactivate};
 use statemachine::{AgentId, Command, Rejection};
 
-use crate::frontends::http::body::{ApiError, Body, status};
-use crate::frontends::http::change::Change;
+use super::{Change, OperatorError};
 use crate::service::master::Master;
 
-/// Carries out the one of these that the call is.
-pub(crate) async fn answer(
+/// Authorizes and executes a call on one agent.
+pub(crate) async fn execute(
     master: &Master,
     change: &Change,
     call: Call,
-) -> Result<Response<Body>, ApiError> {
+) -> Result<(), OperatorError> {
     let is_gone = call.r#type() == Type::MarkAgentGone;
     match call.r#type() {
         Type::DrainAgent => change.check(Action::DrainAgents, None)?,
@@ -30,22 +28,22 @@ pub(crate) async fn answer(
     }
     let unknown = |name: &str| {
         if is_gone {
-            ApiError::Unknown(format!("No agent found with ID '{name}'"))
+            OperatorError::NotFound(format!("No agent found with ID '{name}'"))
         } else {
-            ApiError::BadRequest("Unknown agent".to_owned())
+            OperatorError::Invalid("Unknown agent".to_owned())
         }
     };
     let name = agent_id(&call).to_owned();
     let agent = master.committed.state().parse_agent(&name).ok_or_else(|| unknown(&name))?;
-    let command = command(agent, &call).map_err(ApiError::BadRequest)?;
-    match change.ask(master, command).await? {
-        Ok(_) => Ok(status(StatusCode::OK)),
+    let command = command(agent, &call).map_err(OperatorError::Invalid)?;
+    match change.submit(master, command).await? {
+        Ok(_) => Ok(()),
         Err(Rejection::AgentUnknown(_)) => Err(unknown(&name)),
         Err(rejection) => Err(rejection.into()),
     }
 }
 
-/// The agent that a call names, in the part of its type; empty for calls that name none.
+/// Returns the agent id in a call, or an empty string.
 pub(crate) fn agent_id(call: &Call) -> &str {
     let id = match call.r#type() {
         Type::DrainAgent => call.drain_agent.as_ref().map(|it| &it.agent_id),
@@ -71,7 +69,7 @@ pub(crate) fn command(agent: AgentId, call: &Call) -> Result<Command, String> {
     })
 }
 
-/// A grace period, as far as `DurationInfo` can say it again.
+/// Converts a grace period, which must fit a `DurationInfo`.
 fn nanoseconds(period: &Duration) -> Result<u64, String> {
     let seconds = period.seconds.checked_mul(1_000_000_000);
     let total = seconds.and_then(|seconds| seconds.checked_add(i64::from(period.nanos)));

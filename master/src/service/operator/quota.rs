@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::request::Parts;
-use http::{Method, Response, StatusCode};
 use protocol::access::Action;
 use protocol::v1::master::Call;
 use protocol::v1::master::call::{Type, UpdateQuota};
@@ -14,14 +12,11 @@ use statemachine::quota::{Amounts, Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::{Rejection, Role, State};
 
+use super::{Change, OperatorError};
 use crate::auth::Rights;
-use crate::frontends::http::body::{ApiError, Body, json, status};
-use crate::frontends::http::change::{Change, tagged};
-use crate::frontends::http::route::decode;
-use crate::frontends::http::{caller, read};
 use crate::service::master::Master;
 
-/// The most that can be named of what is not counted in MB (semantics 186).
+/// Maximum amount of a resource that is not measured in MB.
 const AMOUNT_MAX: f64 = 1e12;
 
 /// The quotas that operators have set: `infos` with the guarantees, for older clients.
@@ -44,26 +39,27 @@ pub(crate) fn status_of(state: &State, rights: &Rights) -> QuotaStatus {
     QuotaStatus { infos: infos.collect(), configs: configs.collect() }
 }
 
-/// Carries out a call that changes quotas.
-pub(crate) async fn answer(
+/// Executes a call that changes quotas.
+pub(crate) async fn execute(
     master: &Master,
     change: &Change,
     call: Call,
-) -> Result<Response<Body>, ApiError> {
+) -> Result<(), OperatorError> {
     if call.r#type == Some(Type::SetQuota as i32) {
         return set(master, change, &call.set_quota.unwrap_or_default().quota_request).await;
     }
     if call.r#type == Some(Type::RemoveQuota as i32) {
         return remove(master, change, &call.remove_quota.unwrap_or_default().role).await;
     }
-    let command = command(&call.update_quota.unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    let command =
+        command(&call.update_quota.unwrap_or_default()).map_err(OperatorError::Invalid)?;
     match ask(master, change, command).await? {
-        Err(Rejection::Conflict(text)) => Err(ApiError::BadRequest(text.to_string())),
-        answered => answered.map(|()| status(StatusCode::OK)).map_err(ApiError::from),
+        Err(Rejection::Conflict(text)) => Err(OperatorError::Invalid(text.to_string())),
+        result => result.map_err(OperatorError::from),
     }
 }
 
-/// What an `UPDATE_QUOTA` asks for, or what is wrong with it.
+/// Validates an `UPDATE_QUOTA` and converts it to its command.
 pub(crate) fn command(update: &UpdateQuota) -> Result<SetQuotas, String> {
     let quotas: Vec<(Role, Quota)> =
         update.quota_configs.iter().map(read_config).collect::<Result<_, _>>()?;
@@ -78,60 +74,34 @@ async fn ask(
     master: &Master,
     change: &Change,
     command: SetQuotas,
-) -> Result<Result<(), Rejection>, ApiError> {
+) -> Result<Result<(), Rejection>, OperatorError> {
     for (role, _) in &command.quotas {
         change.check(Action::UpdateQuotas, Some(role))?;
     }
-    Ok(change.ask(master, command).await?.map(|_| ()))
+    Ok(change.submit(master, command).await?.map(|_| ()))
 }
 
-/// What is guaranteed is the limit as well (semantics 188).
-async fn set(
+/// Sets a quota whose limits equal its guarantees.
+pub(crate) async fn set(
     master: &Master,
     change: &Change,
     request: &QuotaRequest,
-) -> Result<Response<Body>, ApiError> {
-    let quota = read_request(request).map_err(ApiError::BadRequest)?;
+) -> Result<(), OperatorError> {
+    let quota = read_request(request).map_err(OperatorError::Invalid)?;
     let force = request.force.unwrap_or(false);
     ask(master, change, SetQuotas { quotas: vec![quota], force, before: Before::None }).await??;
-    Ok(status(StatusCode::OK))
+    Ok(())
 }
 
-async fn remove(master: &Master, change: &Change, role: &str) -> Result<Response<Body>, ApiError> {
-    let role = read_role(role).map_err(ApiError::BadRequest)?;
+pub(crate) async fn remove(
+    master: &Master,
+    change: &Change,
+    role: &str,
+) -> Result<(), OperatorError> {
+    let role = read_role(role).map_err(OperatorError::Invalid)?;
     let quotas = vec![(role, Quota::default())];
     ask(master, change, SetQuotas { quotas, force: true, before: Before::Some }).await??;
-    Ok(status(StatusCode::OK))
-}
-
-/// `GET /quota`, `POST /quota` with a `QuotaRequest` and `DELETE /quota/ROLE`.
-pub(crate) async fn classic(
-    master: &Master,
-    parts: &Parts,
-    body: &[u8],
-) -> Result<Response<Body>, ApiError> {
-    match parts.method {
-        Method::GET => {
-            let seen = read::seen(master, parts).await?;
-            let rights = caller::rights(master, parts);
-            let answer = json(protocol::json::to_vec(&status_of(seen.state(), &rights)));
-            Ok(tagged(seen.mark(answer), &seen.state().quotas_tag()))
-        }
-        Method::POST => {
-            let change = Change::read(master, parts, body)?;
-            let request: QuotaRequest = protocol::json::from_slice(body).map_err(|error| {
-                ApiError::BadRequest(format!("Failed to parse the quota request: {error}"))
-            })?;
-            set(master, &change, &request).await
-        }
-        Method::DELETE => {
-            let change = Change::read(master, parts, body)?;
-            let path = decode(parts.uri.path()).unwrap_or_default();
-            let role = path.split_once("quota/").map_or("", |(_, role)| role);
-            remove(master, &change, role).await
-        }
-        _ => Err(ApiError::MethodNotAllowed("GET, POST, DELETE", parts.method.to_string())),
-    }
+    Ok(())
 }
 
 fn write_amounts(amounts: &Amounts) -> BTreeMap<String, value::Scalar> {

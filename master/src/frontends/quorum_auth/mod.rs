@@ -1,0 +1,100 @@
+//! Authenticates and authorizes calls to the quorum service.
+
+mod peers;
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use protocol::access::{Action, Credential, authorization};
+use protocol::rpc::ConnectOptions;
+use tokio::sync::watch;
+use tonic::Status;
+
+use crate::auth::{Access, Realm};
+use crate::config::Config;
+use crate::quorum::rpc::Place;
+use peers::PeerVerifier;
+
+/// The policy that protects the quorum service.
+#[derive(Clone, Debug)]
+pub(crate) enum QuorumAuth {
+    /// This master authenticates no client.
+    Open,
+    /// Every call requires the masters' `--credential`.
+    SharedCredential(Credential),
+    /// Authentication is enabled without `--credential`. Peers are verified by callback, and
+    /// operators by `--credentials` and the ACLs.
+    Callback(Arc<PeerVerifier>),
+}
+
+/// Checks whether a gRPC path carries Raft messages.
+pub(crate) fn is_raft(path: &str) -> bool {
+    matches!(path.rsplit('/').next(), Some("Ask" | "Append" | "Snapshot"))
+}
+
+impl QuorumAuth {
+    /// Selects the policy, and returns it with the options for calls to other masters.
+    pub(crate) fn new(
+        config: &Config,
+        access: &Access,
+        place: watch::Receiver<Place>,
+    ) -> (Self, ConnectOptions) {
+        let mut options = access.security.connect_options();
+        let policy = match &options.credential {
+            Some(credential) => Self::SharedCredential(credential.clone()),
+            None if access.requires_any() => {
+                if config.join || config.masters.len() > 1 {
+                    tracing::warn!(
+                        "--credential is not set: verifying other masters by calling back their addresses"
+                    );
+                }
+                let peers = PeerVerifier::new(access.clone(), config.masters.clone(), place);
+                options.credential = Some(peers.credential.clone());
+                Self::Callback(Arc::new(peers))
+            }
+            None => Self::Open,
+        };
+        (policy, options)
+    }
+
+    /// Keeps the set of verified peers current. Never completes.
+    pub(crate) async fn run(&self) {
+        match self {
+            Self::Callback(peers) => peers.run().await,
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// Admits or rejects one call.
+    pub(crate) async fn check(&self, path: &str, headers: &HeaderMap) -> Result<(), Status> {
+        let header = authorization(headers);
+        let peers = match self {
+            Self::Open => return Ok(()),
+            Self::SharedCredential(own) if own.is_proven_by(header) => return Ok(()),
+            Self::SharedCredential(_) => {
+                return Err(Status::unauthenticated(
+                    "authentication required: pass the masters' --credential file",
+                ));
+            }
+            Self::Callback(peers) => peers,
+        };
+        if headers.contains_key(peers::PROBE) {
+            return Err(peers.probe_response());
+        }
+        let required =
+            || Status::unauthenticated("authentication required: pass --credential FILE");
+        let access = &peers.access;
+        let is_read = matches!(path.rsplit('/').next(), Some("Identify" | "Show"));
+        if is_read && access.authenticate(Realm::ReadOnly, headers).is_ok() {
+            return Ok(());
+        }
+        if is_read || is_raft(path) {
+            return if peers.verify(header).await { Ok(()) } else { Err(required()) };
+        }
+        let principal = access.credentials().find(header).ok_or_else(required)?.into();
+        access
+            .rights(Some(&principal))
+            .check(Action::ChangeQuorum, None)
+            .map_err(Status::permission_denied)
+    }
+}

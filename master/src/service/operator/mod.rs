@@ -1,0 +1,75 @@
+//! The operator service: validates, authorizes and executes operator calls for any front end.
+
+pub(crate) mod agents;
+mod change;
+pub(crate) mod held;
+pub(crate) mod log_file;
+pub(crate) mod maintenance;
+pub(crate) mod outcome;
+mod query;
+pub(crate) mod quota;
+pub(crate) mod resources;
+mod subscribe;
+mod validate;
+pub(crate) mod weights;
+
+use protocol::access::Action;
+use protocol::v1::master::call::SetLoggingLevel;
+use statemachine::{Rejection, framework};
+
+use super::master::Master;
+use crate::auth::Rights;
+
+pub(crate) use change::Change;
+pub(crate) use query::query;
+pub(crate) use subscribe::{Subscription, subscribe};
+pub(crate) use validate::check;
+
+/// A failed operator call.
+#[derive(Debug)]
+pub(crate) enum OperatorError {
+    Invalid(String),
+    Forbidden(String),
+    NotFound(String),
+    Unsupported(String),
+    Unavailable(String),
+    /// The state machine rejected the command.
+    Rejected(Rejection),
+    /// The call may or may not have been committed.
+    LeadershipLost,
+}
+
+impl From<Rejection> for OperatorError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
+}
+
+/// Changes this master's log verbosity temporarily.
+pub(crate) fn set_logging_level(
+    rights: &Rights,
+    call: SetLoggingLevel,
+) -> Result<(), OperatorError> {
+    rights.check(Action::SetLogLevel, None).map_err(OperatorError::Forbidden)?;
+    protocol_server::logging::set_level(call.level, call.duration.nanoseconds)
+        .map_err(OperatorError::Invalid)
+}
+
+/// Tears down a framework.
+pub(crate) async fn teardown(
+    master: &Master,
+    change: &Change,
+    wire_id: &str,
+) -> Result<(), OperatorError> {
+    let unknown = || OperatorError::Invalid("No framework found with specified ID".to_owned());
+    let state = master.committed.state();
+    // Includes completed frameworks, because this call may be a retry.
+    let framework = *state.framework_ids.get(wire_id).ok_or_else(unknown)?;
+    let principal = state.frameworks.get(&framework).map(|it| it.description.principal.as_deref());
+    change.check(Action::TeardownFrameworks, principal.map(Option::unwrap_or_default))?;
+    match change.submit(master, framework::Teardown { framework }).await? {
+        Ok(_) => Ok(()),
+        Err(Rejection::FrameworkUnknown) => Err(unknown()),
+        Err(rejection) => Err(rejection.into()),
+    }
+}
