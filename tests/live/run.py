@@ -26,6 +26,8 @@ from scenarios import (
     quorum,
     reconcile,
     reservations,
+    security,
+    serving,
     sessions,
     tasks,
 )
@@ -35,6 +37,8 @@ SCENARIOS = {
     "kill": kill.run,
     "leave": leave.run,
     "access": access.run,
+    "security": security.run,
+    "serving": serving.run,
     "reconcile": reconcile.run,
     "reservations": reservations.run,
     "operators": operators.run,

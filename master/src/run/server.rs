@@ -150,7 +150,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                     let served = async {
                         match tls::accept(tls.as_ref(), stream).await {
                             Ok(stream) => {
-                                select_protocol(stream, address, local, doors, &slot).await
+                                select_protocol(stream, address, local, doors, &slot).await;
                             }
                             Err(error) => tracing::debug!(%error, %address, "TLS handshake failed"),
                         }

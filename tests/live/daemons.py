@@ -1,0 +1,51 @@
+"""Starts masters and agents with arbitrary flags, for scenarios that `mesolith local` cannot set up."""
+
+import contextlib
+import ctypes
+import http.client
+import json
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+from cluster import PR_SET_CHILD_SUBREAPER, Cluster
+
+TIMEOUT = 90
+
+
+@contextlib.contextmanager
+def workspace(mesolith: str) -> Iterator[Path]:
+    """Yields a directory, and afterwards stops all descendant processes."""
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    cluster = Cluster(mesolith, masters=0, agents=0)
+    with contextlib.ExitStack() as stack:
+        stack.push(cluster)
+        yield Path(cluster.directory)
+
+
+def start(directory: Path, port: int, *command: str) -> subprocess.Popen:
+    """Starts a daemon that logs to PORT.log."""
+    with open(directory / f"{port}.log", "ab") as log:
+        flags = ["--port", str(port), "--work-dir", str(directory / str(port))]
+        return subprocess.Popen([*command, *flags], cwd=directory, stdout=log, stderr=log)
+
+
+def wait(what: str, condition: Callable[[], Any]) -> Any:
+    """Polls until the condition is true, and returns its value."""
+    deadline = time.monotonic() + TIMEOUT
+    while True:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            if value := condition():
+                return value
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.1)
+
+
+def request(connection: http.client.HTTPConnection, path: str, call: dict | None = None, **headers: str) -> tuple[int, str, dict]:
+    """Sends a GET, or a POST of the call, and returns status, body and headers."""
+    with contextlib.closing(connection):
+        connection.request("POST" if call else "GET", path, call and json.dumps(call), {"Content-Type": "application/json", **headers})
+        response = connection.getresponse()
+        return response.status, response.read().decode(), dict(response.getheaders())
