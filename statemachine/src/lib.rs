@@ -20,6 +20,7 @@ mod capability;
 mod changes;
 mod codec;
 mod command;
+mod compat;
 mod connection;
 mod context;
 mod deadline;
@@ -27,8 +28,6 @@ mod draft;
 mod effect;
 mod event;
 mod guard;
-#[cfg(test)]
-mod histories;
 mod id;
 mod ledger;
 mod outstanding;
@@ -37,6 +36,8 @@ mod settings;
 mod shared;
 mod state;
 mod status;
+#[cfg(test)]
+mod tests;
 mod time;
 
 pub mod agent;
@@ -45,8 +46,6 @@ pub mod cluster;
 pub mod framework;
 pub mod invariants;
 pub mod maintenance;
-#[cfg(any(test, feature = "testing"))]
-pub mod mutation;
 pub mod offer;
 pub mod operation;
 pub mod quota;
@@ -73,4 +72,6 @@ pub use rejection::Rejection;
 pub use settings::{RemovalLimit, Retention, Settings, Sorter};
 pub use state::State;
 pub use status::{Reason, Source, Status, TaskState, UpdateId};
+#[cfg(any(test, feature = "testing"))]
+pub use testing::mutation;
 pub use time::Time;

@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{Agent, AgentCounts, GoneAgent};
-use crate::allocator::Book;
+use crate::allocator::AllocatorState;
 use crate::cluster::Cluster;
 use crate::deadline::Deadline;
 use crate::framework::{CompletedFramework, Framework};
@@ -77,7 +77,7 @@ pub struct State {
     pub quotas: OrdMap<Role, Quota>,
     /// What the allocator remembers: filters, and how much each framework holds in each role.
     #[serde(rename = "l")]
-    pub book: Book,
+    pub book: AllocatorState,
     /// What will happen by itself, and when. Derived from the deadlines that agents, frameworks and
     /// offers carry.
     #[serde(rename = "d")]

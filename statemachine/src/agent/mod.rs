@@ -28,9 +28,9 @@ mod linger;
 mod oversubscribe;
 mod register;
 mod replace;
-#[cfg(test)]
-mod returns;
 mod spare;
+#[cfg(test)]
+mod tests;
 mod unreachable;
 mod unregister;
 

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use super::along::Along;
+use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
+use super::free_resources::FreeResources;
 use super::least::lacking;
 use super::line::Lookout;
-use super::lot::{Lot, Lots, is_enough};
-use super::pile::Pile;
 use super::search::{Round, Search, Taker};
 use super::shuffle::shuffle;
 use super::trace::{Skip, Trace};
@@ -89,9 +89,9 @@ fn lots<'a>(
     agents: Option<&[AgentId]>,
     least: &[Amounts],
     trace: &mut impl Trace,
-) -> Vec<Lot<'a>> {
+) -> Vec<CandidateAgent<'a>> {
     let most = agents.map_or(state.book.free.len(), <[_]>::len);
-    let (mut found, mut lots) = (Vec::with_capacity(most), Lots::new(state, context));
+    let (mut found, mut lots) = (Vec::with_capacity(most), CandidateAgents::new(state, context));
     let mut along = Along::new(&state.agents);
     let mut consider = |id: AgentId, free: Option<&Quantities>| {
         if !free.is_some_and(|free| is_enough(least, free)) {
@@ -140,7 +140,7 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
 
     /// Gives out what is free on one agent; what nobody can take stays. What is revocable goes into
     /// offers of its own, so that taking it back rescinds nothing else (gaps 62).
-    fn give_out(&mut self, lot: &mut Lot<'s>) {
+    fn give_out(&mut self, lot: &mut CandidateAgent<'s>) {
         let free = std::mem::take(&mut lot.free);
         if !free.has_revocable() {
             lot.free = self.give_out_alike(lot, free);
@@ -153,7 +153,11 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
         lot.free = left.into();
     }
 
-    fn give_out_alike(&mut self, lot: &Lot<'s>, mut left: Pile) -> Pile {
+    fn give_out_alike(
+        &mut self,
+        lot: &CandidateAgent<'s>,
+        mut left: FreeResources,
+    ) -> FreeResources {
         while !left.is_empty() {
             let Some(taker) = self.taker(lot, &left) else { break };
             left = left.without(taker.1.resources());
@@ -162,7 +166,7 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
         left
     }
 
-    fn give(&mut self, lot: &Lot<'s>, (seat, pile): Taker) {
+    fn give(&mut self, lot: &CandidateAgent<'s>, (seat, pile): Taker) {
         let Some(role) = self.tree.kind(seat.group).group().map(|group| group.role) else { return };
         let Some(framework) = self.tree.team(seat.group).map(|it| it.framework(seat.index)) else {
             return;
@@ -180,7 +184,7 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
         }
     }
 
-    fn taker(&mut self, lot: &Lot<'s>, left: &Pile) -> Option<Taker> {
+    fn taker(&mut self, lot: &CandidateAgent<'s>, left: &FreeResources) -> Option<Taker> {
         let Self { tree, headroom, least, round, trace, effort, .. } = self;
         let (tree, headroom, round, trace) = (&*tree, &*headroom, *round, &mut **trace);
         let (lookout, waiting, mut spent) = (Lookout::ALL, Vec::new(), Vec::new());

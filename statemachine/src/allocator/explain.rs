@@ -6,10 +6,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
 use super::cycle::allocate;
 use super::filters::refused_until;
-use super::lot::{Lot, Lots, is_enough};
-use super::pile::Pile;
+use super::free_resources::FreeResources;
 use super::trace::{Obstacle, Step};
 use super::tree::{Client, Tree};
 use crate::agent::{Agent, DrainState};
@@ -178,9 +178,9 @@ impl Asked<'_> {
         if let Some(why) = inactive(agent) {
             return Verdict::Inactive(why);
         }
-        let mut lot = Lots::new(self.state, self.context).next(agent, None);
+        let mut lot = CandidateAgents::new(self.state, self.context).next(agent, None);
         let refusals = lot.refusals.take();
-        let total = Pile::from(agent.total.clone());
+        let total = FreeResources::from(agent.total.clone());
         if let Err(why) = self.fit(client, &lot, &total.open_to(role)) {
             let is_reserved = why == Obstacle::TooLittle && self.fit(client, &lot, &total).is_ok();
             return if is_reserved {
@@ -216,10 +216,10 @@ impl Asked<'_> {
     }
 
     /// Who has what it would need, if it is not in use: offers that may still be refused, and what agents have yet to end.
-    fn taken(&self, client: &Client<'_>, lot: &Lot<'_>, agent: &Agent) -> Verdict {
+    fn taken(&self, client: &Client<'_>, lot: &CandidateAgent<'_>, agent: &Agent) -> Verdict {
         let role = client.role;
         let (mut idle, mut taken) = (lot.free.resources().clone(), Taken::default());
-        let open = |idle: &Resources| Pile::from(idle.clone()).open_to(role).into_owned();
+        let open = |idle: &Resources| FreeResources::from(idle.clone()).open_to(role).into_owned();
         let would_do = |idle: &Resources| self.fit(client, lot, &open(idle)).is_ok();
         let offers = agent.offers.iter().filter_map(|id| self.state.offers.get(id));
         for offer in offers.filter(|it| role_may_have(role, &it.resources)) {
@@ -243,7 +243,12 @@ impl Asked<'_> {
     }
 
     /// What the framework could take of these, if that is enough for an offer and for what is asked.
-    fn fit(&self, client: &Client<'_>, lot: &Lot<'_>, open: &Pile) -> Result<Pile, Obstacle> {
+    fn fit(
+        &self,
+        client: &Client<'_>,
+        lot: &CandidateAgent<'_>,
+        open: &FreeResources,
+    ) -> Result<FreeResources, Obstacle> {
         let fit = lot.fit(client, open, Obstacle::TooLittle)?;
         if self.suffices(fit.resources()) { Ok(fit) } else { Err(Obstacle::TooLittle) }
     }
@@ -262,7 +267,7 @@ fn others(role: &Role, agent: &Agent) -> Vec<Role> {
 
 /// Whether some of these could be offered for this role.
 fn role_may_have(role: &Role, resources: &Resources) -> bool {
-    !Pile::from(resources.clone()).open_to(role).is_empty()
+    !FreeResources::from(resources.clone()).open_to(role).is_empty()
 }
 
 fn inactive(agent: &Agent) -> Option<Inactive> {

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::along::Along;
-use super::crowd::Crowd;
+use super::bloom::FrameworkBloom;
 use super::turns::ClientKey;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::resources::Resources;
@@ -37,12 +37,12 @@ const CROWD_MAX: usize = 64;
 pub(super) struct Refusals {
     clients: OrdMap<ClientKey, Vec<OfferFilter>>,
     /// Of those who refused.
-    crowd: Crowd,
+    crowd: FrameworkBloom,
 }
 
 impl From<OrdMap<ClientKey, Vec<OfferFilter>>> for Refusals {
     fn from(clients: OrdMap<ClientKey, Vec<OfferFilter>>) -> Self {
-        let mut refusals = Self { clients, crowd: Crowd::default() };
+        let mut refusals = Self { clients, crowd: FrameworkBloom::default() };
         refusals.crowd = refusals.count();
         refusals
     }
@@ -69,7 +69,7 @@ impl Refusals {
         self.crowd.add(client.0);
         self.clients.insert(client, filters);
         if self.clients.len() > CROWD_MAX {
-            self.crowd = Crowd::ALL;
+            self.crowd = FrameworkBloom::ALL;
         }
     }
 
@@ -81,9 +81,9 @@ impl Refusals {
         removed.unwrap_or_default()
     }
 
-    fn count(&self) -> Crowd {
+    fn count(&self) -> FrameworkBloom {
         if self.clients.len() > CROWD_MAX {
-            return Crowd::ALL;
+            return FrameworkBloom::ALL;
         }
         self.clients.keys().map(|client| client.0).collect()
     }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::lot::{Lots, is_enough};
-use super::pile::Pile;
+use super::candidate::{CandidateAgents, is_enough};
+use super::free_resources::FreeResources;
 use super::trace::Obstacle;
 use super::tree::Client;
 use crate::context::Context;
@@ -26,10 +26,10 @@ pub(super) fn lacking(
         members.values().filter_map(move |id| client(role, id)).filter(|it| it.minimums.is_some())
     });
     let (clients, none): (Vec<_>, _) = (clients.collect(), Quantities::default());
-    let mut lots = Lots::new(state, context);
+    let mut lots = CandidateAgents::new(state, context);
     let lacks = |id: &AgentId| {
         let Some(agent) = state.agents.get(id) else { return false };
-        let (lot, all) = (lots.next(agent, None), Pile::from(agent.total.clone()));
+        let (lot, all) = (lots.next(agent, None), FreeResources::from(agent.total.clone()));
         let free = state.book.free.get(id).unwrap_or(&none);
         clients.iter().any(|client| {
             let open = all.open_to(client.role);

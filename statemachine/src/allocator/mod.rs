@@ -1,7 +1,7 @@
 //! Who is offered what: hierarchical DRF over what is free (semantics J).
 //!
 //! ```text
-//! Book        sums that the ledger keeps: what is held, what is free, what there is; filters
+//! AllocatorState        sums that the ledger keeps: what is held, what is free, what there is; filters
 //! Turns       who was asked about an agent's resources and took none
 //! Roster      who takes offers for which role
 //! Tree        roles and frameworks, sorted by fair share
@@ -9,47 +9,41 @@
 //! ```
 
 mod along;
-#[cfg(test)]
-mod answers;
-mod book;
-mod crowd;
+mod bloom;
+mod candidate;
 mod cycle;
-#[cfg(test)]
-mod eligibility;
 mod explain;
-#[cfg(test)]
-mod fairness;
 mod filters;
+mod framework_sorter;
+mod free_resources;
 mod held;
-#[cfg(test)]
-mod laws;
 mod least;
 mod line;
-mod lot;
 mod lottery;
-mod pile;
 mod plant;
 mod queue;
 mod roster;
-#[cfg(test)]
-mod rules;
 mod search;
 mod shuffle;
-mod team;
+mod state;
+#[cfg(test)]
+mod tests;
 mod trace;
 mod tree;
 mod turns;
 mod words;
 
-pub use book::Book;
-pub(crate) use book::exclusive;
+#[expect(deprecated, reason = "keeps the released name")]
+pub use crate::compat::Book;
+pub(crate) use candidate::could_have;
 pub use cycle::allocate;
 pub(crate) use cycle::{OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
 pub use explain::{Inactive, Question, RoleAnswer, Standing, Taken, Verdict, explain};
 pub use filters::{Filters, OFFER_FILTERS_MAX, OfferFilter};
 pub use held::{Held, Holding};
-pub(crate) use lot::could_have;
 pub use roster::Roster;
+pub use state::AllocatorState;
+pub(crate) use state::exclusive;
 pub use trace::{Obstacle, Skip, Step, Trace};
 pub(crate) use turns::ClientKey;
 pub use turns::{ASKED_MAX, Turns};

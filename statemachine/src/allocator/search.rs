@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use super::candidate::{CandidateAgent, is_enough};
+use super::free_resources::FreeResources;
 use super::line::{Lookout, Names};
-use super::lot::{Lot, is_enough};
-use super::pile::Pile;
 use super::trace::{Obstacle, Trace};
 use super::tree::{Client, Kind, ROOT, Seat, Tree};
 use super::turns::{About, Turn};
@@ -23,7 +23,7 @@ pub(super) enum Round {
 }
 
 /// A client's seat, and what it takes.
-pub(super) type Taker = (Seat, Pile);
+pub(super) type Taker = (Seat, FreeResources);
 
 pub(super) struct Search<'a, 's, T> {
     pub(super) tree: &'a Tree<'s>,
@@ -32,8 +32,8 @@ pub(super) struct Search<'a, 's, T> {
     pub(super) least: &'a [Amounts],
     pub(super) round: Round,
     pub(super) trace: &'a mut T,
-    pub(super) lot: &'a Lot<'s>,
-    pub(super) left: &'a Pile,
+    pub(super) lot: &'a CandidateAgent<'s>,
+    pub(super) left: &'a FreeResources,
     /// Grows with each agent that is matched with patterns.
     pub(super) effort: &'a mut usize,
     /// Groups that were found to have no room for more, and of what.
@@ -188,13 +188,13 @@ impl<T: Trace> Search<'_, '_, T> {
         &mut self,
         client: (FrameworkId, &Role),
         seat: Seat,
-        fit: Option<&Pile>,
+        fit: Option<&FreeResources>,
         behind: Behind<'_>,
     ) -> bool {
         let Behind::Asked(asked) = behind else { return false };
         let place = |asked: Option<&Turn>| asked.and_then(|asked| asked.place(client));
         let of_reserved = || {
-            let role = fit.and_then(Pile::reserved_for)?;
+            let role = fit.and_then(FreeResources::reserved_for)?;
             place(self.lot.asked(About::Reserved(role.clone())))
         };
         let place = place(asked).or_else(of_reserved);

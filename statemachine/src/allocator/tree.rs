@@ -6,12 +6,12 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
+use super::framework_sorter::FrameworkSorter;
 use super::held::Holding;
 use super::line::{InOrder, Line, Lookout, Names};
 use super::lottery::Lottery;
 use super::queue::Place;
 use super::roster::Members;
-use super::team::Team;
 use super::turns::ClientKey;
 use crate::capability::Capabilities;
 use crate::framework::Framework;
@@ -79,7 +79,7 @@ pub(super) struct Group<'a> {
     pub(super) role: &'a Role,
     pub(super) members: &'a Members,
     /// Once somebody has looked at them.
-    pub(super) team: OnceCell<Team<'a>>,
+    pub(super) team: OnceCell<FrameworkSorter<'a>>,
 }
 
 /// A framework that takes offers for a role.
@@ -153,11 +153,18 @@ impl<'a> Tree<'a> {
     }
 
     /// The frameworks of a group, if it is one.
-    pub(super) fn team(&self, node: usize) -> Option<&Team<'a>> {
+    pub(super) fn team(&self, node: usize) -> Option<&FrameworkSorter<'a>> {
         let Node { kind: Kind::Group(group), depth, .. } = &self.nodes[node] else { return None };
         let lottery = self.framework_lottery.map(|lottery| lottery.apart(node));
-        let team =
-            || Team::new(self.state, (group.role, *depth), group.members, &self.total, lottery);
+        let team = || {
+            FrameworkSorter::new(
+                self.state,
+                (group.role, *depth),
+                group.members,
+                &self.total,
+                lottery,
+            )
+        };
         Some(group.team.get_or_init(team))
     }
 

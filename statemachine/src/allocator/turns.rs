@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::along::Along;
-use super::crowd::Crowd;
+use super::bloom::FrameworkBloom;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::resources::{Quantities, Resource, Resources};
 
@@ -48,7 +48,7 @@ pub(super) struct Turn {
     asked: Asked,
     /// Of those who are remembered one by one.
     #[serde(skip)]
-    crowd: Crowd,
+    crowd: FrameworkBloom,
 }
 
 /// A turn as snapshots keep it.
@@ -134,7 +134,7 @@ impl Turns {
 
 impl Turn {
     fn new(unused: &Quantities) -> Self {
-        let (asked, crowd) = (Asked::These(Vec::new()), Crowd::default());
+        let (asked, crowd) = (Asked::These(Vec::new()), FrameworkBloom::default());
         Self { unused: unused.clone(), asked, crowd }
     }
 
@@ -184,10 +184,10 @@ impl Asked {
         }
     }
 
-    fn crowd(&self) -> Crowd {
+    fn crowd(&self) -> FrameworkBloom {
         match self {
             Self::These(clients) => clients.iter().map(|client| client.0).collect(),
-            Self::Many(_) => Crowd::default(),
+            Self::Many(_) => FrameworkBloom::default(),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::change::Change;
 use super::{Violation, demand};
 use crate::agent::Agent;
-use crate::allocator::{Book, ClientKey, exclusive};
+use crate::allocator::{AllocatorState, ClientKey, exclusive};
 use crate::changes::changes;
 use crate::id::AgentId;
 use crate::offer::Offer;
@@ -36,7 +36,7 @@ struct Recount<'a> {
     before: &'a State,
     /// What is used and what is offered on agents on which something has changed.
     agents: BTreeMap<AgentId, [Resources; 2]>,
-    book: Book,
+    book: AllocatorState,
 }
 
 pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
@@ -99,7 +99,7 @@ impl<'a> Recount<'a> {
     }
 }
 
-impl Book {
+impl AllocatorState {
     /// An agent's part of the sums, made anew.
     fn recount(&mut self, id: AgentId, before: Option<&Arc<Agent>>, after: Option<&Arc<Agent>>) {
         let [before, after] = [before, after].map(|agent| agent.filter(|agent| agent.counts()));
@@ -164,7 +164,7 @@ fn check_agent(agent: &Agent, [used, offered]: &[Resources; 2], violations: &mut
     });
 }
 
-fn check_book(change: &Change<'_>, count: &Book, violations: &mut Vec<Violation>) {
+fn check_book(change: &Change<'_>, count: &AllocatorState, violations: &mut Vec<Violation>) {
     let book = &change.after.book;
     demand(violations, NAME, book.total == count.total, || {
         format!("the cluster has {:?}, not {:?}", count.total, book.total)

@@ -3,17 +3,11 @@
 //! reserved and unreserved. Only agents can push a role above it, which come, or come back, with
 //! tasks or reservations of their own, and an operator who lowers it by force.
 
-#[cfg(test)]
-mod guaranteed;
 mod headroom;
 mod index;
-#[cfg(test)]
-mod laws;
-#[cfg(test)]
-mod plain;
-#[cfg(test)]
-mod rules;
 mod set;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 

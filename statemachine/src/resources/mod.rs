@@ -2,14 +2,14 @@
 //! (semantics F).
 
 mod algebra;
-#[cfg(test)]
-mod laws;
 mod list;
 mod quantities;
 mod ranges;
 mod reservation;
 mod scalar;
 mod size;
+#[cfg(test)]
+mod tests;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use super::along::Along;
-use super::book::Book;
 use super::filters::{Refusals, blocks};
-use super::pile::Pile;
+use super::free_resources::FreeResources;
+use super::state::AllocatorState;
 use super::trace::Obstacle;
 use super::tree::Client;
 use super::turns::{About, Turn, Turns};
@@ -22,15 +22,15 @@ use crate::state::State;
 use crate::time::Time;
 
 /// Makes lots of agents, one after another in the order of their ids.
-pub(super) struct Lots<'a> {
-    book: &'a Book,
+pub(super) struct CandidateAgents<'a> {
+    book: &'a AllocatorState,
     settings: &'a Settings,
     now: Time,
     turns: Along<'a, (AgentId, About), Turn>,
     refusals: Along<'a, AgentId, Refusals>,
 }
 
-impl<'a> Lots<'a> {
+impl<'a> CandidateAgents<'a> {
     pub(super) fn new(state: &'a State, context: &'a Context) -> Self {
         let (book, settings, now) = (&state.book, &*context.settings, context.now);
         let (turns, refusals) = (book.turns.along(), book.filters.along());
@@ -39,7 +39,11 @@ impl<'a> Lots<'a> {
 
     /// An agent with all that is free on it. What each of most agents has is not looked at one by one:
     /// sums say enough (decision 0034).
-    pub(super) fn next(&mut self, agent: &'a Agent, sums: Option<&Quantities>) -> Lot<'a> {
+    pub(super) fn next(
+        &mut self,
+        agent: &'a Agent,
+        sums: Option<&Quantities>,
+    ) -> CandidateAgent<'a> {
         let settings = self.settings;
         let sums = sums.filter(|_| !self.book.special.contains(&agent.id));
         let may_have_gpus = settings.filter_gpu_resources && sums.is_none();
@@ -53,7 +57,7 @@ impl<'a> Lots<'a> {
         let turns = turn.is_some().then_some(&self.book.turns);
         let of_free = turn.filter(|((_, about), _)| *about == About::Free);
         let of_free = of_free.and_then(|(_, turn)| turn.counting(&unused(agent, sums)));
-        Lot {
+        CandidateAgent {
             agent,
             has_gpus,
             is_remote,
@@ -63,7 +67,7 @@ impl<'a> Lots<'a> {
             of_free,
             turns,
             free: match sums {
-                Some(sums) => Pile::plain(agent.free(), sums.clone()),
+                Some(sums) => FreeResources::plain(agent.free(), sums.clone()),
                 None => agent.free().into(),
             },
         }
@@ -79,8 +83,8 @@ fn unused(agent: &Agent, free: Option<&Quantities>) -> Quantities {
     unused
 }
 
-/// See [`Lots`].
-pub(super) struct Lot<'a> {
+/// See [`CandidateAgents`].
+pub(super) struct CandidateAgent<'a> {
     pub(super) agent: &'a Agent,
     /// Frameworks that take no GPUs are not to have it.
     has_gpus: bool,
@@ -94,10 +98,10 @@ pub(super) struct Lot<'a> {
     /// Where to find who was asked about anything, if somebody was.
     turns: Option<&'a Turns>,
     /// What is still free in the middle of a cycle.
-    pub(super) free: Pile,
+    pub(super) free: FreeResources,
 }
 
-impl<'a> Lot<'a> {
+impl<'a> CandidateAgent<'a> {
     /// What anybody wants at least who does not say otherwise.
     pub(super) fn minimums(&self) -> &'a [Amounts] {
         &self.settings.offer_minimums
@@ -107,9 +111,9 @@ impl<'a> Lot<'a> {
     pub(super) fn fit(
         &self,
         client: &Client<'_>,
-        open: &Pile,
+        open: &FreeResources,
         too_little: Obstacle,
-    ) -> Result<Pile, Obstacle> {
+    ) -> Result<FreeResources, Obstacle> {
         let minimums = client.minimums.unwrap_or(self.minimums());
         if !is_enough(minimums, open.quantities()) {
             return Err(too_little);
@@ -153,7 +157,8 @@ pub(crate) fn could_have(
 ) -> bool {
     let Some(agent) = state.agents.get(&offer.agent) else { return false };
     // what it refused since, it was offered all the same
-    let lot = Lot { refusals: None, ..Lots::new(state, context).next(agent, None) };
+    let lot =
+        CandidateAgent { refusals: None, ..CandidateAgents::new(state, context).next(agent, None) };
     let client = Client::new(framework, &offer.role);
     let fit = lot.fit(&client, &offer.resources.clone().into(), Obstacle::TooLittle);
     framework.wants(&offer.role) && fit.is_ok_and(|fit| *fit.resources() == offer.resources)

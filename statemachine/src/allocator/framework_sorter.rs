@@ -12,7 +12,7 @@ use crate::resources::Quantities;
 use crate::state::State;
 
 /// See the module.
-pub(super) struct Team<'a> {
+pub(super) struct FrameworkSorter<'a> {
     /// In the order of their wire ids, so that a lower index breaks ties.
     members: Vec<Member<'a>>,
     line: Queue,
@@ -30,7 +30,7 @@ struct Member<'a> {
 /// What who holds nothing holds.
 static NOTHING: Quantities = Quantities::NONE;
 
-impl<'a> Team<'a> {
+impl<'a> FrameworkSorter<'a> {
     /// All of these, with what they hold in the role, which lies so deep.
     pub(super) fn new(
         state: &'a State,

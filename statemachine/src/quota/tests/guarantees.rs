@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::laws::set;
+use super::properties::set;
 use crate::offer::Operation;
 use crate::resources::{Name, Scalar};
 use crate::testing::{World, command_task};

@@ -1,10 +1,10 @@
-//! What quotas allow, by their definitions and as slowly as that is: [`Headroom`], which keeps sums,
+//! What quotas allow, by their definitions and as slowly as that is: `Headroom`, which keeps sums,
 //! must come to the same.
 
 use std::collections::BTreeMap;
 
-use super::{Headroom, counts, upwards};
 use crate::id::Role;
+use crate::quota::{Headroom, counts, upwards};
 use crate::resources::{Name, Quantities};
 use crate::state::State;
 

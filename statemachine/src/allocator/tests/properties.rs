@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::filters::blocks;
-use super::turns::{ASKED_MAX, About, ClientKey, subjects};
-use super::{Question, Step, Verdict, allocate, explain};
+use crate::allocator::filters::blocks;
+use crate::allocator::turns::{ASKED_MAX, About, ClientKey, subjects};
+use crate::allocator::{Question, Step, Verdict, allocate, explain};
 use crate::offer::{Decline, Operation};
 use crate::quota::Amounts;
 use crate::resources::Resources;

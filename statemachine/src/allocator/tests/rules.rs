@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::line::Lookout;
-use super::tree::{ROOT, Tree};
-use super::{Allocate, allocate};
+use crate::allocator::line::Lookout;
+use crate::allocator::tree::{ROOT, Tree};
+use crate::allocator::{Allocate, allocate};
 use crate::offer::{
     Constraint, Decline, OfferConstraints, Operation, Pattern, Predicate, Selector,
 };

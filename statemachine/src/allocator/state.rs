@@ -17,7 +17,7 @@ use crate::state::State;
 
 /// Sums and filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Book {
+pub struct AllocatorState {
     /// What each framework holds in each role.
     #[serde(rename = "h")]
     pub held: Held,
@@ -50,7 +50,7 @@ pub struct Book {
     pub roster: Roster,
 }
 
-impl Book {
+impl AllocatorState {
     /// A framework is offered something in a role.
     pub(crate) fn offer(&mut self, client: &ClientKey, agent: AgentId, resources: &Resources) {
         let first = self.first_copies(client, agent, resources);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Question, RoleAnswer, Standing, explain};
 use crate::agent::{Deactivate, Domain, DrainAgent};
+use crate::allocator::{Question, RoleAnswer, Standing, explain};
 use crate::framework::{Disconnect, Suppress, Teardown};
 use crate::offer::{Constraint, Decline, OfferConstraints, Predicate, Selector};
 use crate::quota::{Amounts, Before, Quota, SetQuotas};
@@ -27,7 +27,8 @@ fn amounts(text: &str) -> Amounts {
 fn check(world: &World, framework: FrameworkId, needs: &str, want: &[(&str, &str)]) {
     let answers = ask(world, framework, amounts(needs));
     let [answer, ..] = &*answers else { panic!("no role: {answers:?}") };
-    let words = |verdict: &super::Verdict| verdict.words(&world.state, framework, world.now);
+    let words =
+        |verdict: &crate::allocator::Verdict| verdict.words(&world.state, framework, world.now);
     let found: Vec<_> = answer.agents.iter().map(|(_, it)| (it.name(), words(it))).collect();
     let found: Vec<_> = found.iter().map(|(name, words)| (*name, &**words)).collect();
     assert_eq!(found, want);

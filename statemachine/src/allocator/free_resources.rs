@@ -11,7 +11,7 @@ use crate::resources::{Quantities, Resource, Resources};
 
 /// Some resources of one agent.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pile {
+pub(super) struct FreeResources {
     resources: Resources,
     quantities: Quantities,
     /// Some are reserved.
@@ -22,7 +22,7 @@ pub(super) struct Pile {
     has_special: bool,
 }
 
-impl From<Resources> for Pile {
+impl From<Resources> for FreeResources {
     fn from(resources: Resources) -> Self {
         let mut pile = Self::default();
         for resource in &resources {
@@ -35,7 +35,7 @@ impl From<Resources> for Pile {
     }
 }
 
-impl Pile {
+impl FreeResources {
     /// What is known to have such sums, and nothing that is not for everybody.
     pub(super) fn plain(resources: Resources, quantities: Quantities) -> Self {
         debug_assert_eq!(quantities, Quantities::of(&resources), "of {resources}");
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
     use crate::testing::{plus, reserved, resources, revocable};
 
-    fn check(found: &Pile, want: &Resources) {
+    fn check(found: &FreeResources, want: &Resources) {
         assert_eq!(found.resources, *want);
         assert_eq!(found.quantities, Quantities::of(want));
     }
@@ -152,14 +152,14 @@ mod tests {
     #[test]
     fn roles_have_what_is_free_and_what_is_theirs() {
         let all = resources("cpus:4;cpus(a):2;cpus(b):1;ports:[1-9]");
-        let pile = Pile::from(all);
+        let pile = FreeResources::from(all);
         check(&pile.open_to(&"a/x".into()), &resources("cpus:4;cpus(a):2;ports:[1-9]"));
         check(&pile.open_to(&"c".into()), &resources("cpus:4;ports:[1-9]"));
         assert_eq!(*pile.unreserved(), Quantities::of(&resources("cpus:4")));
-        assert!(pile.reserved_for().is_none() && Pile::default().reserved_for().is_none());
-        let reserved = Pile::from(resources("cpus(a):2;mem(a/b):5"));
+        assert!(pile.reserved_for().is_none() && FreeResources::default().reserved_for().is_none());
+        let reserved = FreeResources::from(resources("cpus(a):2;mem(a/b):5"));
         assert_eq!(reserved.reserved_for(), Some(&"a".into()));
-        let plain = Pile::from(resources("cpus:4"));
+        let plain = FreeResources::from(resources("cpus:4"));
         check(&plain.open_to(&"c".into()), &resources("cpus:4"));
     }
 
@@ -167,7 +167,7 @@ mod tests {
     fn frameworks_have_what_they_understand() {
         let refined = reserved(&resources("cpus(a):1"), "a/b");
         let lent = revocable(&resources("cpus:2"));
-        let pile = Pile::from(plus(&plus(&resources("mem:64"), &refined), &lent));
+        let pile = FreeResources::from(plus(&plus(&resources("mem:64"), &refined), &lent));
         let none = Capabilities::default();
         check(&pile.understood(none), &resources("mem:64"));
         let some = none.with(capability::REVOCABLE_RESOURCES);

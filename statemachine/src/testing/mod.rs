@@ -3,6 +3,8 @@
 //! Each step is checked as it is taken: a refusal must leave the state as it was, and the batch that
 //! a decision makes must, encoded and decoded again, fold into the very same state on a replica.
 
+pub mod mutation;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

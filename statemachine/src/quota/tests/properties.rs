@@ -6,10 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{Amounts, Before, Bound, Quota, SetQuotas, counts, plain};
+use super::reference;
 use crate::allocator::{Obstacle, Step, allocate};
 use crate::offer::{Decline, OffersMade, Operation};
 use crate::operation::{Operate, Request};
+use crate::quota::{Amounts, Before, Bound, Quota, SetQuotas, counts};
 use crate::resources::{Disk, DiskKind, DiskSource, Name, Quantities, Resource, Resources, Scalar};
 use crate::testing::{World, command_task, reserved, resources};
 use crate::{AgentId, Context, FrameworkId, Rejection};
@@ -177,7 +178,7 @@ fn what_is_indivisible_is_never_cut() {
     let framework = world.framework(&["a"]);
     limit(&mut world, "a", "disk:100");
     let state = &world.state;
-    let headroom = super::Headroom::new(state);
+    let headroom = crate::quota::Headroom::new(state);
     let plain = resources("cpus:1;disk:500");
     let source = DiskSource { kind: DiskKind::Mount, payload: Bytes::from_static(b"mount") };
     let mount = Some(Arc::new(Disk { source: Some(source), ..Disk::default() }));
@@ -351,7 +352,7 @@ fn check_shortcuts(world: &World) {
     let mut steps: Vec<Step> = Vec::new();
     let offers = allocate(&world.state, &context, None, &mut ());
     assert_eq!(offers, allocate(&world.state, &context, None, &mut steps), "{steps:?}");
-    let mut headroom = super::Headroom::new(&world.state);
+    let mut headroom = crate::quota::Headroom::new(&world.state);
     for offer in &offers {
         let counted = Quantities::of(offer.resources.iter().filter(|it| counts(it)));
         headroom.charge(headroom.account(&offer.role), &counted);
@@ -359,7 +360,7 @@ fn check_shortcuts(world: &World) {
     let mut after = world.state.clone();
     let event = OffersMade { offers: offers.clone(), until: None, first: None }.into();
     crate::apply(&mut after, world.now, &event, &mut Vec::new());
-    assert_eq!(plain::rooms(&headroom), plain::rooms(&super::Headroom::new(&after)));
+    assert_eq!(reference::rooms(&headroom), reference::rooms(&crate::quota::Headroom::new(&after)));
 }
 
 proptest! {
@@ -373,12 +374,12 @@ proptest! {
         for (number, action) in actions.iter().enumerate() {
             let before = owned(&world);
             let forced = matches!(action, Action::Quota(.., true));
-            let lacked = super::Headroom::new(&world.state).lacking().count();
+            let lacked = crate::quota::Headroom::new(&world.state).lacking().count();
             if matches!(action, Action::Allocate) {
                 check_shortcuts(&world);
             }
             act(&mut world, number, action);
-            plain::check(&world.state);
+            reference::check(&world.state);
             for (role, quota) in &world.state.quotas {
                 let consumed = |of: &BTreeMap<String, Quantities>, name: &Name| {
                     of.get(&**role).map_or(Scalar(0), |consumed| consumed.get(name))
@@ -393,7 +394,7 @@ proptest! {
                 }
             }
             if matches!(action, Action::Allocate) && lacked == 0 {
-                prop_assert_eq!(super::Headroom::new(&world.state).lacking().count(), 0);
+                prop_assert_eq!(crate::quota::Headroom::new(&world.state).lacking().count(), 0);
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Tests of single rules of quota: what comes with a guarantee, what is too little, what stays.
 
-use super::SetQuotas;
-use super::laws::{guarantee, limit, obstacles, offered, set};
+use super::properties::{guarantee, limit, obstacles, offered, set};
 use crate::allocator::Obstacle;
 use crate::effect::Effect;
 use crate::framework_capability::REVOCABLE_RESOURCES;
+use crate::quota::SetQuotas;
 use crate::resources::{Name, Scalar};
 use crate::testing::{World, plus, resources, revocable};
 

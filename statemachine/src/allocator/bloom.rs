@@ -5,9 +5,9 @@ use crate::id::FrameworkId;
 
 /// Frameworks by their ids' last bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Crowd(u128);
+pub(super) struct FrameworkBloom(u128);
 
-impl Crowd {
+impl FrameworkBloom {
     /// All that there are.
     pub(super) const ALL: Self = Self(u128::MAX);
 
@@ -25,7 +25,7 @@ impl Crowd {
     }
 }
 
-impl FromIterator<FrameworkId> for Crowd {
+impl FromIterator<FrameworkId> for FrameworkBloom {
     fn from_iter<I: IntoIterator<Item = FrameworkId>>(frameworks: I) -> Self {
         let mut crowd = Self::default();
         frameworks.into_iter().for_each(|framework| crowd.add(framework));
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     fn check(added: &[u32], asked: u32, expected: bool) {
-        let crowd: Crowd = added.iter().copied().map(FrameworkId).collect();
+        let crowd: FrameworkBloom = added.iter().copied().map(FrameworkId).collect();
         assert_eq!(crowd.may_have(FrameworkId(asked)), expected, "{asked} among {added:?}");
     }
 
@@ -50,6 +50,6 @@ mod tests {
         check(&[0, 127, 129], 129, true);
         check(&[0, 127, 129], 1, true);
         check(&[0, 127, 129], 2, false);
-        assert!(Crowd::ALL.may_have(FrameworkId(7)));
+        assert!(FrameworkBloom::ALL.may_have(FrameworkId(7)));
     }
 }

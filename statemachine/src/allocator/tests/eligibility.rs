@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Allocate, Obstacle, Skip, Step, allocate};
 use crate::agent::{Attribute, Domain};
+use crate::allocator::{Allocate, Obstacle, Skip, Step, allocate};
 use crate::framework::{Description, Revive, Suppress, Update};
 use crate::framework_capability as capability;
 use crate::offer::{Constraint, Decline, OfferConstraints, Operation, Predicate, Selector};
@@ -410,9 +410,11 @@ fn operators_say_what_counts_and_whether_gpus_are_kept() {
     world.launch(framework, "t", "gpus:1");
     for (unshared, expected) in [(vec![], 1.0), (vec![Name::Gpus], 0.0)] {
         world.settings.unshared = unshared;
-        let tree = super::tree::Tree::new(&world.state, &world.settings, 0);
-        let role =
-            tree.children(super::tree::ROOT, super::line::Lookout::ALL).next().expect("a role");
+        let tree = crate::allocator::tree::Tree::new(&world.state, &world.settings, 0);
+        let role = tree
+            .children(crate::allocator::tree::ROOT, crate::allocator::line::Lookout::ALL)
+            .next()
+            .expect("a role");
         assert!((tree.share(role) - expected).abs() < 1e-9, "{}", tree.share(role));
     }
 }

@@ -1,0 +1,7 @@
+//! Allocator tests.
+
+mod eligibility;
+mod explain;
+mod fairness;
+mod properties;
+mod rules;

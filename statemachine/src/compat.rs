@@ -1,0 +1,5 @@
+//! Deprecated names of public items.
+
+/// Former name of [`AllocatorState`](crate::allocator::AllocatorState).
+#[deprecated(note = "renamed to `AllocatorState`")]
+pub type Book = crate::allocator::AllocatorState;

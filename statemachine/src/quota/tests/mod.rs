@@ -1,0 +1,6 @@
+//! Quota tests.
+
+mod guarantees;
+mod properties;
+mod reference;
+mod rules;
