@@ -1,4 +1,4 @@
-//! Changes what a map has for a key, in place.
+//! Updates a map entry in place.
 
 use imbl::OrdMap;
 

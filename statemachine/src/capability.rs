@@ -1,4 +1,4 @@
-//! Sets of capabilities, as bits: bit n is the capability with v1 number n.
+//! Capability sets as bit masks: bit n is the capability with v1 number n.
 
 use serde::{Deserialize, Serialize};
 

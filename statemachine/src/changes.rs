@@ -1,5 +1,4 @@
-//! What differs between two maps or sets. Where one has come from the other, what they have in common is not
-//! looked at.
+//! Differences between two persistent maps or sets. Shared structure is skipped.
 
 use imbl::ordmap::{self, OrdMap};
 use imbl::ordset::{self, OrdSet};

@@ -1,4 +1,4 @@
-//! Everything that may be asked of the core, and the one dispatch to who decides it.
+//! The commands that the state machine accepts, and their dispatch.
 
 use crate::agent::finish_drains;
 use crate::context::Context;
@@ -161,7 +161,7 @@ pub fn decide(
             Ok(draft.finish(reply))
         }
         Err(rejection) => {
-            assert!(draft.len() == 0, "{} was refused after it was recorded", command.name());
+            assert!(draft.len() == 0, "{} was rejected after recording events", command.name());
             Err(rejection)
         }
     }

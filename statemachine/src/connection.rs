@@ -1,4 +1,4 @@
-//! How a framework or an agent is connected.
+//! The connection state of a framework or agent.
 
 use serde::{Deserialize, Serialize};
 

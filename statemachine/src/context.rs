@@ -1,4 +1,4 @@
-//! What a decision needs from the world, brought in as plain values.
+//! The external inputs of a decision: time, seed, principal and settings.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What happens by itself when its time comes.
+//! The kinds of timeout that a tick fires.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! A decision in the making: events recorded so far, each folded into the working state at once.
+//! A decision in progress. Each recorded event is applied to the working state immediately.
 
 use std::sync::Arc;
 

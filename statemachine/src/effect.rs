@@ -1,5 +1,5 @@
-//! What the leader owes the world once an event is committed. Followers fold the same events and
-//! drop the effects.
+//! Messages that the leader sends after an event commits. Followers apply the same events and discard the
+//! effects.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Everything that can happen, with its number in the journal, and the one fold.
+//! The event kinds, their journal numbers, and [`apply`].
 //!
-//! Numbers are for ever: events only get added, fields only get added with a default, and no number
-//! is used twice. `docs/JOURNAL_FORMAT.md` says how they lie on disk.
+//! Kind numbers are permanent and never reused. A new kind or field needs a new feature level, and a new field
+//! needs a default. `docs/JOURNAL_FORMAT.md` specifies the encoding.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

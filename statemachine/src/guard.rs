@@ -1,5 +1,4 @@
-//! Changes that may be asked for again without being made again, and changes that are only made if nobody has
-//! made another one in the meantime.
+//! Idempotent and conditional (compare-and-set) operator calls.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -119,7 +118,7 @@ fn replaced(state: &State, command: &Command) -> Result<Tag, Rejection> {
     } else if let Command::UpdateMaintenanceSchedule(_) = command {
         Ok(state.schedule_tag())
     } else {
-        let text = format!("{} replaces nothing that has a tag", command.name());
+        let text = format!("{} does not support conditional updates", command.name());
         Err(Rejection::Invalid(text.into()))
     }
 }

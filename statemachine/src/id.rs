@@ -1,8 +1,5 @@
-//! Ids as the core keeps them: small numbers for what the master names, shared text for what
-//! frameworks name. Their wire form is text and is made at the edges with [`State::agent_text`]
-//! and its siblings.
-//!
-//! [`State::agent_text`]: crate::State::agent_text
+//! Internal ids: numbers for ids that the master assigns, shared strings for ids that frameworks choose.
+//! [`crate::State::agent_text`] and similar functions produce the wire form.
 
 use std::fmt;
 use std::sync::Arc;

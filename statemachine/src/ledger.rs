@@ -1,5 +1,5 @@
-//! The one place where resources change hands. Folds call these and nothing else, so that what an
-//! agent has, what is offered, what is used, and the allocator's sums always agree.
+//! Resource accounting. All allocation changes go through this module, which keeps the agents' total, offered and
+//! used resources consistent with the allocator's sums.
 
 use std::sync::Arc;
 

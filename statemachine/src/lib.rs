@@ -1,9 +1,8 @@
-//! Commands are decided into events, events are folded into state.
+//! The master's state machine: commands produce events, and events are applied to the state.
 //!
-//! This is the whole of Mesolith's judgement, and nothing else: no I/O, no clock, no random source,
-//! no wire format. The leader calls [`decide`]; every replica, restart, replay and test calls
-//! [`apply`]. What the leader then has to do comes back as [`Effect`]s, and what it still owes the
-//! world after a crash is derived from the [`State`] again (`outstanding`).
+//! The crate is pure: it has no I/O, clock, random source or wire types. The leader calls [`decide`]; replicas,
+//! restarts, replay and tests call [`apply`]. Outgoing messages are returned as [`Effect`]s, and after a failover
+//! the undelivered ones are derived from the [`State`].
 //!
 //! ```text
 //!             Command                      Events                       Effects

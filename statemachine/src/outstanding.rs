@@ -1,5 +1,5 @@
-//! What the leader still owes the world, derived from the state alone. Nothing owed is remembered
-//! anywhere else, so no crash can forget it.
+//! Derives from the state which messages to resend when a framework or agent reconnects. There is no separate
+//! queue for a crash to lose.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

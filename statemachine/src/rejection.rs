@@ -1,4 +1,4 @@
-//! Why a command was refused. A refusal is not an event: nothing happened.
+//! Reasons for rejecting a command. A rejected command records no event.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub enum Rejection {
     #[error("agent {0} was marked gone")]
     AgentGone(Arc<str>),
     /// The news comes over a connection that is not the agent's current one.
-    #[error("agent {0} is not connected by this stream")]
+    #[error("agent {0} is not connected through this session")]
     AgentNotConnected(Arc<str>),
     /// The update cannot be taken; the agent will repeat it.
     #[error("{0}")]
@@ -36,7 +36,7 @@ pub enum Rejection {
     #[error("{0}")]
     Conflict(Arc<str>),
     /// What it replaces is not what its caller has seen.
-    #[error("somebody else has changed it in the meantime")]
+    #[error("the value was modified by a concurrent request")]
     Changed,
     /// Not for this state of the cluster.
     #[error("{0}")]

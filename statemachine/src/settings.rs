@@ -1,4 +1,4 @@
-//! What operators choose, as far as it bears on decisions.
+//! The master flags that affect decisions.
 
 use std::sync::Arc;
 

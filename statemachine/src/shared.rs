@@ -1,5 +1,4 @@
-//! Reads text, and other things that are shared, right to where they stay: serde makes each of them twice.
-//! Journals are read by the million events.
+//! Deserializes directly into shared pointers, avoiding the extra copy that serde makes.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -1,4 +1,4 @@
-//! The whole state of a cluster: fields only. Only folds change it.
+//! The replicated cluster state. Only applying an event changes it.
 
 use std::sync::Arc;
 

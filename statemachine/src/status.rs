@@ -1,4 +1,4 @@
-//! Task states and status updates, as far as the core understands them.
+//! Task states and status updates.
 
 use std::borrow::Cow;
 use std::sync::Arc;

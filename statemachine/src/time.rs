@@ -1,4 +1,4 @@
-//! Time as the core knows it: a number that the shell brings along.
+//! Timestamps in milliseconds, supplied by the caller.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What an agent that comes back has, and what of it is still in use.
+//! Computes a re-registering agent's total resources and checks that they cover the resources in use.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) fn convert(mut total: Resources, had: &Resources) -> Result<Resources
     for converted in had.converted() {
         if !total.take(&converted.original()) {
             let fault = format!(
-                "the agent's resources no longer hold its reservations and volumes: {converted}"
+                "the agent's resources no longer cover its reservations and volumes: {converted}"
             );
             return Err(Rejection::Invalid(fault.into()));
         }
@@ -40,8 +40,9 @@ impl Register {
         let used = self.still_used(state, agent);
         let mut rest = total.clone();
         if !exclusive(&used).filter(|it| !it.revocable).all(|resource| rest.take(resource)) {
-            let fault =
-                format!("the agent's resources {total} no longer hold what is used: {used}");
+            let fault = format!(
+                "the agent's resources {total} no longer cover the resources in use: {used}"
+            );
             return Err(Rejection::Invalid(fault.into()));
         }
         Ok(total)

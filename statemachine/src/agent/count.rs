@@ -1,4 +1,4 @@
-//! What has happened to agents how often: counters that go on whoever leads (gaps 20).
+//! Agent lifecycle counters, which survive a leader change.
 
 use serde::{Deserialize, Serialize};
 

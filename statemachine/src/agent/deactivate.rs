@@ -1,4 +1,4 @@
-//! An operator stops the offers of an agent, and lets them go on.
+//! `DEACTIVATE_AGENT` and `REACTIVATE_AGENT`: stop and resume an agent's offers.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What becomes of tasks whose agent does not come back, whatever took it away.
+//! Terminates the tasks of a removed agent and notifies their frameworks.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ pub(super) fn tell_end(draft: &mut Draft<'_>, key: &TaskKey) {
         return;
     }
     let latest = task.state;
-    let message = "Task had ended before its agent was lost";
+    let message = "Task terminated before its agent was lost";
     let now = draft.context().now;
     let status = Arc::new(Status::by_master(latest, Reason::AGENT_REMOVED, message, now));
     draft.record(TaskUpdated { key: key.clone(), status, latest });

@@ -1,4 +1,4 @@
-//! An agent's stream ends.
+//! Handles the end of an agent's session.
 
 use serde::{Deserialize, Serialize};
 

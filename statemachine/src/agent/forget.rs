@@ -1,4 +1,4 @@
-//! Agents that are unreachable or gone are remembered for a while, and as many as the operator wants.
+//! Prunes unreachable and gone agents by age and by count.
 
 use serde::{Deserialize, Serialize};
 

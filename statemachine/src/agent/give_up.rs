@@ -1,4 +1,4 @@
-//! An operator gives up agents that a limit on giving up holds back.
+//! Lets an operator mark agents unreachable when a removal limit has deferred that.
 
 use super::forget::trim_unreachable;
 use super::unreachable::lose;

@@ -1,4 +1,4 @@
-//! An operator declares an agent lost for good.
+//! `MARK_AGENT_GONE`: removes an agent permanently.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What runs of a framework that is over is to end, and until its agent says that it has, others cannot have what it
-//! uses (gaps 51, decision 0033).
+//! Keeps the resources of a removed framework allocated until the agent reports that its containers have stopped
+//! (decision 0033).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Agents: the nodes, what they have, and whether they can be reached.
+//! Agents: their resources, connection state and lifecycle.
 
 use std::sync::Arc;
 

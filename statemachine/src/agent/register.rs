@@ -1,4 +1,4 @@
-//! An agent opens a stream: for the first time, or again with all it has.
+//! Agent registration and re-registration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -116,7 +116,7 @@ pub struct AgentReregistered {
 const UNTOLD: Farewell = Farewell {
     aware: (TaskState::Dropped, Reason::AGENT_REREGISTERED),
     unaware: (TaskState::Lost, Reason::AGENT_REREGISTERED),
-    message: "Agent was unreachable before it heard of the task",
+    message: "Agent became unreachable before it received the task",
 };
 
 impl Decide for Register {
@@ -128,7 +128,7 @@ impl Decide for Register {
         }
         check_estimate(&self.estimate)?;
         if let Some(wrong) = self.description.resources.iter().find(|it| it.revocable) {
-            let fault = format!("an agent's own resources are not revocable: {wrong}");
+            let fault = format!("an agent's configured resources must not be revocable: {wrong}");
             return Err(Rejection::Invalid(fault.into()));
         }
         // The leader that registered it may have fallen before it answered, and tasks may be waiting for it by now.
@@ -306,7 +306,7 @@ fn check_size(total: &Resources) -> Result<(), Rejection> {
         return Ok(());
     }
     let fault =
-        format!("the agent's resources take {bytes} bytes to describe, and may take {most}");
+        format!("the agent's resources take {bytes} bytes to describe; the limit is {most}");
     Err(Rejection::Invalid(fault.into()))
 }
 

@@ -1,4 +1,4 @@
-//! A new agent takes the place of one that was at the same address.
+//! Removes a disconnected agent when a new agent registers from the same address.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::id::AgentId;
 
 /// What frameworks are told of the tasks of an agent whose place another takes.
 const REPLACED: Farewell =
-    Farewell { message: "A new agent has registered from the address of this one", ..LEFT };
+    Farewell { message: "A new agent registered from this agent's address", ..LEFT };
 
 /// Ends agents that are away and were reached at `address`, where a new agent is now: an agent that
 /// comes back brings its id, so what was there has lost its work directory. One that is unreachable

@@ -1,4 +1,4 @@
-//! Tests of agents that go, stay away and come back, as frameworks and operators see it.
+//! Tests of agent disconnection, unreachability and re-registration, as frameworks and operators observe them.
 
 use super::{Attribute, ExecutorReport, Register, TaskReport, Unregister};
 use crate::draft::Reply;
@@ -130,7 +130,7 @@ fn reservations_and_volumes_outlive_the_id_of_their_agent() {
     assert_eq!(told, Some(total));
     hello.description.resources = resources("cpus:4;mem:4096;disk:63");
     let refused = world.ask(hello).expect_err("the volume has no room");
-    assert!(refused.to_string().contains("no longer hold its reservations"), "{refused}");
+    assert!(refused.to_string().contains("no longer cover its reservations"), "{refused}");
 }
 
 /// semantics 223, bettered (gaps 46): while an agent is only cut off nothing becomes of its tasks, whether
@@ -181,7 +181,7 @@ fn an_agent_with_too_little_for_its_tasks_stays_out_of_reach() {
     for has in ["cpus:0.5;mem:4096", "cpus:0.5;mem:4096;cpus(a):3.5"] {
         hello.description.resources = resources(has);
         let refused = world.ask(hello.clone()).expect_err("the task has no room").to_string();
-        assert!(refused.contains("no longer hold what is used: cpus:1"), "{refused}");
+        assert!(refused.contains("no longer cover the resources in use: cpus:1"), "{refused}");
     }
     hello.description.resources = resources("cpus:1;mem:64");
     world.must(hello);

@@ -1,4 +1,4 @@
-//! An agent has been away for too long: what runs there is out of reach.
+//! Marks an agent and its tasks unreachable after the re-registration timeout.
 
 use std::sync::Arc;
 

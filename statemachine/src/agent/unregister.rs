@@ -1,4 +1,4 @@
-//! An agent leaves for good.
+//! Removes an agent that unregisters or whose machine goes down.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Reading what is known of agents in the order of their ids: next to one another in the map, so that
-//! it costs less than to look up each.
+//! A cursor that reads per-agent maps in id order, which is cheaper than one lookup per agent.
 
 use imbl::OrdMap;
 use imbl::ordmap::RangedIter;

@@ -1,5 +1,4 @@
-//! Some frameworks, in so little room that it lies beside what it is about: whoever is among them is
-//! found, and seldom somebody who is not. It spares most looks at the list of who they are.
+//! A 128-bit Bloom filter of frameworks, which avoids most lookups in the exact list.
 
 use crate::id::FrameworkId;
 

@@ -1,4 +1,4 @@
-//! One agent, as far as it bears on who may take what is free.
+//! The properties of an agent that determine which frameworks may be offered its resources.
 
 use std::borrow::Cow;
 

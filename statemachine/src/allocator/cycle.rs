@@ -1,6 +1,5 @@
-//! One allocation cycle: for each agent, in random order, whoever comes first and can take what is
-//! free gets all of it that is open to its role (semantics 172). Where roles have less than they are
-//! guaranteed, there are two rounds over the agents, and the first is theirs alone (semantics 180).
+//! One allocation cycle. Agents are visited in random order, and the first eligible framework is offered all free
+//! resources available to its role. Roles below their quota guarantee get a pass of their own first.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,5 @@
-//! Why a framework is offered what it is, and no more: what stands between it and each agent at one
-//! moment. It asks the checks of the cycle itself, so that it cannot say anything else than what
-//! happens.
+//! Explains why a framework is or is not offered each agent. Uses the checks of the allocation cycle, so the two
+//! cannot disagree.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,4 @@
-//! What frameworks refused and are not to be offered again for a while (semantics 104 to 108). Kept
-//! by agent, as allocation asks for it, with two indexes: by framework, which revives, and by end.
+//! Offer filters, stored by agent for allocation and indexed by framework (for REVIVE) and by expiry.
 
 use std::collections::BTreeMap;
 

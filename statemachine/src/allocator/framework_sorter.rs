@@ -1,5 +1,4 @@
-//! The frameworks of one role in the order of their shares. It is found out when somebody looks at them:
-//! most cycles give to few roles.
+//! Sorts the frameworks of one role by share. Sorting is lazy, because most cycles allocate to few roles.
 
 use std::borrow::Cow;
 

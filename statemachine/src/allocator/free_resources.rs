@@ -1,4 +1,4 @@
-//! What is free of one agent, with what is asked about it again and again.
+//! The free resources of one agent, with cached sums.
 
 use std::borrow::Cow;
 

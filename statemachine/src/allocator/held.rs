@@ -1,5 +1,4 @@
-//! What everybody holds: each framework in each role, and all of them together in each role, so that
-//! what counts for a role is read and not summed up, and those of one role lie side by side.
+//! Allocated resources per framework and role, with a precomputed sum per role.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};

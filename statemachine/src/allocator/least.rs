@@ -1,4 +1,4 @@
-//! Agents on which more has to end before a framework takes what is free.
+//! Finds agents on which more resources must be freed before a framework accepts an offer.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,5 @@
-//! Siblings in the order of their places, kept apart by what their quotas allow them no more of and by
-//! whether they are due something, so that those who can take nothing of what is left need not be
-//! looked at one by one.
+//! Sorted sibling nodes, partitioned by exhausted quota limits and unmet guarantees so that ineligible nodes are
+//! skipped in bulk.
 
 use super::queue::{Place, Queue};
 use crate::resources::Name;

@@ -1,4 +1,4 @@
-//! Who comes first where operators want chance to decide, not shares.
+//! The random sorter: weighted random order instead of DRF.
 
 use super::shuffle::next;
 

@@ -1,12 +1,9 @@
-//! Who is offered what: hierarchical DRF over what is free (semantics J).
+//! The allocator: hierarchical dominant resource fairness (DRF) over free resources.
 //!
-//! ```text
-//! AllocatorState        sums that the ledger keeps: what is held, what is free, what there is; filters
-//! Turns       who was asked about an agent's resources and took none
-//! Roster      who takes offers for which role
-//! Tree        roles and frameworks, sorted by fair share
-//! allocate    agents in random order, each to the first in the tree that can take it
-//! ```
+//! - [`AllocatorState`]: allocated, free and total resources, and offer filters.
+//! - [`Turns`]: round-robin positions of frameworks that declined an agent.
+//! - [`Roster`]: the frameworks that accept offers for each role.
+//! - [`allocate`]: offers each agent to the first eligible framework in the role tree.
 
 mod along;
 mod bloom;

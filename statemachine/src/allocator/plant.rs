@@ -1,4 +1,4 @@
-//! Makes the tree at the beginning of a cycle.
+//! Builds the role tree at the start of an allocation cycle.
 
 use std::cell::OnceCell;
 

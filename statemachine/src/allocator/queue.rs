@@ -1,5 +1,5 @@
-//! Who comes first: places in their order. Who is given something mostly moves from the front to the back, which costs
-//! a queue next to nothing, however long it is.
+//! A sorted queue of allocation positions. An allocation usually moves an entry from the front to the back, in
+//! constant time.
 
 use std::collections::VecDeque;
 use std::collections::vec_deque::Iter;

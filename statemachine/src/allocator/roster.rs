@@ -1,5 +1,4 @@
-//! Who takes offers for which role, kept beside the frameworks: a cycle begins with the roles and need
-//! not look at everybody.
+//! An index of the frameworks that accept offers for each role, so that a cycle does not scan all frameworks.
 
 use std::sync::Arc;
 

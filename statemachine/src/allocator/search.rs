@@ -1,4 +1,4 @@
-//! Who comes first of those that can take what is left of one agent.
+//! Finds the first framework that is eligible for an agent's remaining resources.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! A shuffle that depends on nothing but its seed.
+//! A deterministic, seeded shuffle.
 
 /// Puts `items` in an order chosen by `seed`, any with the same chance (Fisher and Yates).
 pub(super) fn shuffle<T>(items: &mut [T], seed: u64) {

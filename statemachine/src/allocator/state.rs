@@ -1,5 +1,5 @@
-//! What the allocator remembers between cycles. The ledger keeps the sums right step by step, so
-//! that a cycle need not add up the cluster.
+//! Allocator state kept between cycles. The ledger updates its sums incrementally, so a cycle does not scan the
+//! cluster.
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Why an agent's resources went where they went: what one allocation cycle looked at, in order.
+//! Records the steps of an allocation cycle, for explanations.
 
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::offer::OfferSpec;

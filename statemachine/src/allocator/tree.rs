@@ -1,6 +1,5 @@
-//! Who comes next: roles as a tree, each level sorted by dominant share over weight, then by offers
-//! had, then by name (semantics 173). Below each role that frameworks subscribe to stands one group
-//! with these frameworks, which competes with the role's sub-roles.
+//! The role tree. Each level is sorted by weighted dominant share, then by offer count, then by name. A role's
+//! frameworks form one group, which competes with its sub-roles.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

@@ -1,7 +1,6 @@
-//! Whose turn it is where nobody takes what is free (decision 0021). Who has been offered an agent's
-//! resources and took nothing of them stands behind those who have not been asked since, whatever its
-//! share. Once somebody takes something, or more becomes free than was offered, shares alone decide
-//! again.
+//! Round-robin order for resources that no framework accepts (decision 0021). A framework that declined an agent
+//! is ranked behind frameworks that have not been offered it since. The order resets when resources are accepted
+//! or more become free.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! What is over is history: kept in the state for as long, and as much of it, as the operators want. The
-//! journal itself has everything (gaps 9).
+//! Prunes completed tasks and frameworks from the state according to the retention settings. The journal keeps
+//! their events.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A master becomes leader.
+//! Records a leader election.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl Decide for Lead {
         let known = &draft.state().cluster;
         if !known.id.is_empty() && known.id != self.cluster {
             return Err(Rejection::Invalid(
-                format!("the journal is of cluster {}, not {}", known.id, self.cluster).into(),
+                format!("the journal belongs to cluster {}, not {}", known.id, self.cluster).into(),
             ));
         }
         let context = draft.context();

@@ -1,4 +1,4 @@
-//! The cluster itself: its identity, its leader, and the counters from which ids are made.
+//! Cluster-wide state: identity, leader, feature level and id counters.
 
 mod history;
 mod lead;

@@ -1,4 +1,4 @@
-//! Tests of what a change of leader leaves as it was.
+//! Tests of the state that survives a leader change.
 
 use bytes::Bytes;
 

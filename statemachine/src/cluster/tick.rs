@@ -1,4 +1,4 @@
-//! Time passes: what is due happens.
+//! Fires expired deadlines.
 
 use super::history::forget_history;
 use crate::agent::{Expiry, forget};

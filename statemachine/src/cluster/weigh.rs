@@ -1,4 +1,4 @@
-//! Operators change how much roles count in fair sharing.
+//! `UPDATE_WEIGHTS`: sets the roles' weights for fair sharing.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! Batches and states to bytes and back. Nothing else in the workspace encodes them;
-//! `docs/JOURNAL_FORMAT.md` shows every byte.
+//! The only encoder and decoder of batches and snapshots. `docs/JOURNAL_FORMAT.md` specifies the bytes.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What has happened to a framework how often: counters that go on whoever leads (gaps 20).
+//! Per-framework counters, which survive a leader change.
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! A scheduler's stream ends, or does not come back to a new leader.
+//! Handles a scheduler that disconnects, or does not resubscribe after a leader change.
 
 use serde::{Deserialize, Serialize};
 

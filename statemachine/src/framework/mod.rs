@@ -1,4 +1,4 @@
-//! Frameworks: subscribed clients, their roles and what they have asked for.
+//! Frameworks: their subscriptions, roles and lifecycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

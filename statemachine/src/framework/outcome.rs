@@ -1,9 +1,9 @@
-//! What became of what a framework asked for when it took offers, and is in no other book: refused tasks and
-//! operations, and operations whose end it knows. Who repeats its call, not knowing whether it was heard, is told the
-//! same again (gaps 13), and who may not have read a refusal hears of it when it subscribes again (gaps 28).
+//! Retains ACCEPT outcomes that are stored nowhere else: rejected tasks and operations, and acknowledged
+//! operations. A retried call gets the same result, and a rejection that may have been missed is resent on
+//! resubscription.
 //!
-//! Nobody acknowledges a refusal. But a stream is read in order: a framework that answers an offer has read all that
-//! was said before that offer was made.
+//! Rejections are not acknowledged. Streams are ordered, so a response to an offer shows that the framework has
+//! received all earlier events.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A framework ends: torn down, or away for too long.
+//! Removes a framework on TEARDOWN or after its failover timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A framework wants offers again, whatever it refused before.
+//! REVIVE: clears offer filters and resumes offers.
 
 use serde::{Deserialize, Serialize};
 

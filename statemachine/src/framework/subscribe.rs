@@ -1,4 +1,4 @@
-//! A framework subscribes: for the first time, again, or as a new scheduler that takes over.
+//! SUBSCRIBE: first subscription, resubscription and scheduler failover.
 
 use std::sync::Arc;
 
@@ -107,7 +107,8 @@ pub(super) fn check_description(
     // who names no user runs as the agent does
     if matches!(&*description.user, "root" | "") && !context.settings.root_submissions {
         return Err(Rejection::FrameworkInvalid(
-            "frameworks of user 'root' may not subscribe here (--root_submissions=false)".into(),
+            "frameworks with user 'root' are not allowed to subscribe (--root_submissions=false)"
+                .into(),
         ));
     }
     check_roles(&description.roles)
@@ -116,9 +117,9 @@ pub(super) fn check_description(
 /// Refuses roles without end: each is kept, shown and sorted with all its ancestors.
 fn check_roles(roles: &[Role]) -> Result<(), Rejection> {
     let fault = if roles.len() > ROLES_MAX {
-        format!("a framework may have {ROLES_MAX} roles at most, not {}", roles.len())
+        format!("a framework may have at most {ROLES_MAX} roles, not {}", roles.len())
     } else if roles.iter().any(|role| role.len() > ROLE_BYTES_MAX) {
-        format!("a role's name may have {ROLE_BYTES_MAX} bytes at most")
+        format!("a role name may be at most {ROLE_BYTES_MAX} bytes long")
     } else {
         return Ok(());
     };

@@ -1,4 +1,4 @@
-//! A framework wants no offers for some of its roles.
+//! SUPPRESS: stops offers for some of a framework's roles.
 
 use serde::{Deserialize, Serialize};
 

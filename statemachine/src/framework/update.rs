@@ -1,4 +1,4 @@
-//! A framework changes what it says of itself, over the stream that it has.
+//! `UPDATE_FRAMEWORK`: changes a subscribed framework's `FrameworkInfo`.
 
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ fn unsupported(
     before: impl std::fmt::Display,
     after: impl std::fmt::Display,
 ) -> String {
-    format!("'FrameworkInfo.{field}' cannot be updated, here from '{before}' to '{after}'")
+    format!("'FrameworkInfo.{field}' cannot be updated from '{before}' to '{after}'")
 }
 
 impl Fold for FrameworkUpdated {

@@ -1,4 +1,4 @@
-//! A state and the one after it, with what is not the same in both.
+//! The difference between two consecutive states.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Every deadline that runs is in the index, and nothing else is: a forgotten one would never fire,
-//! a stale one would fire for something that is over.
+//! The deadline index holds exactly the active deadlines.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! What drains is not offered, has something left to drain, and is called drained by the decision that
-//! takes the last of it.
+//! A draining agent is not offered, and becomes drained in the decision that empties it.
 
 use std::collections::BTreeSet;
 
@@ -27,11 +26,11 @@ fn check_agent(state: &State, id: AgentId, violations: &mut Vec<Violation>) {
     let agent = state.agents.get(&id);
     let emptied = agent.is_some_and(|agent| agent.is_emptied());
     demand(violations, NAME, emptied == state.emptied.contains(&id), || {
-        format!("agent {id} is empty: {emptied}, but is not counted so")
+        format!("agent {id} is empty: {emptied}, but the index disagrees")
     });
     let Some(agent) = agent else { return };
     demand(violations, NAME, agent.drain.is_none() || agent.deactivated, || {
-        format!("agent {id} drains and may be offered")
+        format!("agent {id} is draining but not deactivated")
     });
     let is_drained = agent.drain.as_ref().is_some_and(|drain| !drain.runs());
     demand(violations, NAME, !is_drained || agent.tasks.is_empty(), || {

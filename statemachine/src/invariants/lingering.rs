@@ -1,4 +1,4 @@
-//! What lingers on an agent is of a framework that is over, and the agent will say when it has stopped.
+//! Lingering resources belong to a removed framework, on an agent that reports when the framework stops.
 
 use super::change::Change;
 use super::{Violation, demand};
@@ -30,10 +30,10 @@ fn check_agent(state: &State, agent: &Agent, violations: &mut Vec<Violation>) {
         let over = !state.frameworks.contains_key(framework);
         let named = state.framework_ids.get(&lingering.wire_id) == Some(framework);
         demand(violations, NAME, over && named, || {
-            format!("framework {framework} lingers on agent {} and is not over", agent.id)
+            format!("framework {framework} lingers on agent {} but has not been removed", agent.id)
         });
         demand(violations, NAME, agent.description.tells_stops, || {
-            format!("agent {} will not say that framework {framework} has stopped", agent.id)
+            format!("agent {} cannot report that framework {framework} has stopped", agent.id)
         });
     }
 }

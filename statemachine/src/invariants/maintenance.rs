@@ -1,4 +1,4 @@
-//! What the schedule says, which agents it concerns and what frameworks were asked agree.
+//! The maintenance schedule, the affected agents and the inverse offers are consistent.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
     }
     for id in change.agents.iter().filter(|it| it.after.is_none()).map(|it| it.key) {
         demand(&mut violations, NAME, !maintenance.agents.contains(id), || {
-            format!("agent {id} is not there, and on a scheduled machine")
+            format!("agent {id} does not exist, but is listed on a scheduled machine")
         });
     }
     violations
@@ -50,17 +50,20 @@ fn check_all(state: &State) -> Vec<Violation> {
     for (key, inverse) in &maintenance.inverse {
         let known = counted.contains(&key.0) && state.frameworks.contains_key(&key.1);
         demand(&mut violations, NAME, known, || {
-            format!("framework {} was asked about agent {} for no reason", key.1, key.0)
+            format!("framework {} has an unexpected inverse offer for agent {}", key.1, key.0)
         });
         let filed = inverse.offer.is_none_or(|offer| maintenance.offers.get(&offer) == Some(key));
         demand(&mut violations, NAME, filed, || {
-            format!("an inverse offer to framework {} about agent {} is not filed", key.1, key.0)
+            format!("an inverse offer to framework {} about agent {} is not indexed", key.1, key.0)
         });
     }
     let outstanding =
         maintenance.inverse.values().filter(|inverse| inverse.offer.is_some()).count();
     demand(&mut violations, NAME, outstanding == maintenance.offers.len(), || {
-        format!("{outstanding} inverse offers stand, {} are filed", maintenance.offers.len())
+        format!(
+            "{outstanding} inverse offers are outstanding, but {} are indexed",
+            maintenance.offers.len()
+        )
     });
     violations
 }

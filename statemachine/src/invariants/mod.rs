@@ -1,8 +1,7 @@
-//! What must hold in every state that was ever folded. Checked after every event in tests and
-//! simulations, and by `replay verify` after every entry of any journal.
+//! Invariants of every reachable state, checked by tests, by simulations and by `replay verify`.
 //!
-//! What held before still holds of all that has not changed since, so each invariant looks only at what has,
-//! and at what that touches. A state alone is a change of the empty one.
+//! Checks are incremental: each examines only the changed items and their dependents. A whole state is checked as
+//! a change from the empty state.
 
 mod change;
 mod deadlines;

@@ -1,5 +1,4 @@
-//! An offer stands between one framework and one agent that both know of it, and both could still
-//! act on it.
+//! Each offer is listed by exactly one active framework and one active agent.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +32,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     let (numbered, before) = (state.cluster.offers, change.before.cluster.offers);
     demand(&mut violations, NAME, numbered >= before, || {
-        format!("{numbered} offers have got numbers, and {before} had before")
+        format!("the offer counter decreased from {before} to {numbered}")
     });
     for id in ids {
         check_offer(state, id, &mut violations);
@@ -45,7 +44,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
 fn check_offer(state: &State, id: OfferId, violations: &mut Vec<Violation>) {
     let Some(offer) = state.offers.get(&id) else { return };
     demand(violations, NAME, id.0 < state.cluster.offers, || {
-        format!("offer {id} has a number that was never given out")
+        format!("offer {id} has a number that was never assigned")
     });
     demand(violations, NAME, !offer.resources.is_empty(), || format!("offer {id} offers nothing"));
     let framework = state.frameworks.get(&offer.framework);
@@ -56,7 +55,7 @@ fn check_offer(state: &State, id: OfferId, violations: &mut Vec<Violation>) {
     let agent = state.agents.get(&offer.agent);
     let made = agent.is_some_and(|it| it.offers.contains(&id) && it.is_active());
     demand(violations, NAME, made, || {
-        format!("offer {id} is not of an active agent {}", offer.agent)
+        format!("offer {id} does not belong to an active agent {}", offer.agent)
     });
 }
 
@@ -83,7 +82,7 @@ fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
         let lists = state.agents.get(&agent).is_some_and(|it| it.offers.contains(&id));
         let is_own = state.offers.get(&id).is_some_and(|offer| offer.agent == agent);
         demand(violations, NAME, !lists || is_own, || {
-            format!("agent {agent} lists offer {id}, which is not of it")
+            format!("agent {agent} lists offer {id}, which belongs to another agent")
         });
     }
 }

@@ -1,4 +1,4 @@
-//! An operation that is followed has a framework, and its agent lists it until it has confirmed it.
+//! Each tracked operation has a framework, and its agent lists it until it is confirmed.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
         for key in moved(old, new) {
             let known = state.operations.contains_key(key);
             demand(&mut violations, NAME, known || !new.is_some_and(|it| it.contains(key)), || {
-                format!("agent {} lists operation {} which is not there", it.key, key.operation)
+                format!("agent {} lists operation {}, which does not exist", it.key, key.operation)
             });
             keys.insert(key);
         }
@@ -47,6 +47,6 @@ fn check_operation(change: &Change<'_>, key: &OperationKey, violations: &mut Vec
     let filed = *key == followed.key && state.frameworks.contains_key(&key.framework);
     demand(violations, NAME, filed, || format!("{} has no framework", name()));
     demand(violations, NAME, lists(followed.agent) == followed.finished_at.is_none(), || {
-        format!("{} and agent {} do not agree on its end", name(), followed.agent)
+        format!("{} and agent {} disagree on whether it has finished", name(), followed.agent)
     });
 }

@@ -1,6 +1,5 @@
-//! Nothing is in two hands at once: on every agent, what is used and what is offered lie within what
-//! it has, both are the sums of what tasks, executors, frameworks that are over and offers hold, and the allocator's sums
-//! are what a recount gives. Sums that were right are so again once what changed was taken out and put in anew.
+//! No resource is allocated twice. On each agent, used and offered resources fit in the total and equal the sums
+//! over tasks, executors, removed frameworks and offers. The allocator's sums match a recount.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -144,10 +143,10 @@ fn of_lingering(agent: &Arc<Agent>) -> impl Iterator<Item = Hold<'_>> {
 
 fn check_agent(agent: &Agent, [used, offered]: &[Resources; 2], violations: &mut Vec<Violation>) {
     demand(violations, NAME, agent.used == *used, || {
-        format!("agent {} is said to use {} but {used} is used", agent.id, agent.used)
+        format!("agent {} records {} as used, but the sum is {used}", agent.id, agent.used)
     });
     demand(violations, NAME, agent.offered == *offered, || {
-        format!("agent {} is said to offer {} but {offered} is", agent.id, agent.offered)
+        format!("agent {} records {} as offered, but the sum is {offered}", agent.id, agent.offered)
     });
     let mut out = Resources::default();
     exclusive(used).chain(exclusive(offered)).for_each(|resource| out.add(resource));
@@ -156,7 +155,7 @@ fn check_agent(agent: &Agent, [used, offered]: &[Resources; 2], violations: &mut
     });
     let revocable = agent.total.filtered(|resource| resource.revocable);
     demand(violations, NAME, revocable == agent.revocable(), || {
-        format!("agent {} lends out {revocable}, not {}", agent.id, agent.revocable())
+        format!("agent {} has revocable resources {revocable}, not {}", agent.id, agent.revocable())
     });
     let mut shared = used.iter().chain(offered).filter(|resource| resource.shared);
     demand(violations, NAME, shared.all(|it| agent.total.iter().any(|held| held == it)), || {
@@ -176,7 +175,7 @@ fn check_book(change: &Change<'_>, count: &AllocatorState, violations: &mut Vec<
         format!("free is {:?}, not {:?}", count.free, book.free)
     });
     demand(violations, NAME, book.special == count.special, || {
-        format!("agents {:?} have something special, not {:?}", count.special, book.special)
+        format!("agents {:?} have special resources, not {:?}", count.special, book.special)
     });
     demand(violations, NAME, book.copies == count.copies, || {
         format!("copies are {:?}, not {:?}", count.copies, book.copies)
@@ -193,7 +192,7 @@ fn check_book(change: &Change<'_>, count: &AllocatorState, violations: &mut Vec<
         });
     }
     demand(violations, NAME, book.held.is_summed_up(&change.before.book.held), || {
-        format!("what roles hold is not the sum of what frameworks do: {:?}", book.held)
+        format!("role allocations differ from the sum of framework allocations: {:?}", book.held)
     });
     demand(violations, NAME, book.roster == count.roster, || {
         format!("{:?} take offers, not {:?}", count.roster, book.roster)

@@ -1,4 +1,4 @@
-//! A task has one framework and one agent, and what is said of it agrees with what it is.
+//! Each task has one framework and one agent, and its statuses are consistent with its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
         let Some(task) = state.tasks.get(key) else { continue };
         let name = || format!("task {} of framework {}", key.task, key.framework);
         demand(&mut violations, NAME, *key == task.key, || {
-            format!("{} is filed under another key", name())
+            format!("{} is stored under the wrong key", name())
         });
         demand(&mut violations, NAME, state.frameworks.contains_key(&key.framework), || {
             format!("{} has no framework", name())
@@ -61,7 +61,7 @@ fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
         let lists = state.agents.get(&agent).is_some_and(|it| it.tasks.contains(key));
         let is_own = state.tasks.get(key).is_some_and(|task| task.agent == agent);
         demand(violations, NAME, !lists || is_own, || {
-            format!("agent {agent} lists task {} which is not there", key.task)
+            format!("agent {agent} lists task {}, which does not exist", key.task)
         });
     }
 }
@@ -79,7 +79,7 @@ fn check_launches(change: &Change<'_>, violations: &mut Vec<Violation>) {
             continue;
         }
         demand(violations, NAME, task.launched > change.before.cluster.events, || {
-            format!("task {} is new, and was launched by an event from before", it.key.task)
+            format!("task {} is new, but has an old launch number", it.key.task)
         });
         let first = launches.entry(task.launched).or_insert(task);
         let same = first.key == task.key
@@ -124,14 +124,14 @@ fn agrees(state: &State, task: &Task, name: &dyn Fn() -> String, violations: &mu
     // its end may be known before it is told: earlier updates are acknowledged first
     let over = task.state.is_terminal() && task.is_end_told();
     demand(violations, NAME, !over || task.pending.is_some(), || {
-        format!("{} is over and nothing is left to acknowledge", name())
+        format!("{} is terminal without a pending update", name())
     });
     let pending = task.pending.as_ref();
     demand(violations, NAME, pending.is_none_or(|pending| pending.update.is_some()), || {
-        format!("{} waits for an acknowledgement that cannot come", name())
+        format!("{} has a pending update without a UUID", name())
     });
     let acknowledged = pending.is_some_and(|it| it.update == task.acknowledged);
     demand(violations, NAME, !acknowledged, || {
-        format!("{} waits for what is acknowledged", name())
+        format!("{} has a pending update that is already acknowledged", name())
     });
 }

@@ -1,4 +1,4 @@
-//! Each invariant is broken by hand, and found in the state alone and in the change.
+//! Violates each invariant and checks that both the full and the incremental check detect it.
 
 use std::sync::Arc;
 

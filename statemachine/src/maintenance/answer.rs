@@ -1,4 +1,4 @@
-//! A framework answers inverse offers.
+//! Handles a framework's response to inverse offers.
 
 use serde::{Deserialize, Serialize};
 

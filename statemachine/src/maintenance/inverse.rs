@@ -1,4 +1,4 @@
-//! Frameworks are asked to give back what they have on machines that will be out of service.
+//! Creates inverse offers for frameworks that use machines scheduled for maintenance.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
-//! Maintenance: machines that will be, or are, out of service, and what frameworks say to that.
+//! Maintenance schedules, machine modes and inverse offers.
 //!
-//! A machine that no window names is up. One that a window names is draining: frameworks that have
-//! something there are asked to give it back (an inverse offer). One that is down has no agents.
+//! A machine in no window is UP. A scheduled machine is DRAINING, and frameworks that use it receive inverse
+//! offers. A DOWN machine has no agents.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Machines go out of service, and come back.
+//! `START_MAINTENANCE` and `STOP_MAINTENANCE`: bring machines down and up.
 
 use serde::{Deserialize, Serialize};
 
@@ -80,12 +80,12 @@ impl Decide for StopMaintenance {
 fn check(state: &State, machines: &[Machine], from: Mode) -> Result<(), Rejection> {
     let refuse = |fault: String| Err(Rejection::Invalid(fault.into()));
     if machines.is_empty() {
-        return refuse("no machine is named".to_owned());
+        return refuse("no machines specified".to_owned());
     }
     for (number, machine) in machines.iter().enumerate() {
         check_machine(machine).or_else(refuse)?;
         if machines.iter().take(number).any(|other| other == machine) {
-            return refuse(format!("machine {machine} is named twice"));
+            return refuse(format!("machine {machine} is listed twice"));
         }
         match state.maintenance.machines.get(machine) {
             None => {

@@ -1,4 +1,4 @@
-//! An operator says which machines will be out of service, and when.
+//! Validates and replaces the maintenance schedule.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -46,15 +46,17 @@ fn check(windows: &[Window], state: &State) -> Result<(), String> {
     let mut named = BTreeMap::new();
     for (number, window) in windows.iter().enumerate() {
         if window.machines.is_empty() {
-            return Err(format!("window {number} of the schedule names no machine"));
+            return Err(format!("window {number} of the schedule has no machines"));
         }
         if let Some(duration) = window.unavailability.duration_ns.filter(|it| *it < 0) {
-            return Err(format!("window {number} of the schedule lasts {duration} ns, below 0"));
+            return Err(format!(
+                "window {number} of the schedule has a negative duration ({duration} ns)"
+            ));
         }
         for machine in &window.machines {
             check_machine(machine)?;
             if named.insert(machine, number).is_some() {
-                return Err(format!("the schedule names machine {machine} twice"));
+                return Err(format!("the schedule lists machine {machine} twice"));
             }
         }
     }

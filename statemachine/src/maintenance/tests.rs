@@ -81,8 +81,8 @@ fn schedules_are_checked() {
     endless.unavailability.duration_ns = Some(-1);
     let named =
         |hostname, ip| Window { machines: vec![Machine::new(hostname, ip)], ..window(&[], 1) };
-    check_schedule(vec![down(), window(&[], 1)], "names no machine");
-    check_schedule(vec![down(), endless], "below 0");
+    check_schedule(vec![down(), window(&[], 1)], "has no machines");
+    check_schedule(vec![down(), endless], "negative duration");
     check_schedule(vec![down(), window(&[1], 1), window(&[1], 9)], "twice");
     check_schedule(vec![down(), named("", "")], "neither");
     check_schedule(vec![down(), named("a", "10.0.0.256")], "IPv4");

@@ -1,5 +1,4 @@
-//! What a framework wants of agents before it is offered them: for each role, any of several groups of
-//! constraints that must all hold (semantics 71, 72).
+//! Offer constraints. For each role, an agent must satisfy all constraints of at least one group.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -97,7 +96,7 @@ struct Program(Regex, usize);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// It is longer than [`PATTERN_BYTES_MAX`].
-    #[error("the pattern has {0} bytes, and may have {PATTERN_BYTES_MAX} at most")]
+    #[error("the pattern is {0} bytes long; the limit is {PATTERN_BYTES_MAX}")]
     TooLong(usize),
     /// It does not compile, or not to anything small enough.
     #[error("the pattern '{0}' is not valid: {1}")]

@@ -1,4 +1,4 @@
-//! A framework refuses offers.
+//! DECLINE: returns offers to the allocator.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What a framework refused, it is not offered again for a while.
+//! Creates the offer filter for declined resources.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,4 @@
-//! LAUNCH: each task is checked against the state, then started or refused. The agent can take it: one that
-//! cannot has no offers, and what it could take is decided at once (semantics 83).
+//! LAUNCH: validates each task against the state, then launches or rejects it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `LAUNCH_GROUP`: all tasks are started, or none (semantics 93).
+//! `LAUNCH_GROUP`: validates a task group, then launches all of its tasks or none.
 
 use std::collections::BTreeSet;
 

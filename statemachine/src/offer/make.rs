@@ -1,4 +1,4 @@
-//! Offers are made: one event for each allocation cycle.
+//! The event that records the offers of one allocation cycle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Offers: resources of one agent shown to one framework for one role.
+//! Offers: resources of one agent, offered to one framework for one role.
 
 use serde::{Deserialize, Serialize};
 

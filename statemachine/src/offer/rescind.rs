@@ -1,4 +1,4 @@
-//! Offers are withdrawn by the master.
+//! Rescinds offers.
 
 use serde::{Deserialize, Serialize};
 

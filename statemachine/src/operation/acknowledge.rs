@@ -1,4 +1,4 @@
-//! A framework confirms that it has heard of an operation's end.
+//! Handles a framework's acknowledgement of a terminal operation status.
 
 use serde::{Deserialize, Serialize};
 

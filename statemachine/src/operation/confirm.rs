@@ -1,4 +1,4 @@
-//! An agent confirms that it has done as it was told.
+//! Finishes operations when the agent confirms their directives.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One kind of resource becomes another: in the hand of who asked, and in the total of the agent.
+//! Applies a resource conversion to the caller's remaining resources and to the agent's total.
 
 use std::sync::Arc;
 

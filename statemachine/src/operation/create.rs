@@ -1,4 +1,4 @@
-//! CREATE: reserved disk space becomes persistent volumes, which outlive the tasks that use them.
+//! CREATE: converts reserved disk into persistent volumes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! DESTROY: persistent volumes, with all that is in them, become reserved disk space again.
+//! DESTROY: deletes persistent volumes and their data, leaving reserved disk.
 
 use super::{Conversion, ConversionError, Plan, Stock};
 use crate::agent::Agent;

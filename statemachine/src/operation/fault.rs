@@ -1,5 +1,4 @@
-//! Why an operation that converts resources is not carried out. A framework only hears of it when it
-//! gave the operation an id (semantics 87).
+//! Validation errors of resource operations. A framework receives them only for operations with an id.
 
 use std::sync::Arc;
 
@@ -14,19 +13,19 @@ pub enum ConversionError {
     #[error("Operation attempted with invalid resources: {0}")]
     Unreadable(Arc<str>),
     /// Nothing is named.
-    #[error("no resources are named")]
+    #[error("no resources specified")]
     Nothing,
     /// The agent is gone or not connected.
     #[error("the agent is not connected")]
     AgentAway,
     /// What is to be converted is not in hand.
-    #[error("the offers and operations before do not leave {0}")]
+    #[error("the offered resources, after the preceding operations, do not contain {0}")]
     NotOffered(Resources),
     /// A reservation was expected.
     #[error("{0} is not dynamically reserved")]
     NotReserved(Resource),
     /// The reservation is for another role than the offer (semantics 159).
-    #[error("{resource} is not to be reserved for {role}, the role it was offered for")]
+    #[error("{resource} must be reserved for {role}, the role it was offered for")]
     OtherRole {
         /// What.
         resource: Resource,
@@ -40,7 +39,7 @@ pub enum ConversionError {
     #[error("the reservations of {0} do not refine one another")]
     NotRefined(Resource),
     /// Reserver or creator is missing or somebody else (semantics 159, 162).
-    #[error("{resource} does not name principal {principal}")]
+    #[error("{resource} does not specify principal {principal}")]
     OtherPrincipal {
         /// What.
         resource: Resource,
@@ -51,7 +50,7 @@ pub enum ConversionError {
     #[error("{0} is revocable")]
     Revocable(Resource),
     /// All must come from one provider (semantics 159).
-    #[error("{0} comes from another provider than the resources before it")]
+    #[error("{0} has a different resource provider than the preceding resources")]
     OtherProvider(Resource),
     /// Reservations of volumes cannot change.
     #[error("{0} is a persistent volume, whose reservations cannot be changed")]
@@ -63,10 +62,12 @@ pub enum ConversionError {
     #[error("{0} does not describe a persistent volume")]
     NotVolume(Resource),
     /// Only frameworks that know of shared resources may make them (semantics 162).
-    #[error("{0} is shared, which the framework is not capable of")]
+    #[error("{0} is shared, but the framework lacks the SHARED_RESOURCES capability")]
     NotCapable(Resource),
     /// The id is taken (semantics 128).
-    #[error("Persistence ID '{id}' is not unique: role {role} has such a volume on this agent")]
+    #[error(
+        "Persistence ID '{id}' is not unique: role {role} already has a volume with that ID on this agent"
+    )]
     VolumeExists {
         /// Its id.
         id: Arc<str>,
@@ -79,10 +80,10 @@ pub enum ConversionError {
     )]
     Rereserved,
     /// A new reservation of something else than what there was.
-    #[error("{0} is not what was reserved before under another name")]
+    #[error("{0} does not match the source resources of the reservation update")]
     OtherAmount(Resources),
     /// A volume grows by space like its own (semantics 164).
-    #[error("{0} is not space like that of the volume")]
+    #[error("{0} does not match the volume's disk and reservations")]
     OtherSpace(Resource),
     /// A volume shrinks by less than its size (semantics 164).
     #[error("{volume} cannot shrink by {by}")]
@@ -97,8 +98,8 @@ pub enum ConversionError {
     Fixed(Resource, &'static str),
     /// An offer of the agent has to fit into the journal.
     #[error(
-        "the names, labels and principals of all that the agent has would take more than {AGENT_BYTES_MAX} bytes: it has \
-         room for fewer reservations and volumes, or for shorter labels"
+        "the names, labels and principals of the agent's resources would exceed {AGENT_BYTES_MAX} bytes: use \
+         fewer reservations and volumes, or shorter labels"
     )]
     TooMuch,
     /// It takes a resource provider, and this cluster has none.

@@ -1,5 +1,4 @@
-//! Operations that have an id: what their frameworks are told of them, until they have acknowledged
-//! the end.
+//! Tracks operations with an id until the framework acknowledges their terminal status.
 
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
-//! Operations that convert resources: reservations made and undone, persistent volumes created,
-//! resized and destroyed (semantics I). What they make can be used by later operations of the same
-//! ACCEPT (semantics 98), a new size excepted.
+//! Resource operations: reserve, unreserve, and create, resize or destroy persistent volumes. Later operations of
+//! the same ACCEPT can use their results, except those of a resize.
 //!
-//! An operation that a framework gave an id is followed: the framework hears of its end, and again
-//! until it has acknowledged that (semantics 86 to 91).
+//! The terminal status of an operation with an id is resent until the framework acknowledges it.
 
 mod acknowledge;
 mod confirm;

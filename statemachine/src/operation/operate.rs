@@ -1,4 +1,4 @@
-//! An operator converts resources of an agent. What it takes is taken back from offers, if need be.
+//! Applies an operator's resource operation, rescinding offers if necessary.
 
 use super::{Asker, ConversionError, Plan, Request, Stock, convert, plan};
 use crate::agent::Agent;

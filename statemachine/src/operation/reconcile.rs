@@ -1,5 +1,4 @@
-//! A framework asks what has become of operations. It is answered at once: what the journal does not
-//! know never happened.
+//! `RECONCILE_OPERATIONS`: responds immediately from the state.
 
 use super::{OperationState, OperationUpdate};
 use crate::command::Decide;
@@ -62,9 +61,9 @@ fn answer(state: &State, framework: FrameworkId, question: &Question) -> Operati
         _ => OperationState::Unknown,
     };
     let message = match (state, agent) {
-        (OperationState::Unknown, None) => Some(
-            "Reconciliation: Operation is unknown, and no agent of this cluster is named".into(),
-        ),
+        (OperationState::Unknown, None) => {
+            Some("Reconciliation: Operation is unknown, and no known agent was specified".into())
+        }
         (OperationState::Unknown, Some(_)) => Some("Reconciliation: Operation is unknown".into()),
         _ => None,
     };

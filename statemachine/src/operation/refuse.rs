@@ -1,4 +1,4 @@
-//! An operation that cannot be carried out: its framework is told, if it gave it an id.
+//! Rejects an operation, and notifies the framework if the operation has an id.
 
 use std::sync::Arc;
 

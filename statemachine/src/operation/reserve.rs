@@ -1,4 +1,4 @@
-//! RESERVE: resources are held for the role that was offered them, or that an operator names.
+//! RESERVE: dynamically reserves resources for a role.
 
 use super::{Asker, Conversion, ConversionError, Plan};
 use crate::resources::{ReservationKind, Resource, Resources};

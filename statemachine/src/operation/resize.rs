@@ -1,5 +1,4 @@
-//! `GROW_VOLUME` and `SHRINK_VOLUME`: a persistent volume takes more space or gives some back. Neither
-//! can be used by later operations of the same call (semantics 98).
+//! `GROW_VOLUME` and `SHRINK_VOLUME`. Later operations of the same call cannot use the result.
 
 use super::{Conversion, ConversionError, Plan};
 use crate::resources::{DiskKind, Resource, Scalar, Value};

@@ -1,4 +1,4 @@
-//! Ends of operations that frameworks do not acknowledge are told again, ever more rarely.
+//! Resends unacknowledged operation statuses with backoff.
 
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};

@@ -1,4 +1,4 @@
-//! UNRESERVE: the last reservation of resources is undone.
+//! UNRESERVE: removes the innermost dynamic reservation.
 
 use super::{Conversion, ConversionError, Plan};
 use crate::resources::{Resource, Resources};

@@ -1,5 +1,4 @@
-//! How much more roles may have: up to their limits, and as long as enough stays free for what others
-//! are guaranteed and do not have yet (semantics 180, 181).
+//! Computes how much more each role may be allocated, given its limits and the unmet guarantees of other roles.
 
 use std::collections::BTreeSet;
 

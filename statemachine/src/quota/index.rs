@@ -1,4 +1,4 @@
-//! Numbers of roles, found by name.
+//! Maps role names to indexes.
 
 use super::upwards;
 

@@ -1,7 +1,6 @@
-//! Quota: how much a role, with all below it, is guaranteed, and how much it may have at most
-//! (semantics 179 to 187). A limit is never passed by a decision: it bounds offers, and what is
-//! reserved and unreserved. Only agents can push a role above it, which come, or come back, with
-//! tasks or reservations of their own, and an operator who lowers it by force.
+//! Quota: guarantees and limits for a role and its sub-roles. Offers and reservation changes never exceed a
+//! limit. A role can exceed it only when an agent registers with existing tasks or reservations, or an operator
+//! forces a lower limit.
 
 mod headroom;
 mod index;

@@ -1,4 +1,4 @@
-//! An operator sets quotas.
+//! Validates and applies quota updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,7 @@ impl SetQuotas {
         for (role, _) in &self.quotas {
             match (self.before, state.quotas.contains_key(role)) {
                 (Before::None, true) => {
-                    return Err(invalid(format!("role '{role}' has a quota already")));
+                    return Err(invalid(format!("role '{role}' already has a quota")));
                 }
                 (Before::Some, false) => {
                     return Err(invalid(format!("role '{role}' has no quota")));
@@ -117,7 +117,7 @@ fn check_consumption(next: &State, changed: &[&Role]) -> Result<(), Rejection> {
             if used > *limit {
                 return Err(invalid(format!(
                     "Invalid QuotaConfig for role '{role}': it consumes {name}:{used} already, which \
-                     is more than the limit {name}:{limit}; lower it by force, or wait"
+                     is more than the limit {name}:{limit}; use 'force' to override"
                 )));
             }
         }
@@ -164,8 +164,8 @@ fn check_capacity(next: &State) -> Result<(), Rejection> {
         let capacity = capacity.get(name);
         if guaranteed > capacity {
             let text = format!(
-                "Invalid QuotaConfig: {name}:{guaranteed} would be guaranteed in all, and the cluster \
-                 has {name}:{capacity}; set it by force, or add agents"
+                "Invalid QuotaConfig: {name}:{guaranteed} would be guaranteed in total, but the cluster \
+                 has {name}:{capacity}; add agents, or use 'force' to override"
             );
             return Err(Rejection::Conflict(text.into()));
         }

@@ -1,5 +1,4 @@
-//! Sums, differences and containment of resources. Both sides are sorted, so that even hostile sums
-//! of many thousands cost no more than reading them.
+//! Addition, subtraction and containment of resources. Both operands are sorted, so the cost is linear.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! The list that a sum is.
+//! The storage behind [`super::Resources`].
 
 use std::fmt;
 use std::ops::Deref;

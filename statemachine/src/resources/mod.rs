@@ -1,5 +1,4 @@
-//! Resources: what agents have, offers show and tasks use, and the arithmetic on them
-//! (semantics F).
+//! Resource types and their arithmetic.
 
 mod algebra;
 mod list;

@@ -1,5 +1,4 @@
-//! How much of each scalar resource something is, whatever it is reserved for: what shares are
-//! computed from.
+//! Scalar quantities by resource name, ignoring reservations. Shares are computed from them.
 
 use std::fmt;
 

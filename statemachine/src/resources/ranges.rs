@@ -1,4 +1,4 @@
-//! Sets of whole numbers kept as ranges. All operations take time linear in the number of ranges.
+//! Integer sets stored as ranges. All operations are linear in the number of ranges.
 
 use serde::{Deserialize, Serialize};
 

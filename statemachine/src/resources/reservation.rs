@@ -1,4 +1,4 @@
-//! Resources before and after they were reserved or made into volumes.
+//! Inspects and strips reservations and volumes, and formats resources as text.
 
 use std::fmt;
 use std::sync::Arc;

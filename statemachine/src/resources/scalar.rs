@@ -1,4 +1,4 @@
-//! Quantities with three decimals, exact (semantics 116).
+//! Fixed-point quantities with three decimal places.
 
 use std::fmt;
 

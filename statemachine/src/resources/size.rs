@@ -1,4 +1,4 @@
-//! How much room resources take in the journal.
+//! Estimates the encoded size of resources.
 
 use super::{Disk, Reservation, Resource, Resources, Value};
 

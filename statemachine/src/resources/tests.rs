@@ -1,4 +1,4 @@
-//! The laws of the algebra, tried on random sums of few kinds, so that kinds often meet.
+//! Property tests of resource arithmetic. They use few resource kinds, so that operands often overlap.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A framework confirms that it has an update.
+//! ACKNOWLEDGE: a framework acknowledges a status update.
 
 use serde::{Deserialize, Serialize};
 

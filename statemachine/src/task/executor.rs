@@ -1,4 +1,4 @@
-//! Custom executors end: because their framework wants it, or by themselves.
+//! Shutdown and termination of custom executors.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Tasks are launched together: all or none (semantics 93).
+//! The event that launches a task group atomically.
 
 use std::sync::Arc;
 

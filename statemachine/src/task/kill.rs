@@ -1,4 +1,4 @@
-//! A framework wants a task dead.
+//! KILL: records the request and sends it to the agent.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A task is launched, or refused with a word to its framework.
+//! The events that launch or reject a task.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What happens to tasks and executors in the books, whichever event brings it about.
+//! State transitions of tasks and executors that several events share.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Messages between schedulers and executors. They change nothing and Mesos promises nothing about
-//! them (semantics 208), so they are passed on and not journalled (docs/decisions/0005).
+//! Forwards messages between schedulers and executors. Delivery is best effort, as in Mesos, so they are not
+//! journalled (decision 0005).
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! A framework asks what has become of its tasks. Answers come from the state alone, always and at
-//! once (gaps 2, 3); they are no events, since nothing happens.
+//! RECONCILE: responds immediately from the state, and records no event.
 
 use std::sync::Arc;
 
@@ -103,7 +102,7 @@ pub(crate) fn known(state: &State, task: &Arc<Task>, now: Time) -> FrameworkMess
     let message = if is_there || told.is_terminal() {
         "Reconciliation: Latest task state"
     } else {
-        "Reconciliation: Latest task state; its agent is away at present"
+        "Reconciliation: Latest task state; its agent is disconnected"
     };
     let mut status = Status::by_master(told, Reason::RECONCILIATION, message, now);
     if let Some(last) = last {
@@ -194,7 +193,7 @@ mod tests {
         world.subscribe(again);
         let known = ask(&mut world, framework, "t", None);
         check(&known, TaskState::Staging);
-        assert!(message(&known).contains("its agent is away"), "{known:?}");
+        assert!(message(&known).contains("its agent is disconnected"), "{known:?}");
         check(&ask(&mut world, framework, "x", None), TaskState::Unknown);
         check(&ask(&mut world, framework, "x", Some(agent.into())), TaskState::Gone);
     }

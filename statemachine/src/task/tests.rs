@@ -1,5 +1,4 @@
-//! Tests of updates, acknowledgements, messages and the ends of executors, as agents, frameworks and
-//! operators see them together.
+//! Tests of status updates, acknowledgements, messages and executor termination.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! An agent reports what has become of a task.
+//! Handles task status updates from agents.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! A small world for tests: one working state, a clock that the test moves, and every message sent.
+//! A test harness with one working state, a manual clock and a log of effects.
 //!
-//! Each step is checked as it is taken: a refusal must leave the state as it was, and the batch that
-//! a decision makes must, encoded and decoded again, fold into the very same state on a replica.
+//! It checks each step: a rejected command leaves the state unchanged, and a replica that applies the encoded
+//! batch reaches the same state.
 
 pub mod mutation;
 

@@ -1,5 +1,5 @@
-//! Bugs planted by tests, which show by them that they would find one: what a wrong decision records, and what a
-//! wrong fold leaves behind. A build without the feature `testing` has none of this.
+//! Hooks for mutation tests, which inject bugs into decisions and applied events. Compiled only with the
+//! `testing` feature.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! What agents do.
+//! Generates agent commands.
 
 use proptest::prelude::*;
 

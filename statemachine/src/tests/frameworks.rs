@@ -1,4 +1,4 @@
-//! What frameworks do.
+//! Generates framework commands.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! What operators and frameworks do about maintenance.
+//! Generates maintenance commands.
 
 use proptest::prelude::*;
 

@@ -1,6 +1,6 @@
-//! Random histories: any sequence of commands, sensible or not, keeps every invariant, leaves the
-//! state alone when refused, and folds into the same state on a replica. [`World`] checks all three
-//! at each step; these files only think of things to do.
+//! Property test over random command sequences: invariants hold, a rejected command changes nothing, and a
+//! replica reaches the same state. [`World`] checks all three after each step; these modules only generate
+//! commands.
 
 mod agents;
 mod frameworks;

@@ -1,4 +1,4 @@
-//! What frameworks do with offers.
+//! Generates responses to offers.
 
 use bytes::Bytes;
 use proptest::prelude::*;

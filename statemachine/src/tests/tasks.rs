@@ -1,4 +1,4 @@
-//! What happens to tasks and executors.
+//! Generates task and executor commands.
 
 use bytes::Bytes;
 use proptest::prelude::*;

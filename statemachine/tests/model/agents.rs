@@ -1,4 +1,4 @@
-//! What agents do and what is done to them, in the model.
+//! The model of agent commands.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Calls as they are generated: numbers that pick among what is there when the call is made.
+//! Generated calls. Their numbers select among the objects that exist when the call runs.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

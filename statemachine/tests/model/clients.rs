@@ -1,4 +1,4 @@
-//! Calls of frameworks and agents: the real command and what the model makes of it.
+//! Runs framework and agent calls against the state machine and the model.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Whether the real state is what the model says, field by field.
+//! Compares the real state with the model, field by field.
 
 use statemachine::agent::DrainState;
 use statemachine::resources::Name;

@@ -1,4 +1,4 @@
-//! One call to the real core and to the model: what a generated call comes to, and the comparison.
+//! Runs one generated call against the state machine and the model, and compares the results.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

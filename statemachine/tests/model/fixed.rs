@@ -1,4 +1,4 @@
-//! Cases that once failed: calls as a failing run printed them, made smaller by hand.
+//! Regression cases, minimized from failed runs.
 
 use crate::call::{Call, Do, Piece};
 

@@ -1,4 +1,4 @@
-//! What calls of and about frameworks do to the model.
+//! The model of framework commands.
 
 use std::collections::BTreeSet;
 

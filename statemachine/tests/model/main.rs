@@ -1,10 +1,8 @@
-//! Random calls of several frameworks, agents and operators to the real core and to a reference model
-//! of plain maps ([`model::Model`]). After each call both must have refused or done the same, said the
-//! same to everybody, and know the same of every agent, framework, offer, task, executor, reservation,
-//! volume, limit, weight and machine.
+//! Model-based test: random calls run against the state machine and a reference model ([`model::Model`]). After
+//! each call, their results, messages and states must match.
 //!
-//! `MODEL_CASES=5000 cargo test -p statemachine --test model` looks longer, and `MODEL_SEED=…` again at
-//! what failed. The calls that a failure prints belong into `fixed.rs`.
+//! `MODEL_CASES=5000 cargo test -p statemachine --test model` runs more cases, and `MODEL_SEED=…` reproduces a
+//! failure. Add the calls that a failure prints to `fixed.rs`.
 
 mod agents;
 mod call;

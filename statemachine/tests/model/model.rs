@@ -1,4 +1,4 @@
-//! The reference model: plain maps, and sums that are counted anew whenever they are needed.
+//! The reference model: plain maps, with sums recomputed on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
 

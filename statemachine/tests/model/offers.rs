@@ -1,4 +1,4 @@
-//! What happens to offers in the model: who may be offered what, and what an ACCEPT comes to.
+//! The model of offer eligibility and ACCEPT.
 
 use std::collections::BTreeSet;
 

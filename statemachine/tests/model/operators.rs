@@ -1,4 +1,4 @@
-//! What operators do to the model.
+//! The model of operator commands.
 
 use statemachine::{AgentId, FrameworkId, OfferId};
 

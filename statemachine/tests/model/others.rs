@@ -1,4 +1,4 @@
-//! Calls about offers, of operators, and of time: the real command and what the model makes of it.
+//! Runs offer, operator and timer calls against the state machine and the model.
 
 use statemachine::agent::{Deactivate, DrainAgent, MarkGone, Reactivate};
 use statemachine::allocator::Allocate;

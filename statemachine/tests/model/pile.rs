@@ -1,4 +1,4 @@
-//! Plain sums of resources: how many thousandths there are of each kind.
+//! The model's resources: thousandths per kind.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What clients are told, cut down to what the model predicts.
+//! Messages to clients, reduced to the fields that the model predicts.
 
 use statemachine::{
     AgentId, Directive, Effect, FrameworkId, FrameworkMessage, Session, State, TaskState, UpdateId,

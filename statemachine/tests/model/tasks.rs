@@ -1,4 +1,4 @@
-//! What becomes of tasks and executors in the model.
+//! The model of tasks and executors.
 
 use statemachine::{AgentId, FrameworkId, Session, TaskState, UpdateId};
 

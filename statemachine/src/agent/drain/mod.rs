@@ -1,8 +1,8 @@
-//! An operator empties an agent: nothing is offered, every task is killed, and when the last one is
-//! over, nothing runs of frameworks that are over, and no operation is on its way, the agent is drained.
+//! `DRAIN_AGENT`: stops offers and kills all tasks. The agent is drained once it has no tasks, no containers of
+//! removed frameworks and no pending operations.
 //!
-//! The wish is the agent's, not each task's: what is owed to an agent that drains is a kill of all that
-//! still runs there ([`crate::outstanding`]), whenever and to whichever leader it comes back.
+//! The drain is stored on the agent, not on each task, so any leader resends the kills when the agent
+//! re-registers.
 
 use std::sync::Arc;
 
@@ -120,8 +120,8 @@ impl Decide for DrainAgent {
         if state.maintenance.agents.contains(&self.agent) {
             let name = state.agent_text(self.agent);
             let fault = format!(
-                "Agent {name} is on a machine of the maintenance schedule; use that to empty it, or \
-                 take the machine out of it first"
+                "Agent {name} is on a machine in the maintenance schedule; use maintenance to drain it, or \
+                 remove the machine from the schedule first"
             );
             return Err(Rejection::Invalid(fault.into()));
         }

@@ -1,4 +1,4 @@
-//! Tests of drains.
+//! Tests of agent draining.
 
 use bytes::Bytes;
 

@@ -1,9 +1,7 @@
-//! An agent lends out, revocably, what its tasks hold and do not use (semantics 176, gaps 62).
+//! Oversubscription: allocated but unused resources are offered as revocable.
 //!
-//! How much that may be, all in all, is the agent's word: its estimate, which it gives with every
-//! Hello and whenever it changes. What is revocable of its total follows from that here: the
-//! estimate, and beyond it what is in use or offered, until that is given back ([`crate::State`]'s
-//! ledger sees to it).
+//! The agent sends its estimate at registration and on every change. Its revocable total is that estimate, plus
+//! any excess that is still used or offered.
 
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +60,10 @@ pub(super) fn check_estimate(estimate: &Resources) -> Result<(), Rejection> {
     match estimate.iter().find(|resource| !is_plain(resource)) {
         None => Ok(()),
         Some(wrong) => Err(Rejection::Invalid(
-            format!("an agent lends out plain revocable resources only, not {wrong}").into(),
+            format!(
+                "oversubscribed resources must be revocable, unreserved and not volumes: {wrong}"
+            )
+            .into(),
         )),
     }
 }

@@ -1,9 +1,8 @@
-//! Agents that have been away for long enough are given up, but no more of them, and no faster, than
-//! operators allow: what keeps many from being heard is likely a fault elsewhere, and their tasks run on
-//! (semantics 221, 232; gaps 43, 47).
+//! Limits how many agents are marked unreachable, and how fast: a mass disconnection usually means a network
+//! fault, while the tasks keep running.
 //!
-//! Those that are spared are away as before: nothing of them is offered, and who comes back is taken in.
-//! Only giving one up uses up some of the allowance; one that came back in time has used none.
+//! A deferred agent stays disconnected and can re-register. Only marking an agent unreachable counts against the
+//! limit.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! Tests of limits on giving agents up.
+//! Tests of agent removal limits.
 
 use super::*;
 use crate::agent::{Cause, Disconnect, GiveUp};

@@ -1,4 +1,4 @@
-//! Tests of who can take what: filters, reservations, capabilities, and what is too little.
+//! Tests of offer eligibility: filters, reservations, capabilities and minimum resources.
 
 use std::sync::Arc;
 

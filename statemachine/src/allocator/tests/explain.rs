@@ -1,4 +1,4 @@
-//! Tests of what is said about who is offered what.
+//! Tests of allocation explanations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Tests of who comes first: the examples of the DRF and hierarchical DRF papers and of Mesos.
+//! Tests of allocation order, using the examples of the DRF and hierarchical DRF papers and of Mesos.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Tests of single rules of allocation that are nobody else's: the order of agents, and what counts.
+//! Tests of agent order and of which resources count toward a share.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Reads `MessagePack` that lies in memory, as the types ask for it. `rmp-serde`, which writes it, finds out anew what each
-//! value is, and copes with any source. Journals are read by the million events.
+//! A type-directed `MessagePack` decoder for in-memory data. It is faster than the general decoder of
+//! `rmp-serde`, which matters when millions of events are replayed.
 
 use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -20,7 +20,9 @@ const MAX_DEPTH: usize = 100;
 impl<'de> Reader<'de> {
     #[inline]
     fn take<T>(&mut self, parted: Option<(T, &'de [u8])>) -> Result<T> {
-        let Some((taken, rest)) = parted else { return Err(Error::custom("it ends too early")) };
+        let Some((taken, rest)) = parted else {
+            return Err(Error::custom("unexpected end of data"));
+        };
         self.0 = rest;
         Ok(taken)
     }
@@ -104,13 +106,13 @@ impl<'de> Reader<'de> {
     ) -> Result<T> {
         let mut parts = Parts { reader: self, left: length as usize };
         let whole = read(&mut parts)?;
-        if parts.left == 0 { Ok(whole) } else { Err(Error::custom("it has too many parts")) }
+        if parts.left == 0 { Ok(whole) } else { Err(Error::custom("too many elements")) }
     }
 }
 
 #[cold]
 fn unexpected<T>(marker: u8) -> Result<T> {
-    Err(Error::custom(format!("a value that begins with {marker:#04x} does not belong there")))
+    Err(Error::custom(format!("unexpected MessagePack marker {marker:#04x}")))
 }
 
 impl Error for Box<DecodeError> {
@@ -122,7 +124,7 @@ impl Error for Box<DecodeError> {
     fn unknown_variant(variant: &str, _: &'static [&'static str]) -> Self {
         match variant.parse() {
             Ok(kind) => Self::new(DecodeError::UnknownKind(kind)),
-            Err(_) => Self::custom(format_args!("the variant {variant} is not known")),
+            Err(_) => Self::custom(format_args!("unknown variant {variant}")),
         }
     }
 }

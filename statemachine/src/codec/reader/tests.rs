@@ -1,3 +1,5 @@
+//! Tests of the `MessagePack` decoder.
+
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 

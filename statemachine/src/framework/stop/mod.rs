@@ -1,4 +1,4 @@
-//! A framework that is over has stopped on an agent.
+//! Frees a removed framework's resources when an agent reports that its containers have stopped.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What lingers of frameworks that are over, from their end to that of their processes (gaps 51). That the sums are right
-//! at each step, [`World`] checks.
+//! Tests of resources that a removed framework holds until its containers stop. [`World`] checks the accounting
+//! after each step.
 
 use super::Stopped;
 use crate::agent::{DrainAgent, DrainState, MarkGone, Register, Unregister};

@@ -1,4 +1,4 @@
-//! What becomes of an ACCEPT whose offers are not valid, perhaps because it was heard already.
+//! Handles an ACCEPT with invalid offers, including a retry of a call that already succeeded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! A framework takes offers and says what to do with them: a pipeline of operations on what was
-//! offered, in which one may fail without stopping the next (semantics D).
+//! ACCEPT: applies a sequence of operations to offered resources. A failed operation does not stop later ones.
 
 mod invalid;
 
@@ -174,8 +173,8 @@ impl Accept {
             let first = first.get_or_insert(offer);
             if first.agent != offer.agent {
                 return Some(format!(
-                    "Aggregated offers must belong to one single agent. Offer {text} is of agent {} \
-                     and the ones before of {}",
+                    "Aggregated offers must belong to one single agent. Offer {text} uses agent {} \
+                     and the preceding offers use agent {}",
                     state.agent_text(offer.agent),
                     state.agent_text(first.agent)
                 ));
@@ -183,7 +182,7 @@ impl Accept {
             if first.role != offer.role {
                 return Some(format!(
                     "Aggregated offers must be allocated to the same role. Offer {text} is for \
-                     role '{}' and the ones before for '{}'",
+                     role '{}' and the preceding offers are for '{}'",
                     offer.role, first.role
                 ));
             }

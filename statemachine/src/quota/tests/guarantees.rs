@@ -1,4 +1,4 @@
-//! Property: what is guaranteed is given, if the cluster has it.
+//! Property test: guarantees are met whenever the cluster has the capacity.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Tests of what quotas do: to offers, to operations and to one another.
+//! Tests of how quotas affect offers, operations and other quotas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

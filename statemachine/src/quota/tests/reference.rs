@@ -1,5 +1,4 @@
-//! What quotas allow, by their definitions and as slowly as that is: `Headroom`, which keeps sums,
-//! must come to the same.
+//! A naive reference implementation of quota headroom, compared with the incremental one.
 
 use std::collections::BTreeMap;
 

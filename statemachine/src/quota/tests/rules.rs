@@ -1,4 +1,4 @@
-//! Tests of single rules of quota: what comes with a guarantee, what is too little, what stays.
+//! Tests of individual quota rules.
 
 use super::properties::{guarantee, limit, obstacles, offered, set};
 use crate::allocator::Obstacle;

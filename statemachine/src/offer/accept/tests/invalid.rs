@@ -1,4 +1,4 @@
-//! ACCEPTs of offers that are not valid, or not together, or not any more.
+//! Tests of ACCEPT with invalid, incompatible or expired offers.
 
 use super::*;
 

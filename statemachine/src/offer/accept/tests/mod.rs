@@ -1,4 +1,4 @@
-//! What comes of the operations of an ACCEPT.
+//! Tests of ACCEPT operations.
 
 mod invalid;
 
