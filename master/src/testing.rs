@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::frontends::quorum_auth::QuorumAuth;
+use crate::quorum::features::FeatureGate;
 use crate::quorum::rpc::{Place, QuorumService};
 use crate::quorum::threads::Threads;
 use crate::quorum::transport::Grpc;
@@ -30,8 +31,15 @@ pub async fn open_journal(
         .host(Journal::open(config, machine, Arc::new(Grpc(ConnectOptions::default()))))
         .await?;
     let (place, _) = watch::channel(Place::Open(Box::new(journal.clone())));
-    let service =
-        QuorumService { address, dir, place, way: ConnectOptions::default(), may_join: false };
+    let features = FeatureGate::new(None, ConnectOptions::default());
+    let service = QuorumService {
+        address,
+        dir,
+        place,
+        way: ConnectOptions::default(),
+        may_join: false,
+        features,
+    };
     tokio::spawn(async move {
         serve(listener, None, Services::new(QuorumAuth::Open, service)).await;
         drop(threads);

@@ -168,7 +168,7 @@ async fn agents_prove_who_they_are() {
         }
     };
     for (who, has, why) in [
-        (None, "cpus:4", "it has not proven who it is"),
+        (None, "cpus:4", "authentication failed"),
         (Some("ops"), "cpus:4", "as 'ops': 'register_agents' does not allow it"),
         (Some("web"), "cpus(b):4", "'reserve_resources' does not allow it for roles 'b'"),
     ] {

@@ -80,7 +80,8 @@ async fn every_decision_is_told_from_any_index_at_any_master() {
         let mut past = Listener::open(&master, "/events?from=1").await;
         let mut all = past.until("AgentGone").await;
         assert_eq!(all[0]["event"], "LeaderElected");
-        all.retain(|event| event["event"] != "LeaderElected");
+        let of_elections = ["LeaderElected", "FeatureLevelRaised", "EpochStarted"];
+        all.retain(|event| of_elections.iter().all(|name| event["event"] != *name));
         assert_eq!(all, told);
         let path = format!("/events?from={after}&event=AgentGone,LeaderElected");
         let mut some = Listener::open(&master, &path).await;

@@ -52,6 +52,8 @@ macro_rules! commands {
 commands! {
     /// A master has become leader.
     Lead(crate::cluster::Lead),
+    /// Every master supports a higher feature level.
+    RaiseFeatureLevel(crate::cluster::RaiseFeatureLevel),
     /// Time has passed.
     Tick(crate::cluster::Tick),
     /// Roles are to weigh something else.
@@ -74,6 +76,8 @@ commands! {
     Revive(crate::framework::Revive),
     /// An agent opens a stream, for the first time or again.
     RegisterAgent(crate::agent::Register),
+    /// An agent with an id connects, and may be ahead of the journal.
+    AdmitAgent(crate::adoption::AdmitAgent),
     /// An agent's stream has ended.
     DisconnectAgent(crate::agent::Disconnect),
     /// An agent leaves for good.
@@ -137,6 +141,9 @@ commands! {
 impl Command {
     /// The name that its events have as their cause: that of what is asked for, whatever the conditions.
     pub fn cause(&self) -> &'static str {
+        if matches!(self, Self::AdmitAgent(_)) {
+            return "RegisterAgent";
+        }
         if let Self::Guarded(guarded) = self { guarded.command.cause() } else { self.name() }
     }
 }

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::effect::{Directive, Effect, FrameworkMessage};
 use crate::event::Event;
 use crate::id::{AgentId, EventNumber, FrameworkId};
+use crate::rejection::Rejection;
 use crate::state::State;
 
 /// Where a command records its events. Later parts of a decision see what earlier parts recorded.
@@ -44,7 +45,28 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Runs a step that may fail after recording events, and undoes the step if it does.
+    pub(crate) fn atomically<T>(
+        &mut self,
+        step: impl FnOnce(&mut Self) -> Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        let (state, events, effects) = (self.state.clone(), self.events.len(), self.effects.len());
+        let result = step(self);
+        if result.is_err() {
+            *self.state = state;
+            self.events.truncate(events);
+            self.effects.truncate(effects);
+        }
+        result
+    }
+
     fn keep(&mut self, event: Event) {
+        let level = self.state.cluster.feature_level;
+        assert!(
+            event.feature_level() <= level,
+            "{} recorded at feature level {level}",
+            event.name()
+        );
         crate::apply(self.state, self.context.now, &event, &mut self.effects);
         self.events.push(event);
     }

@@ -6,6 +6,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::cluster::FeatureLevel;
 use crate::effect::Effect;
 use crate::state::State;
 use crate::time::Time;
@@ -17,7 +18,7 @@ pub(crate) trait Fold {
 }
 
 macro_rules! events {
-    ($($(#[$doc:meta])* $number:literal => $name:ident($path:path)),* $(,)?) => {
+    ($($(#[$doc:meta])* $number:literal => $name:ident($path:path) $(since $level:ident)?),* $(,)?) => {
         /// A committed fact.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Event {
@@ -32,6 +33,13 @@ macro_rules! events {
             pub fn kind(&self) -> u16 {
                 match self {
                     $(Self::$name(_) => $number,)*
+                }
+            }
+
+            /// Returns the feature level that the cluster must have before this event is recorded.
+            pub fn feature_level(&self) -> FeatureLevel {
+                match self {
+                    $(Self::$name(_) => FeatureLevel::INITIAL$(.max(FeatureLevel::$level))?,)*
                 }
             }
 
@@ -181,6 +189,20 @@ events! {
     52 => OperationsFinished(crate::operation::OperationsFinished),
     /// A framework confirmed that it knows of an operation's end.
     53 => OperationAcknowledged(crate::operation::OperationAcknowledged),
+    /// The feature level was raised. The leader checks the members' support itself before it records this.
+    6 => FeatureLevelRaised(crate::cluster::FeatureLevelRaised),
+    /// Ids and directive numbers moved past any that a lost history may have used.
+    7 => EpochStarted(crate::cluster::EpochStarted) since ADOPTION,
+    /// An agent's wire id was recorded.
+    70 => AgentNamed(crate::agent::AgentNamed) since ADOPTION,
+    /// An agent's reservations and volumes were adopted.
+    71 => AgentAdopted(crate::adoption::AgentAdopted) since ADOPTION,
+    /// A framework was recovered from an agent.
+    72 => FrameworkAdopted(crate::adoption::FrameworkAdopted) since ADOPTION,
+    /// An executor was recovered from an agent.
+    73 => ExecutorAdopted(crate::adoption::ExecutorAdopted) since ADOPTION,
+    /// A task was recovered from an agent.
+    74 => TaskAdopted(crate::adoption::TaskAdopted) since ADOPTION,
 }
 
 /// Folds one event, decided at `at`, into the state, and appends what the leader then owes the

@@ -27,15 +27,15 @@ numbers! {
     /// A framework. Its wire id is text of its own ([`crate::framework::Framework::wire_id`]), since a
     /// client may bring any id with it (semantics 58).
     FrameworkId(u32),
-    /// An agent; on the wire `<cluster>-S<number>` (semantics 57).
+    /// An agent; [`crate::State::agent_text`] returns its wire id.
     AgentId(u32),
     /// An offer; on the wire `<cluster>-O<number>` (semantics 57).
     OfferId(u64),
     /// One connection of a framework or agent to one leader. Unique within the cluster's life, so
     /// that news of an old connection's end cannot hurt a newer one.
     Session(u64),
-    /// How many events had been folded when something was decided: grows by one with each event,
-    /// equal on every replica. Directives to agents are numbered with it.
+    /// The number of an event, equal on every replica. It grows by one per event and skips ahead when an
+    /// epoch starts. Directives to agents are numbered with it.
     EventNumber(u64),
 }
 

@@ -39,6 +39,7 @@ mod status;
 mod tests;
 mod time;
 
+pub mod adoption;
 pub mod agent;
 pub mod allocator;
 pub mod cluster;

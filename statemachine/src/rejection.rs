@@ -23,6 +23,9 @@ pub enum Rejection {
     /// The agent may not be part of the cluster: it is to end what it runs, and itself.
     #[error("{0}")]
     AgentDismissed(Arc<str>),
+    /// The agent is ahead of the journal, and must register again with its inventory.
+    #[error("agent {0} is ahead of the masters' journal and must send its inventory to be adopted")]
+    InventoryRequired(Arc<str>),
     /// The agent was marked gone: the same, and for ever.
     #[error("agent {0} was marked gone")]
     AgentGone(Arc<str>),

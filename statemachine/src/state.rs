@@ -35,6 +35,12 @@ pub struct State {
     /// The same by their [first processes](Agent::first_process).
     #[serde(rename = "ap", default, skip_serializing_if = "OrdMap::is_empty")]
     pub agent_processes: OrdMap<Arc<str>, AgentId>,
+    /// The wire ids that are not `<cluster>-S<number>`, including those of removed agents.
+    #[serde(rename = "an", default, skip_serializing_if = "OrdMap::is_empty")]
+    pub agent_names: OrdMap<AgentId, Arc<str>>,
+    /// The reverse of `agent_names`.
+    #[serde(rename = "ai", default, skip_serializing_if = "OrdMap::is_empty")]
+    pub agent_ids: OrdMap<Arc<str>, AgentId>,
     /// Agents that were marked gone, as long as the operator wants them remembered.
     #[serde(rename = "ag", default, skip_serializing_if = "OrdMap::is_empty")]
     pub gone_agents: OrdMap<AgentId, GoneAgent>,
@@ -93,13 +99,35 @@ pub struct State {
 impl State {
     /// An agent's id on the wire (semantics 57).
     pub fn agent_text(&self, agent: AgentId) -> String {
-        format!("{}-S{}", self.cluster.id, agent.0)
+        match self.agent_names.get(&agent) {
+            Some(name) => name.to_string(),
+            None => format!("{}-S{}", self.cluster.id, agent.0),
+        }
     }
 
     /// The agent that this wire id names, whether or not it is known; none if the id is not of this
     /// cluster's making.
     pub fn parse_agent(&self, text: &str) -> Option<AgentId> {
-        self.number(text, "-S")?.parse().ok().map(AgentId)
+        if let Some(agent) = self.agent_ids.get(text) {
+            return Some(*agent);
+        }
+        let agent = AgentId(self.number(text, "-S")?.parse().ok()?);
+        (!self.agent_names.contains_key(&agent)).then_some(agent)
+    }
+
+    /// Finds an agent by its wire id, or by a suffix such as `S3` that only one agent has.
+    pub fn find_agent(&self, text: &str) -> Option<AgentId> {
+        self.parse_agent(text).or_else(|| {
+            let suffix = format!("-{text}");
+            let named = self.agent_names.iter().filter(|(_, name)| name.ends_with(&suffix));
+            let unnamed = self.parse_agent(&format!("{}{suffix}", self.cluster.id));
+            let mut found: Vec<_> = named.map(|(id, _)| *id).chain(unnamed).collect();
+            if found.len() > 1 {
+                found.dedup();
+                found.retain(|id| self.agents.contains_key(id));
+            }
+            found.pop().filter(|_| found.is_empty())
+        })
     }
 
     /// The agent that a framework names.

@@ -7,12 +7,17 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use statemachine::adoption::{
+    AgentAdopted, ExecutorAdopted, FrameworkAdopted, TaskAdopted, TaskInventory,
+};
 use statemachine::agent::{
     AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining, AgentForgotten, AgentGone,
-    AgentOversubscribed, AgentReactivated, AgentRegistered, AgentReregistered, AgentUnreachable,
-    AgentUnregistered, AgentsSpared, Attribute, Domain, Spared,
+    AgentNamed, AgentOversubscribed, AgentReactivated, AgentRegistered, AgentReregistered,
+    AgentUnreachable, AgentUnregistered, AgentsSpared, Attribute, Domain, Spared,
 };
-use statemachine::cluster::{HistoryForgotten, LeaderElected, WeightsUpdated};
+use statemachine::cluster::{
+    EpochStarted, FeatureLevel, FeatureLevelRaised, HistoryForgotten, LeaderElected, WeightsUpdated,
+};
 use statemachine::framework::{
     FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
     FrameworkSubscribed, FrameworkUpdated, RolesRevived, RolesSuppressed,
@@ -398,6 +403,50 @@ fn maintenance_events() -> Vec<Event> {
     ]
 }
 
+fn adoption_events() -> Vec<Event> {
+    let (agent, framework) = (AgentId(5), FrameworkId(3));
+    let key = TaskKey { framework, task: "db".into() };
+    let (fork, position) = (EventNumber(40), EventNumber(47));
+    let task = TaskInventory {
+        role: "eng/db".into(),
+        resources: resources(),
+        executor: Some("e".into()),
+        grouped: true,
+        status: Some(Arc::new(Status::by_master(TaskState::Running, Reason(0), "up", Time(8)))),
+        payload: Bytes::from_static(b"task info"),
+    };
+    vec![
+        FeatureLevelRaised { level: FeatureLevel::ADOPTION }.into(),
+        EpochStarted { after: fork, first: EventNumber(9000), tag: 0xabcd }.into(),
+        AgentNamed { id: agent, wire_id: "mesos-S7".into() }.into(),
+        AgentAdopted {
+            id: agent,
+            total: resources(),
+            position,
+            fork,
+            superseded: vec![key.clone()],
+        }
+        .into(),
+        FrameworkAdopted {
+            id: framework,
+            wire_id: "mesos-0001".into(),
+            description: framework_description(),
+            until: Time(9),
+        }
+        .into(),
+        ExecutorAdopted {
+            key: ExecutorKey { agent, framework, executor: "e".into() },
+            role: "eng/db".into(),
+            executor: NewExecutor {
+                resources: resources(),
+                payload: Bytes::from_static(b"executor info"),
+            },
+        }
+        .into(),
+        TaskAdopted { key, agent, task }.into(),
+    ]
+}
+
 fn examples() -> Vec<Event> {
     [
         cluster_events(),
@@ -406,6 +455,7 @@ fn examples() -> Vec<Event> {
         offer_events(),
         task_events(),
         maintenance_events(),
+        adoption_events(),
     ]
     .concat()
 }
@@ -494,4 +544,22 @@ fn an_unknown_kind_is_named() {
     bytes[at] = 0x63;
     let error = Batch::decode(&bytes).expect_err("kind 99 does not exist");
     assert_eq!(error, DecodeError::UnknownKind(99));
+}
+
+#[test]
+fn new_kinds_require_a_feature_level() {
+    for event in examples() {
+        let is_initial =
+            matches!(event.kind(), 1..=5 | 10..=17 | 20..=34 | 40..=47 | 50..=53 | 60..=67);
+        let is_ungated = is_initial || matches!(event, Event::FeatureLevelRaised(_));
+        assert_eq!(event.feature_level().is_initial(), is_ungated, "{}", event.name());
+    }
+}
+
+#[test]
+fn an_unsupported_feature_level_is_not_decoded() {
+    let mut bytes = encode(&FeatureLevelRaised { level: FeatureLevel::LATEST }.into());
+    *bytes.last_mut().expect("the level") += 1;
+    let error = Batch::decode(&bytes).expect_err("a newer level");
+    assert!(error.to_string().contains("unsupported feature level"), "{error}");
 }

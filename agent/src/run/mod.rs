@@ -153,7 +153,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
     let _held = hold(&config, cgroups.as_deref().ok())?;
     config.images.image_provisioner_backend = Some(backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
-    let volumes = Arc::new(VolumeDirectories::new(&config.work_dir));
+    let volumes = volume_directories(&config, &state);
     let isolation = Isolation::choose(&config, &cgroups, raise_open_files(), Arc::clone(&volumes))?;
     let containerizer = Arc::new(containerizer(&config, address, isolation)?);
     let mut turns = EventLoop {
@@ -205,6 +205,11 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
         cgroups.leave();
     }
     ended
+}
+
+fn volume_directories(config: &Config, state: &State) -> Arc<VolumeDirectories> {
+    let volumes = VolumeDirectories::new(&config.work_dir);
+    Arc::new(volumes.checkpointed_through(state.last_directive_index))
 }
 
 fn load_security(config: &Config) -> Result<Arc<Security>, RunError> {

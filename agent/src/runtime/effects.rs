@@ -14,6 +14,7 @@ use agent_core::outlet::Outlet;
 use agent_model::check::Check;
 use agent_model::keys::ExecutorKey;
 use agent_model::launch::{LaunchFailure, Process};
+use agent_model::volume::VolumeGenerations;
 use agent_sys::remove::remove;
 use futures::FutureExt;
 use futures::channel::oneshot;
@@ -22,6 +23,8 @@ use protocol::agents::{FromAgent, from_agent};
 use protocol::v1::executor;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
+
+use super::confirmations::Confirmations;
 
 /// Containers that are removed at the same time. More threads would only be in each other's way, but some may have to wait for
 /// the plugins of networks.
@@ -46,6 +49,7 @@ pub(crate) struct Effects {
     /// From when beats count. Each launch that is under way holds it, too.
     first_beat: Arc<Instant>,
     volumes: Arc<VolumeDirectories>,
+    confirmations: Confirmations,
     /// The stream to the leader.
     outbound: Option<Arc<dyn Outlet<FromAgent>>>,
     /// Why the agent is to end, once it is.
@@ -68,6 +72,7 @@ impl Effects {
             removals,
             first_beat,
             volumes,
+            confirmations: Confirmations::default(),
             outbound: None,
             stopped: None,
         }
@@ -141,7 +146,7 @@ impl Effects {
             Effect::Tell { executor, stream, event } => self.tell(executor, &stream, *event),
             Effect::Supersede(stream) => stream.outlet.supersede(),
             Effect::Again(message) => drop(self.inputs.try_send(Input::Directive(message))),
-            Effect::Volumes(wanted) => self.volumes.want(wanted),
+            Effect::Volumes(wanted) => self.set_volumes(wanted),
             Effect::Stop(end) => self.stopped = Some(end),
         }
     }
@@ -155,6 +160,11 @@ impl Effects {
     /// A stream that does not keep up is closed: the next one begins with all that is owed.
     fn send(&mut self, message: from_agent::Message) {
         let Some(outbound) = &self.outbound else { return };
+        if let from_agent::Message::Confirm(confirm) = &message
+            && self.confirmations.defer(confirm.index, &self.volumes, outbound)
+        {
+            return;
+        }
         let is_owed = !matches!(message, from_agent::Message::ExecutorMessage(_));
         let waiting = outbound.queued();
         if !is_owed && waiting > MESSAGES_MAX {
@@ -175,6 +185,11 @@ impl Effects {
         if !stream.outlet.try_send(event) {
             self.hear(std::future::ready(Input::Unsubscribed { executor, stream: stream.number }));
         }
+    }
+
+    fn set_volumes(&mut self, wanted: VolumeGenerations) {
+        self.confirmations.volumes_changed();
+        self.volumes.want(wanted);
     }
 
     fn start(

@@ -2,8 +2,10 @@
 
 mod admission;
 pub(crate) mod channels;
+mod confirmations;
 pub(crate) mod effects;
 pub(crate) mod event_loop;
+mod failure_log;
 pub(crate) mod gc;
 pub(crate) mod info;
 pub(crate) mod oversubscribe;

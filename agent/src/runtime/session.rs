@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent_core::decide::Input;
 use agent_core::outlet::Outlet;
+use agent_model::error_text::error_chain;
 use futures::channel::oneshot;
 use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
 use protocol::rpc::{self, ConnectOptions};
@@ -16,6 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::channels::{self, OutletReceiver};
+use super::failure_log::{FailureLog, cause};
 
 /// Messages that may wait for the leader to read them; beyond, the stream is given up and a new one
 /// begun.
@@ -34,12 +36,10 @@ const CANDIDATES: usize = 32;
 enum End {
     /// This master is not the leader; another may be.
     NotLeader { leader: Option<String>, masters: Vec<String> },
-    /// The master will not have this agent; why was said.
-    Refused,
-    /// It leads in an older term than this agent has heard of, or another cluster.
-    Unheard { term: u64 },
-    /// No master there, or no longer.
-    Lost,
+    /// The master must adopt this agent, and needs its inventory.
+    InventoryRequested,
+    /// The connection or the registration failed, for this reason.
+    Failed(String),
     /// The stream did its work and broke.
     Held { masters: Vec<String> },
     /// The agent ends.
@@ -133,6 +133,7 @@ impl Session {
     pub(crate) async fn run(mut self) {
         let mut tries = 0;
         let mut complained = false;
+        let mut failures = FailureLog::default();
         loop {
             self.detect().await;
             let Some(master) = self.candidates.pop_front() else {
@@ -140,27 +141,36 @@ impl Session {
                 continue;
             };
             tries += 1;
-            let (Ok(end) | Err(end)) = Box::pin(self.try_master(&master)).await;
+            let (Ok(mut end) | Err(mut end)) = Box::pin(self.try_master(&master, false)).await;
+            if matches!(end, End::InventoryRequested) {
+                if failures.is_due(&master, "inventory") {
+                    tracing::warn!(
+                        master,
+                        "this agent is ahead of the masters' journal; sending its inventory"
+                    );
+                }
+                end = Box::pin(self.try_master(&master, true)).await.unwrap_or_else(|end| end);
+            }
             match end {
                 End::Stopped => return,
                 End::Held { masters } => {
                     tracing::info!(master, "disconnected from the leader");
                     self.backoff.reset();
+                    failures = FailureLog::default();
                     (tries, complained) = (0, false);
                     self.learn(masters);
                 }
                 End::NotLeader { leader, masters } => {
                     self.learn(masters);
+                    if leader.is_none() && complained {
+                        failures.log(&master, "no leader is elected");
+                    }
                     self.prefer(leader);
                 }
-                // said once, as that no master takes it
-                End::Unheard { term } if !complained => tracing::warn!(
-                    master,
-                    term,
-                    "ignoring a master with an older term or a different cluster ID. If the masters were \
-                     reset to an older journal, restart this agent with an empty work directory"
-                ),
-                End::Refused | End::Unheard { .. } | End::Lost => {}
+                End::InventoryRequested => {
+                    failures.log(&master, "the master ignored the inventory");
+                }
+                End::Failed(cause) => failures.log(&master, &cause),
             }
             self.learn(vec![master]);
             if tries >= self.candidates.len() {
@@ -193,30 +203,30 @@ impl Session {
     }
 
     /// One try, from Hello to its end; what cut it short comes as an error.
-    async fn try_master(&self, master: &str) -> Result<End, End> {
-        let channel = rpc::channel(master, &self.way).map_err(|error| {
-            tracing::warn!(%error, "invalid master address");
-            End::Lost
-        })?;
+    async fn try_master(&self, master: &str, with_inventory: bool) -> Result<End, End> {
+        let channel =
+            rpc::channel(master, &self.way).map_err(|error| End::Failed(error_chain(&error)))?;
         let (outbound, OutletReceiver { messages: received, .. }) =
             channels::outlet(OUTBOUND_LIMIT);
-        let hello = self.ask(|reply| Input::Greeting { reply }).await?;
+        let hello = self
+            .ask(|reply| {
+                if with_inventory {
+                    Input::InventoryRequested { reply }
+                } else {
+                    Input::Greeting { reply }
+                }
+            })
+            .await?;
         let hello = FromAgent { message: Some(from_agent::Message::Hello(*hello)) };
         if !outbound.try_send(hello) {
-            return Err(End::Lost);
+            return Err(End::Failed("cannot queue the registration".to_owned()));
         }
         let mut client = rpc::agents_client(channel);
         let opened = client.session(ReceiverStream::new(received));
-        let opened = timeout(GREETING_TIMEOUT, opened).await;
-        let mut inbound = match opened {
-            Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) => {
-                tracing::debug!(master, %status, "cannot connect to master");
-                return Err(End::Lost);
-            }
-            Err(_) => return Err(End::Lost),
-        };
-        let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(|_| End::Lost)?;
+        let timed_out = |_| End::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
+        let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
+        let mut inbound = opened.map_err(|status| End::Failed(cause(&status)))?.into_inner();
+        let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
             Some(to_agent::Message::Welcome(welcome)) => {
                 self.hold(master, welcome, outbound, inbound).await
@@ -226,12 +236,13 @@ impl Session {
                 Ok(End::NotLeader { leader, masters: answer.masters })
             }
             Some(to_agent::Message::Refused(refused)) => {
-                tracing::warn!(master, reason = refused.reason, "the master rejected this agent");
+                let cause = format!("rejected by the master: {}", refused.reason);
                 let refused = to_agent::Message::Refused(refused);
                 self.tell(Input::Directive(Box::new(refused))).await?;
-                Ok(End::Refused)
+                Ok(End::Failed(cause))
             }
-            _ => Err(End::Lost),
+            Some(to_agent::Message::InventoryRequest(_)) => Ok(End::InventoryRequested),
+            _ => Err(End::Failed("the master closed the connection".to_owned())),
         }
     }
 
@@ -248,7 +259,10 @@ impl Session {
         // The loop alone keeps the sending end: when it lets go, the stream ends.
         let is_ours = self.ask(|reply| Input::Welcomed { welcome, outbound, reply }).await?;
         if !is_ours {
-            return Err(End::Unheard { term });
+            return Err(End::Failed(format!(
+                "the master's term {term} is older than this agent's, or its cluster ID differs; if the \
+                 masters were restored from a backup, upgrade them so that they can adopt this agent"
+            )));
         }
         tracing::info!(master, term, "registered with the leader");
         while let Ok(Some(message)) = timeout(ping_timeout, next(&mut inbound)).await {

@@ -1,5 +1,6 @@
 //! Sends v1 operator calls to the leading master.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -112,10 +113,16 @@ impl Leader {
         if name.strip_prefix('S').is_none_or(|number| number.parse::<u32>().is_err()) {
             return Ok(name.to_owned());
         }
-        let master = self.operate(Type::GetMaster).await?.get_master.unwrap_or_default();
-        // all ids of a cluster begin with its own
-        let cluster = master.master_info.map(|it| format!("{}-", it.id)).unwrap_or_default();
-        Ok(cluster + name)
+        let listed = self.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
+        let infos =
+            listed.agents.into_iter().map(|it| it.agent_info).chain(listed.recovered_agents);
+        let suffix = format!("-{name}");
+        let ids: BTreeSet<_> = infos
+            .filter_map(|info| Some(info.id?.value))
+            .filter(|id| id.ends_with(&suffix))
+            .collect();
+        // Unreachable agents are not listed. The master resolves their short ids, and rejects an ambiguous one.
+        Ok(ids.first().filter(|_| ids.len() == 1).map_or(name, String::as_str).to_owned())
     }
 
     async fn read(&self, kind: Type) -> Result<(HeaderMap, Response), OperatorError> {

@@ -35,6 +35,9 @@ struct IdentityFile {
 }
 
 pub(crate) const FILE: &str = "identity";
+
+/// The format of a directory whose entries may be unreadable to a version that only accepts [`FORMAT`].
+const FENCED_FORMAT: u32 = 3;
 /// What a data directory may hold before its identity is written: the agent and the master keep
 /// nothing in it, but file systems do.
 const IGNORED: [&str; 1] = ["lost+found"];
@@ -86,7 +89,7 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        if identity.format != FORMAT {
+        if ![FORMAT, FENCED_FORMAT].contains(&identity.format) {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {
@@ -115,6 +118,15 @@ impl Identity {
         self.node = node;
         self.cluster_id = cluster_id.to_string();
         self.save(dir)
+    }
+
+    /// Marks `dir` so that versions that predate feature levels refuse to open it.
+    ///
+    /// # Errors
+    /// When the identity cannot be read or written.
+    pub fn fence(dir: &Path) -> Result<(), OpenError> {
+        let unfenced = Self::load(dir)?.filter(|identity| identity.format != FENCED_FORMAT);
+        unfenced.map_or(Ok(()), |identity| Self { format: FENCED_FORMAT, ..identity }.save(dir))
     }
 
     /// Hash of all of it, as hex. One flipped bit would make this member another, whom the others shun without a word.

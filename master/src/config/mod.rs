@@ -10,6 +10,7 @@ use protocol::duration_text;
 use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
 use statemachine::Settings;
+use statemachine::cluster::FeatureLevel;
 
 mod access;
 mod address;
@@ -86,6 +87,10 @@ pub struct Config {
     /// Wait to be added to an existing quorum with `mesolith quorum add`, instead of forming one
     #[arg(long, help_heading = "Quorum", env = "MESOLITH_JOIN")]
     pub join: bool,
+    /// Keep the cluster at or below this feature level, so that an upgrade can be rolled back. Default: the latest level
+    #[arg(long, alias = "max_feature_level", env = "MESOLITH_MAX_FEATURE_LEVEL", value_name = "LEVEL",
+          value_parser = parse_feature_level, help_heading = "Quorum")]
+    pub max_feature_level: Option<FeatureLevel>,
     /// Display name of the cluster
     #[arg(long, env = "MESOLITH_CLUSTER")]
     pub cluster: Option<String>,
@@ -195,6 +200,12 @@ pub struct Config {
     /// Leader publication for `zk://` clients.
     #[command(flatten)]
     pub zookeeper: ZooKeeperFlags,
+}
+
+fn parse_feature_level(
+    text: &str,
+) -> Result<FeatureLevel, Box<dyn std::error::Error + Send + Sync>> {
+    Ok(text.parse::<u32>()?.try_into()?)
 }
 
 impl Config {

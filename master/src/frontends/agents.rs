@@ -1,5 +1,6 @@
 //! The agents' service: each holds one stream to the leader.
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use statemachine::{
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::auth::Realm;
+use crate::frontends::http::Peer;
 use crate::leader::{Caller, ReplyTo, SubmitError};
 use crate::quorum::leadership::Standing;
 use crate::service::master::Master;
@@ -37,6 +39,7 @@ impl Agents for AgentsService {
         request: Request<Streaming<FromAgent>>,
     ) -> Result<Response<ToAgents>, Status> {
         let proven = self.0.access.authenticate(Realm::Agents, request.metadata().as_ref());
+        let peer = request.extensions().get::<Peer>().copied();
         let mut incoming = request.into_inner();
         let first = tokio::time::timeout(self.0.config.agent_ping_timeout, incoming.message());
         let first = first.await.map_err(|_| Status::deadline_exceeded("no hello came"))??;
@@ -47,10 +50,16 @@ impl Agents for AgentsService {
             Standing::Leading(term) => term,
             standing => return Ok(answer(not_leader(&self.0, standing))),
         };
+        let address = address(peer, &hello);
         let Ok(principal) = proven else {
-            return Ok(answer(refuse(&hello, &"it has not proven who it is (--credential)")));
+            return Ok(answer(reject(
+                &self.0,
+                &address,
+                &hello,
+                &"authentication failed; check the agent's --credential",
+            )));
         };
-        match begin(&self.0, term, hello, principal).await {
+        match begin(&self.0, term, hello, address, principal).await {
             Ok(opened) => {
                 let session = opened.session;
                 tokio::spawn(listen(self.0.clone(), (session, term), incoming));
@@ -88,21 +97,24 @@ async fn begin(
     master: &Master,
     term: u64,
     hello: Hello,
+    address: String,
     principal: Option<Principal>,
 ) -> Result<Opened<ToAgent>, to_agent::Message> {
     let bytes = prost::Message::encoded_len(&hello);
     let is_new = hello.agent_id.is_empty();
     master.counters.count_either(is_new, ["messages_register_slave", "messages_reregister_slave"]);
     let opened = master.streams.open_agent(term);
+    let state = master.committed.state();
+    let invalid = |error| reject(master, &address, &hello, &error);
     let register =
-        convert::agent::read(&master.committed.state(), &master.config, &hello, opened.session)
-            .map_err(|error| refuse(&hello, &error))?;
+        convert::agent::read(&state, &master.config, &hello, opened.session).map_err(invalid)?;
     let rights = master.access.rights(principal.as_ref());
     let allowed = rights.check_agent(&register.description.resources);
-    allowed.map_err(|why| refuse(&hello, &why))?;
-    let ticket = ReplyTo::Agent(opened.session);
+    allowed.map_err(|why| reject(master, &address, &hello, &why))?;
+    let command = convert::agent::command(&state, &hello, register).map_err(invalid)?;
+    let ticket = ReplyTo::Agent { session: opened.session, address, id: hello.agent_id };
     let caller = caller(principal);
-    let submitted = master.inbox.submit(term, (register.into(), bytes), caller, ticket).await;
+    let submitted = master.inbox.submit(term, (command, bytes), caller, ticket).await;
     // a stream that was opened after leadership had gone would wait for ever
     match (submitted, master.stand.now()) {
         (Ok(()), Standing::Leading(current)) if current == term => Ok(opened),
@@ -110,9 +122,20 @@ async fn begin(
     }
 }
 
-/// Says no to an agent that may come again, and keeps what it runs until then.
-fn refuse(hello: &Hello, reason: &dyn std::fmt::Display) -> to_agent::Message {
-    tracing::warn!(agent = %hello.agent_id, %reason, "an agent is refused");
+/// Returns the IP address that the agent connected from, with the port of its HTTP API.
+fn address(peer: Option<Peer>, hello: &Hello) -> String {
+    let port = hello.info.as_ref().and_then(|info| info.port().try_into().ok()).unwrap_or(0);
+    peer.map_or_else(|| hello.ip.clone(), |peer| SocketAddr::new(peer.0, port).to_string())
+}
+
+/// Rejects a registration. The agent keeps its tasks and retries.
+fn reject(
+    master: &Master,
+    address: &str,
+    hello: &Hello,
+    reason: &dyn std::fmt::Display,
+) -> to_agent::Message {
+    master.rejected_agents.log(address, &hello.agent_id, &reason.to_string());
     to_agent::Message::Refused(Refused { reason: reason.to_string(), ..Refused::default() })
 }
 

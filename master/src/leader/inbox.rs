@@ -19,8 +19,8 @@ pub(crate) enum ReplyTo {
     Caller(oneshot::Sender<Result<Reply, Rejection>>),
     /// A scheduler's stream.
     Scheduler(Session),
-    /// An agent's stream.
-    Agent(Session),
+    /// A registering agent's stream, with its address and id for the log.
+    Agent { session: Session, address: String, id: String },
     /// The stream of an agent that leaves: it ends with the answer.
     Leaver(Session),
     /// An operator's stream: who answers takes the state from which its events go on.

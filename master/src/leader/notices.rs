@@ -1,10 +1,10 @@
 //! Logs agents that are marked unreachable or whose removal is deferred.
 
-use statemachine::Event;
 use statemachine::agent::Spared;
+use statemachine::{Event, State};
 
 /// Logs those of the events that an operator may have to act on.
-pub(super) fn log(events: &[Event]) {
+pub(super) fn log(state: &State, events: &[Event]) {
     for event in events {
         match event {
             Event::AgentUnreachable(it) => {
@@ -27,6 +27,15 @@ pub(super) fn log(events: &[Event]) {
                     ),
                 }
             }
+            Event::FeatureLevelRaised(it) => {
+                tracing::info!(level = %it.level, "raising the feature level");
+            }
+            Event::AgentAdopted(it) => tracing::warn!(
+                agent = state.agent_text(it.id),
+                tasks = events.iter().filter(|it| matches!(it, Event::TaskAdopted(_))).count(),
+                volumes = it.total.iter().filter(|it| it.volume_id().is_some()).count(),
+                "agent is ahead of the journal; adopting its reservations, volumes and tasks"
+            ),
             _ => {}
         }
     }

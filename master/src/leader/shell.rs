@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use journal::{Journal, Leadership, Outcome};
-use statemachine::cluster::Lead;
-use statemachine::{Batch, Settings, Time};
+use statemachine::cluster::{FeatureLevel, Lead, RaiseFeatureLevel};
+use statemachine::{Batch, Command, EventNumber, Settings, Time};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
 use super::inbox::{ReplyTo, Request};
 use crate::config::clock::Clock;
+use crate::quorum::features::FeatureGate;
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
 use crate::telemetry::counters::Meter;
@@ -27,6 +28,8 @@ const TURN_BYTES_MAX: usize = 8 << 20;
 const TICK: Duration = Duration::from_millis(50);
 /// How long a leader that could not propose waits before it tries to lead again.
 const RETRY: Duration = Duration::from_millis(100);
+/// How long a new leader delays its first decision to find out whether it can raise the feature level.
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What the leader tells the task that sends.
 #[derive(Debug)]
@@ -43,6 +46,7 @@ pub(crate) struct Shell {
     pub(crate) journal: Journal,
     pub(crate) committed: Reader,
     pub(crate) settings: Arc<Settings>,
+    pub(crate) features: FeatureGate,
     pub(crate) stand: LeadershipWatch,
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
@@ -104,6 +108,12 @@ impl Shell {
         let clock = Clock::start(state.cluster.now);
         tracing::info!(term, events = %state.cluster.events, "this master leads");
         let lead = self.first_command(term);
+        let (features, journal) = (self.features.clone(), self.journal.clone());
+        let (level, term_start) = (state.cluster.feature_level, state.cluster.events);
+        // Raising the level first keeps ids unique after a restore of a backup from the initial level.
+        let probed = tokio::time::timeout(FIRST_PROBE_TIMEOUT, features.probe(&journal, level));
+        let raised = probed.await.ok().and_then(Result::ok);
+        let mut upgrade = Box::pin(features.next_level(&journal, raised.unwrap_or(level)));
         let (done, mut outcomes) = mpsc::channel(WINDOW_BATCHES + 1);
         let mut reign = LeaderTerm {
             term,
@@ -115,7 +125,9 @@ impl Shell {
             outgoing: self.outgoing.clone(),
             done,
         };
-        reign.turn([lead]).await?;
+        reign
+            .turn(std::iter::once(lead).chain(raised.map(|level| raise(level, term_start))))
+            .await?;
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
@@ -130,6 +142,10 @@ impl Shell {
                     Outcome::Committed { .. } => reign.committed(sequence).await?,
                     Outcome::NotAppended | Outcome::Unknown => return Ok(()),
                 },
+                level = &mut upgrade, if !reign.core.is_full() => {
+                    reign.turn([raise(level, term_start)]).await?;
+                    upgrade.set(features.next_level(&journal, level));
+                }
                 _ = tick.tick(), if !reign.core.is_full() => {
                     if reign.core.is_due(reign.clock.now()) { reign.turn([]).await?; }
                 }
@@ -138,7 +154,7 @@ impl Shell {
                     // what does not fit into this turn is for the next
                     let requests = std::iter::from_fn(|| taken.pop_front());
                     let of_this_term = requests.filter(|request| request.term == term);
-                    reign.turn(of_this_term.map(Request::into_input)).await?;
+                    reign.turn(of_this_term.map(|request| request.into_input(term_start))).await?;
                 }
             }
         }
@@ -177,8 +193,16 @@ impl Shell {
     }
 }
 
+fn raise(level: FeatureLevel, term_start: EventNumber) -> Input<ReplyTo> {
+    let command = RaiseFeatureLevel { level, term_start }.into();
+    Input { command, caller: Caller::default(), ticket: ReplyTo::Nobody }
+}
+
 impl Request {
-    fn into_input(self) -> Input<ReplyTo> {
+    fn into_input(mut self, term_start: EventNumber) -> Input<ReplyTo> {
+        if let Command::AdmitAgent(admit) = &mut self.command {
+            admit.term_start = term_start;
+        }
         Input { command: self.command, caller: self.caller, ticket: self.ticket }
     }
 }

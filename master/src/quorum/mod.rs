@@ -1,6 +1,7 @@
 //! Connects the master to its journal: bootstrap, peer RPC, leadership and the committed state.
 
 pub(crate) mod bootstrap;
+pub(crate) mod features;
 pub(crate) mod leadership;
 pub(crate) mod replica;
 pub(crate) mod rpc;

@@ -17,6 +17,8 @@ use protocol::rpc::{self, ConnectOptions};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::features::{FeatureGate, JoinGuard};
+
 /// What a master is before its journal is open, and after.
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
@@ -38,6 +40,7 @@ pub(crate) struct QuorumService {
     pub(crate) way: ConnectOptions,
     /// Whether a leader's first message may give this master its place.
     pub(crate) may_join: bool,
+    pub(crate) features: FeatureGate,
 }
 
 type FrameStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
@@ -90,6 +93,7 @@ impl QuorumService {
             address: self.address.clone(),
             blank: is_blank,
             format: FORMAT,
+            feature_level: self.features.supported().into(),
         }
     }
 }
@@ -147,14 +151,14 @@ impl Quorum for QuorumService {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         let journal = self.journal()?;
-        change(&journal, &self.way, request.into_inner()).await?;
-        let status = Some(show(&journal));
+        change(&journal, &self.way, &self.features, request.into_inner()).await?;
+        let status = Some(show(&journal, &self.features));
         Ok(Response::new(ChangeReply { status }))
     }
 
     async fn show(&self, _: Request<ShowRequest>) -> Result<Response<QuorumStatus>, Status> {
         match &*self.place.borrow() {
-            Place::Open(journal) => Ok(Response::new(show(journal))),
+            Place::Open(journal) => Ok(Response::new(show(journal, &self.features))),
             Place::Waiting(_) | Place::Invited(..) => {
                 let state = "waiting to join a quorum".to_owned();
                 Ok(Response::new(QuorumStatus { state, ..QuorumStatus::default() }))
@@ -174,17 +178,20 @@ fn frames(incoming: Streaming<Frame>) -> Frames {
 async fn change(
     journal: &Journal,
     way: &ConnectOptions,
+    features: &FeatureGate,
     request: ChangeRequest,
 ) -> Result<(), Status> {
     use change_request::Kind;
     let node = request.node_id;
     let changed = match request.kind() {
         Kind::Add => {
-            let (next, member) = newcomer(journal, way, &request.address).await?;
+            let guard = features.lock_for_join().await;
+            let (next, member) = newcomer(journal, way, &guard, &request.address).await?;
             journal.add(next, member).await
         }
         Kind::Replace => {
-            let (next, member) = newcomer(journal, way, &request.address).await?;
+            let guard = features.lock_for_join().await;
+            let (next, member) = newcomer(journal, way, &guard, &request.address).await?;
             journal.replace(node, next, member).await
         }
         Kind::Remove => journal.remove(node).await,
@@ -203,6 +210,7 @@ async fn change(
 async fn newcomer(
     journal: &Journal,
     way: &ConnectOptions,
+    guard: &JoinGuard<'_>,
     address: &str,
 ) -> Result<(u64, Member), Status> {
     let channel =
@@ -214,6 +222,7 @@ async fn newcomer(
             Status::unavailable(what)
         })?
         .into_inner();
+    guard.check(address, &identity)?;
     let ours = journal.identity().cluster_id;
     if !identity.cluster_id.is_empty() && identity.cluster_id != ours {
         let what = format!("the master at {address} belongs to quorum {}", identity.cluster_id);
@@ -243,7 +252,7 @@ fn leader(journal: &Journal, own: u64) -> u64 {
     }
 }
 
-fn show(journal: &Journal) -> QuorumStatus {
+fn show(journal: &Journal, features: &FeatureGate) -> QuorumStatus {
     let status = journal.status();
     QuorumStatus {
         cluster_id: status.cluster_id,
@@ -270,6 +279,7 @@ fn show(journal: &Journal) -> QuorumStatus {
             .collect(),
         node_id: status.node,
         first_index: status.first_index,
+        feature_level: features.current().into(),
         state: status.stopped.unwrap_or(status.state),
     }
 }

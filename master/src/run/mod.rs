@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::FutureExt;
 use journal::{Identity, Journal, OpenError};
 use protocol::access::CredentialsError;
 use protocol::rpc::ConnectOptions;
@@ -24,6 +25,7 @@ use crate::config::{Config, QuorumError};
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap::{self, FormError};
+use crate::quorum::features::{FeatureGate, fence_directory};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::{Reader, Replica};
 use crate::quorum::rpc::{Place, QuorumService};
@@ -33,6 +35,7 @@ use crate::run::server::{Services, serve};
 use crate::service::effects;
 use crate::service::master::Master;
 use crate::sessions::confirmed::Confirmed;
+use crate::sessions::rejection_log::RejectionLog;
 use crate::sessions::render_pool::RenderPool;
 use crate::sessions::streams::Streams;
 use crate::telemetry::counters::Counters;
@@ -124,6 +127,7 @@ pub async fn run_on(
             place: place.clone(),
             way: way.clone(),
             may_join: config.join,
+            features: FeatureGate::new(config.max_feature_level, way.clone()),
         },
     );
     tracing::info!(address = %config.address(), "master listening");
@@ -162,6 +166,7 @@ async fn work(
 ) -> Result<(), RunError> {
     let taken = bootstrap::take_place((config, way), &mut identity, &mut seen).await?;
     let (replica, committed) = Replica::new();
+    doors.features.attach(&committed);
     let settings = config.journal.settings(&config.work_dir, taken.node);
     let (counters, began) = (Counters::default(), Instant::now());
     let opening = Journal::open(settings, Box::new(replica), Arc::new(Grpc(way.clone())));
@@ -176,7 +181,7 @@ async fn work(
     place.send_replace(Place::Open(Box::new(journal.clone())));
     let tasks = start((config, access), journal.clone(), (committed, counters), doors);
     bootstrap::form((config, way), &journal, taken).await?;
-    tasks.await;
+    Box::pin(tasks).await;
     Ok(())
 }
 
@@ -194,6 +199,7 @@ fn start(
         journal: journal.clone(),
         committed: committed.clone(),
         settings: Arc::new(config.settings()),
+        features: doors.features.clone(),
         stand: stand.clone(),
         requests,
         outgoing: outgoing_sender,
@@ -201,6 +207,7 @@ fn start(
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
+    let fencing = fence_directory(committed.clone(), config.work_dir.clone());
     let master = Arc::new(Master {
         config: config.clone(),
         journal,
@@ -212,6 +219,7 @@ fn start(
         access,
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
+        rejected_agents: RejectionLog::default(),
         desk: RenderPool::of_this_machine(),
         listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
         started: clock::wall(),
@@ -221,7 +229,10 @@ fn start(
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
-        tokio::join!(leading, sending);
+        tokio::select! {
+            _ = async { tokio::join!(leading, sending) } => {}
+            () = fencing.then(|()| std::future::pending()) => {}
+        }
         drop(publisher);
     }
 }

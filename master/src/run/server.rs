@@ -30,6 +30,7 @@ use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
 use crate::frontends::v0;
+use crate::quorum::features::FeatureGate;
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 
@@ -47,6 +48,7 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 pub(crate) struct Services {
     quorum: QuorumServer<QuorumService>,
     quorum_auth: QuorumAuth,
+    pub(crate) features: FeatureGate,
     tls: Option<Tls>,
     /// Set once this master has its place.
     master: Arc<OnceLock<Open>>,
@@ -62,7 +64,14 @@ struct Open {
 impl Services {
     pub(crate) fn new(quorum_auth: QuorumAuth, quorum: QuorumService) -> Self {
         let tls = quorum.way.tls.clone();
-        Self { quorum: rpc::quorum_server(quorum), quorum_auth, tls, master: Arc::default() }
+        let features = quorum.features.clone();
+        Self {
+            quorum: rpc::quorum_server(quorum),
+            features,
+            quorum_auth,
+            tls,
+            master: Arc::default(),
+        }
     }
 
     /// From now on clients and agents are served.

@@ -79,11 +79,16 @@ fn answer(
             let why = outcome.err().map_or_else(String::new, |rejection| rejection.to_string());
             events::fail(master, session, why);
         }
-        (ReplyTo::Agent(session), Ok(Reply::Registered(agent))) => {
+        (ReplyTo::Agent { session, .. }, Ok(Reply::Registered(agent))) => {
             registered(master, state, (session, term), agent);
         }
-        (ReplyTo::Agent(session), outcome) => {
+        (ReplyTo::Agent { session, address, id }, outcome) => {
             if let Err(reason) = outcome {
+                master.rejected_agents.log(&address, &id, &reason.to_string());
+                if matches!(reason, Rejection::InventoryRequired(_)) {
+                    let request = agents::InventoryRequest {};
+                    direct(master, session, to_agent::Message::InventoryRequest(request));
+                }
                 direct(master, session, refused(&reason));
             }
             master.streams.end(session);
@@ -111,7 +116,7 @@ fn registered(master: &Master, state: &State, (session, term): (Session, u64), a
     let welcome = agents::Welcome {
         cluster_id: state.cluster.id.to_string(),
         agent_id: state.agent_text(agent),
-        term,
+        term: state.cluster.fencing_token().max(term),
         ping_interval_ms: master.config.agent_ping_timeout.as_millis() as u64,
         ping_timeout_ms: master.config.ping_timeout().as_millis() as u64,
         masters: master.addresses(),
@@ -124,7 +129,14 @@ fn refused(reason: &Rejection) -> to_agent::Message {
     let gone = matches!(reason, Rejection::AgentGone(_));
     let shutdown =
         gone || matches!(reason, Rejection::AgentUnknown(_) | Rejection::AgentDismissed(_));
-    to_agent::Message::Refused(agents::Refused { reason: reason.to_string(), shutdown, gone })
+    let reason = match reason {
+        // Only an agent that ignored the InventoryRequest reads this.
+        Rejection::InventoryRequired(_) => {
+            format!("{reason}; upgrade this agent, which keeps its tasks running")
+        }
+        _ => reason.to_string(),
+    };
+    to_agent::Message::Refused(agents::Refused { reason, shutdown, gone })
 }
 
 fn dispatch(master: &Master, state: &State, effect: Effect) {

@@ -19,6 +19,7 @@ use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
 use crate::service::render::Rendered;
 use crate::sessions::confirmed::Confirmed;
+use crate::sessions::rejection_log::RejectionLog;
 use crate::sessions::render_pool::RenderPool;
 use crate::sessions::streams::Streams;
 use crate::telemetry::counters::Counters;
@@ -39,6 +40,7 @@ pub(crate) struct Master {
     pub(crate) admission: Admission,
     /// How far agents have done as they were told.
     pub(crate) confirmed: Confirmed,
+    pub(crate) rejected_agents: RejectionLog,
     /// Where long answers are written.
     pub(crate) desk: RenderPool<Rendered>,
     /// Room for those who listen to events.

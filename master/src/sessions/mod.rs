@@ -2,5 +2,6 @@
 
 pub(crate) mod confirmed;
 pub(crate) mod outbox;
+pub(crate) mod rejection_log;
 pub(crate) mod render_pool;
 pub(crate) mod streams;

@@ -148,6 +148,36 @@ impl Describer<'_> {
                 .number("leader", it.leader)
                 .number("leader_term", it.term)
                 .text("cluster_id", &*it.cluster),
+            Event::FeatureLevelRaised(it) => {
+                self.number("feature_level", u32::from(it.level).into())
+            }
+            Event::EpochStarted(it) => {
+                self.number("first_number", it.first.0).text("id_tag", format!("{:08x}", it.tag))
+            }
+            Event::AgentNamed(it) => self.text("agent_id", &*it.wire_id),
+            Event::AgentAdopted(it) => self
+                .agent(it.id)
+                .text("resources", it.total.to_string())
+                .roles("roles", &reserved(&[&it.total]))
+                .number("agent_directive", it.position.0)
+                .number("last_common_event", it.fork.0)
+                .text("why", "the agent was ahead of the journal"),
+            Event::FrameworkAdopted(it) => self
+                .text("framework_id", &*it.wire_id)
+                .roles("roles", &it.description.roles)
+                .optional("framework_principal", it.description.principal.as_deref())
+                .time("until", it.until),
+            Event::ExecutorAdopted(it) => self
+                .executor(&it.key)
+                .text("role", &*it.role)
+                .text("resources", it.executor.resources.to_string()),
+            Event::TaskAdopted(it) => self
+                .task(&it.key)
+                .agent(it.agent)
+                .optional("executor_id", it.task.executor.as_deref())
+                .text("role", &*it.task.role)
+                .text("resources", it.task.resources.to_string())
+                .text("state", state(it.task.state())),
             Event::WeightsUpdated(it) => {
                 let weight = |(role, thousandths): &(Role, u64)| {
                     format!("{role}={}", *thousandths as f64 / 1000.0)

@@ -25,6 +25,9 @@ pub fn of(event: &Event) -> Vec<EmbeddedMessage> {
             framework(&it.description.payload).into_iter().collect()
         }
         Event::FrameworkUpdated(it) => framework(&it.description.payload).into_iter().collect(),
+        Event::FrameworkAdopted(it) => framework(&it.description.payload).into_iter().collect(),
+        Event::ExecutorAdopted(it) => executor(&Some(it.executor.clone())).into_iter().collect(),
+        Event::TaskAdopted(it) => task(&it.task.payload).into_iter().collect(),
         Event::AgentRegistered(it) => agent(&it.description.payload).into_iter().collect(),
         Event::AgentReregistered(it) => agent(&it.description.payload).into_iter().collect(),
         Event::TaskUpdated(it) => status(&it.status.payload).into_iter().collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, State};
 
 use crate::journal::{Journal, JournalError};
@@ -15,6 +16,7 @@ use crate::snapshot::Base;
 pub struct Names {
     cluster: Option<Arc<str>>,
     frameworks: BTreeMap<FrameworkId, Arc<str>>,
+    agents: OrdMap<AgentId, Arc<str>>,
     /// Number that the next offer gets; offers are numbered by the fold alone. None when the beginning
     /// of the journal is gone and so is every state from before what is left.
     next_offer: Option<u64>,
@@ -39,6 +41,7 @@ impl Names {
         let frameworks = state.framework_ids.iter();
         Self {
             cluster: Some(state.cluster.id.clone()).filter(|id| !id.is_empty()),
+            agents: state.agent_names.clone(),
             frameworks: frameworks.map(|(wire_id, id)| (*id, wire_id.clone())).collect(),
             ..Self::default()
         }
@@ -89,6 +92,12 @@ impl Names {
         if let Event::LeaderElected(elected) = event {
             self.cluster = Some(elected.cluster.clone());
         }
+        if let Event::AgentNamed(named) = event {
+            self.agents.insert(named.id, named.wire_id.clone());
+        }
+        if let Event::FrameworkAdopted(adopted) = event {
+            self.frameworks.insert(adopted.id, adopted.wire_id.clone());
+        }
         if let Event::FrameworkSubscribed(subscribed) = event {
             let wire_id = subscribed.wire_id.clone();
             self.frameworks.insert(subscribed.id, wire_id);
@@ -102,7 +111,7 @@ impl Names {
     }
 
     pub fn agent(&self, id: AgentId) -> String {
-        self.numbered('S', id.0.into())
+        self.agents.get(&id).map_or_else(|| self.numbered('S', id.0.into()), ToString::to_string)
     }
 
     pub fn offer(&self, id: OfferId) -> String {

@@ -61,7 +61,10 @@ impl Journal {
         let Some(event) = events(&batch).find(|event| is_beginning(event)) else {
             return Ok(false);
         };
-        apply(state, batch.at, event, &mut Vec::new());
+        let names = events(&batch).filter(|event| matches!(event, Event::AgentNamed(_)));
+        for event in names.chain([event]) {
+            apply(state, batch.at, event, &mut Vec::new());
+        }
         Ok(true)
     }
 }

@@ -45,6 +45,9 @@ impl Placements {
             Event::TaskLaunched(it) => {
                 self.launched.insert(it.key.clone(), (it.agent, it.role.clone()));
             }
+            Event::TaskAdopted(it) => {
+                self.launched.insert(it.key.clone(), (it.agent, it.task.role.clone()));
+            }
             Event::GroupLaunched(it) => {
                 for task in &it.tasks {
                     let key = TaskKey { framework: it.framework, task: task.id.clone() };

@@ -105,6 +105,9 @@ fn things<'a>(event: &'a Event, name: &mut impl FnMut(IndexKey<'a>)) {
         Event::AgentDeactivated(it) => name(IndexKey::Agent(it.id)),
         Event::AgentDraining(it) => name(IndexKey::Agent(it.id)),
         Event::AgentsSpared(it) => it.agents.iter().for_each(|id| name(IndexKey::Agent(*id))),
+        Event::AgentAdopted(it) => name(IndexKey::Agent(it.id)),
+        Event::FrameworkAdopted(it) => name(IndexKey::Framework(it.id)),
+        Event::TaskAdopted(it) => name(IndexKey::Task(&it.key.task)),
         Event::MaintenanceScheduled(_) => name(IndexKey::Schedule),
         _ => {}
     }

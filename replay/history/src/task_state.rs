@@ -110,6 +110,7 @@ impl TaskScope {
         let events = entries.flat_map(|batch| &batch.records).flat_map(|record| &record.events);
         let places = events.filter_map(|event| match event {
             Event::TaskLaunched(it) if it.key.task == task => Some((it.key.framework, it.agent)),
+            Event::TaskAdopted(it) if it.key.task == task => Some((it.key.framework, it.agent)),
             Event::GroupLaunched(it) if it.tasks.iter().any(|it| it.id == task) => {
                 Some((it.framework, it.agent))
             }
@@ -129,6 +130,10 @@ impl TaskScope {
             Event::FrameworkSubscribed(it) => self.frameworks.contains(&it.id),
             Event::FrameworkRemoved(it) => self.frameworks.contains(&it.id),
             Event::AgentRegistered(it) => self.agents.contains(&it.id),
+            Event::AgentNamed(it) => self.agents.contains(&it.id),
+            Event::AgentAdopted(it) => self.agents.contains(&it.id),
+            Event::FrameworkAdopted(it) => self.frameworks.contains(&it.id),
+            Event::TaskAdopted(it) => it.key.task == self.task,
             Event::AgentForgotten(it) => self.agents.contains(&it.id),
             _ => false,
         }

@@ -33,7 +33,6 @@ impl Watch {
         let no_kind = || NoWatch::Kind(text.to_owned());
         let (kind, name) = text.trim().split_once(' ').ok_or_else(no_kind)?;
         let name = name.trim();
-        let whole = |name: &str| format!("{}-{name}", state.cluster.id);
         let unknown = |what, names: Vec<String>| {
             let near = near_ids(name, names.iter().map(|name| &**name), &state.cluster.id);
             NoWatch::Unknown(Unknown {
@@ -45,17 +44,17 @@ impl Watch {
         };
         match kind {
             "agent" => {
-                let id = state.parse_agent(name).or_else(|| state.parse_agent(&whole(name)));
+                let id = state.find_agent(name);
                 let id = id.filter(|id| state.agents.contains_key(id));
                 let names = || state.agents.keys().map(|id| state.agent_text(*id)).collect();
                 id.map(Self::Agent).ok_or_else(|| unknown("agent", names()))
             }
             "framework" => {
                 let ids = &state.framework_ids;
-                let id = ids.get(name).or_else(|| ids.get(&*whole(name)));
+                let id = state.find_framework(name);
                 let names = || ids.keys().map(ToString::to_string).collect();
                 let id = id.ok_or_else(|| unknown("framework", names()))?;
-                Ok(Self::Framework(*id, name.to_owned()))
+                Ok(Self::Framework(id, name.to_owned()))
             }
             "task" => Ok(Self::Task(name.to_owned())),
             "role" => Ok(Self::Role(name.into())),

@@ -17,7 +17,11 @@ pub(super) fn agents(
     record: &Record,
     asked: &[String],
 ) -> Result<Vec<AgentId>, Unknown> {
-    let state = &start.state;
+    let mut named = start.state.clone();
+    for (at, event) in record.events.iter().filter(|(_, it)| matches!(it, Event::AgentNamed(_))) {
+        statemachine::apply(&mut named, *at, event, &mut Vec::new());
+    }
+    let state = &named;
     let comes = record.events.iter().filter_map(|(_, event)| match event {
         Event::AgentRegistered(it) => Some(it.id),
         _ => None,

@@ -179,6 +179,15 @@ impl Reading {
                 let tasks = (event.agent, keys.collect());
                 self.launch((framework, &event.role), &needs, at, hand, tasks);
             }
+            Event::AgentAdopted(event) => {
+                event.superseded.iter().for_each(|key| self.turn(key, false, at));
+            }
+            Event::FrameworkAdopted(event) => self.read_other(&event.as_subscription().into(), at),
+            Event::TaskAdopted(event) if !event.task.state().is_terminal() => {
+                let (client, keys) =
+                    ((event.key.framework, &event.task.role), vec![event.key.clone()]);
+                self.run(client, &event.task.resources, at, (Some(at), event.agent, keys));
+            }
             Event::TaskUpdated(event) => {
                 let holds = !event.latest.is_terminal() && event.latest != TaskState::Unreachable;
                 self.turn(&event.key, holds, at);
@@ -227,6 +236,7 @@ impl Reading {
             Event::ExecutorEnded(_)
             | Event::WeightsUpdated(_)
             | Event::QuotasUpdated(_)
+            | Event::AgentNamed(_)
             | Event::AgentRegistered(_)
             | Event::AgentReregistered(_)
             | Event::AgentDisconnected(_)

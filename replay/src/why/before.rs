@@ -44,6 +44,7 @@ impl Observer {
                     }
                     next += event.offers.len() as u64;
                 }
+                Event::EpochStarted(epoch) => next = next.max(epoch.first.0),
                 Event::InverseOffersMade(event) => next += event.offers.len() as u64,
                 Event::OffersDeclined(event) => {
                     event.offers.iter().for_each(|id| self.pass(index, *id, state, names));

@@ -75,6 +75,12 @@ fn launch(event: &Event, task: &str, index: u64, at: Time) -> Option<Launch> {
             needs: it.resources.clone(),
             ..refused(it.key.framework, Some(it.agent))
         }),
+        Event::TaskAdopted(it) if &*it.key.task == task => Some(Launch {
+            executor: it.task.executor.clone(),
+            role: Some(it.task.role.clone()),
+            needs: it.task.resources.clone(),
+            ..refused(it.key.framework, Some(it.agent))
+        }),
         Event::GroupLaunched(it) => {
             let grouped = it.tasks.iter().find(|grouped| &*grouped.id == task)?;
             Some(Launch {

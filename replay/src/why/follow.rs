@@ -132,6 +132,7 @@ impl<'a> Follower<'a> {
     fn is_launch(&self, event: &Event) -> bool {
         match event {
             Event::TaskLaunched(event) => event.key == self.key,
+            Event::TaskAdopted(event) => event.key == self.key,
             Event::GroupLaunched(event) => {
                 event.framework == self.key.framework
                     && event.tasks.iter().any(|task| task.id == self.key.task)
@@ -202,6 +203,16 @@ impl<'a> Follower<'a> {
 
     fn launched(&mut self, event: &Event, place: Place<'_>) -> String {
         self.ending.begin(place.at);
+        if let Event::TaskAdopted(event) = event {
+            if let Some(status) = &event.task.status {
+                self.ending.note(place.at, status);
+            }
+            let (agent, state) =
+                (place.names.agent(event.agent), describer::state(event.task.state()));
+            return format!(
+                "adopted as {state} from agent {agent}, which was ahead of the journal"
+            );
+        }
         if let Event::TaskRefused(event) = event {
             self.ending.note(place.at, &event.status);
             return "its framework accepted the offer; the master rejected the task".into();
@@ -294,6 +305,7 @@ fn of_agent(event: &Event, agent: AgentId, place: Place<'_>) -> Option<String> {
             return Some(format!("its agent disconnected{left}"));
         }
         Event::AgentReregistered(event) if event.id == agent => "its agent reregistered",
+        Event::AgentAdopted(event) if event.id == agent => "its agent was adopted",
         Event::AgentUnreachable(event) if event.id == agent => "its agent was marked unreachable",
         Event::AgentUnregistered(event) if event.id == agent => "its agent unregistered",
         Event::AgentGone(event) if event.id == agent => "its agent was marked gone",

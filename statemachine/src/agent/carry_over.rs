@@ -15,7 +15,7 @@ use crate::status::TaskState;
 use crate::task::Task;
 
 /// What an agent's flags say, with the dynamic reservations and volumes among what it had.
-pub(super) fn convert(mut total: Resources, had: &Resources) -> Result<Resources, Rejection> {
+pub(crate) fn convert(mut total: Resources, had: &Resources) -> Result<Resources, Rejection> {
     for converted in had.converted() {
         if !total.take(&converted.original()) {
             let fault = format!(
@@ -82,7 +82,7 @@ impl Register {
 
     /// Of frameworks that are over, what the agent runs no longer has stopped, and so has what it would not tell the
     /// end of.
-    pub(super) fn settle_stopped(&self, agent: &Agent, draft: &mut Draft<'_>) {
+    pub(crate) fn settle_stopped(&self, agent: &Agent, draft: &mut Draft<'_>) {
         for (id, lingering) in &agent.lingering {
             if !self.runs(lingering) {
                 draft.record(FrameworkStopped { id: *id, agent: agent.id });

@@ -35,7 +35,7 @@ pub(crate) fn end_tasks(draft: &mut Draft<'_>, id: AgentId, farewell: &Farewell)
 }
 
 /// Ends a task and tells its framework.
-pub(super) fn end_task(draft: &mut Draft<'_>, key: &TaskKey, farewell: &Farewell) {
+pub(crate) fn end_task(draft: &mut Draft<'_>, key: &TaskKey, farewell: &Farewell) {
     let aware = draft.state().is_partition_aware(key.framework);
     let (told, reason) = if aware { farewell.aware } else { farewell.unaware };
     let status = Status::by_master(told, reason, farewell.message, draft.context().now);
@@ -44,7 +44,7 @@ pub(super) fn end_task(draft: &mut Draft<'_>, key: &TaskKey, farewell: &Farewell
 
 /// A task had ended, but its agent is away before its framework has heard so (earlier updates were
 /// acknowledged first): the master, which knows, says it in the agent's place.
-pub(super) fn tell_end(draft: &mut Draft<'_>, key: &TaskKey) {
+pub(crate) fn tell_end(draft: &mut Draft<'_>, key: &TaskKey) {
     let Some(task) = draft.state().tasks.get(key) else {
         return;
     };

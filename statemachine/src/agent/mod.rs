@@ -6,6 +6,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::adoption::Adoption;
 use crate::capability::Capabilities;
 use crate::connection::Connection;
 use crate::deadline::Deadline;
@@ -25,6 +26,7 @@ mod forget;
 mod give_up;
 mod gone;
 mod linger;
+mod name;
 mod oversubscribe;
 mod register;
 mod replace;
@@ -42,12 +44,15 @@ pub use forget::AgentForgotten;
 pub use give_up::GiveUp;
 pub use gone::{AgentGone, GoneAgent, MarkGone};
 pub use linger::Lingering;
+pub use name::AgentNamed;
 pub use oversubscribe::{AgentOversubscribed, Oversubscribe};
 pub use register::{AgentRegistered, AgentReregistered, ExecutorReport, Register, TaskReport};
 pub use spare::{AgentsSpared, Spared};
 pub use unreachable::AgentUnreachable;
 pub use unregister::{AgentUnregistered, Unregister};
 
+pub(crate) use carry_over::convert;
+pub(crate) use depart::{Farewell, end_task, tell_end};
 pub(crate) use drain::finish_drains;
 pub(crate) use forget::forget;
 pub(crate) use spare::Expiry;
@@ -113,6 +118,9 @@ pub struct Agent {
     /// The [process](Register::process) that was given its id.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub first_process: Option<Arc<str>>,
+    /// The latest adoption, if the agent was ever ahead of the journal.
+    #[serde(rename = "ad", default, skip_serializing_if = "Option::is_none")]
+    pub adoption: Option<Adoption>,
 }
 
 /// Volumes by role and id, and the number of the decision that destroyed them.

@@ -11,7 +11,7 @@ use super::carry_over::convert;
 use super::depart::{Farewell, end_task};
 use super::oversubscribe::{check_estimate, note_estimate};
 use super::replace::replace;
-use super::{Agent, Description};
+use super::{Agent, AgentNamed, Description};
 use crate::command::Decide;
 use crate::connection::Connection;
 use crate::draft::{Draft, Reply};
@@ -136,6 +136,11 @@ impl Decide for Register {
         let id = self.agent.or_else(unheard);
         let known = id.and_then(|id| draft.state().agents.get(&id));
         let counted = known.is_some_and(|agent| agent.unreachable_since.is_none());
+        // Adopted tasks are numbered by their adoption, which the agent never sees.
+        let adopted = known.and_then(|agent| agent.adoption).map(|adoption| adoption.through);
+        if let Some(last_launch) = adopted.filter(|through| *through > self.last_launch) {
+            return Self { last_launch, ..self.clone() }.decide(draft);
+        }
         let id = match id {
             None => self.register(draft)?,
             Some(agent) => self.reregister(agent, draft)?,
@@ -156,11 +161,26 @@ impl Decide for Register {
 impl Register {
     /// A new agent. What it reserved and stored under another id it still has (surface 9).
     fn register(&self, draft: &mut Draft<'_>) -> Result<AgentId, Rejection> {
+        let cluster = &draft.state().cluster;
+        let wire_id = format!("{}-S{}", cluster.id_prefix(), cluster.agents).into();
+        self.register_as(draft, &wire_id, &self.checkpointed)
+    }
+
+    /// Adds the agent under `wire_id`, with the reservations and volumes in `checkpointed`.
+    pub(crate) fn register_as(
+        &self,
+        draft: &mut Draft<'_>,
+        wire_id: &Arc<str>,
+        checkpointed: &Resources,
+    ) -> Result<AgentId, Rejection> {
         let resources = &self.description.resources;
-        let total = convert(resources.clone(), &self.checkpointed)?;
+        let total = convert(resources.clone(), checkpointed)?;
         check_size(&total)?;
         replace(draft, &self.description.address);
-        let id = AgentId(draft.state().cluster.agents);
+        let id = self.agent.unwrap_or(AgentId(draft.state().cluster.agents));
+        if draft.state().agent_text(id) != **wire_id {
+            draft.record(AgentNamed { id, wire_id: wire_id.clone() });
+        }
         draft.record(AgentRegistered {
             id,
             description: Arc::new(self.description.clone()),
@@ -347,6 +367,7 @@ impl Fold for AgentRegistered {
             lingering: OrdMap::new(),
             destroyed: OrdMap::new(),
             first_process: self.process.clone(),
+            adoption: None,
         };
         state.agent_processes.extend(self.process.clone().map(|process| (process, self.id)));
         state.admit(agent);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::{FeatureLevel, start_epoch};
 use crate::command::Decide;
 use crate::connection::Connection;
 use crate::draft::{Draft, Reply};
@@ -66,6 +67,7 @@ impl Decide for Lead {
                 format!("the journal belongs to cluster {}, not {}", known.id, self.cluster).into(),
             ));
         }
+        let (level, term_start) = (known.feature_level, known.events);
         let context = draft.context();
         let are_first = draft.state().weights.is_empty();
         let weights = if are_first { context.settings.weights.clone() } else { Vec::new() };
@@ -79,6 +81,9 @@ impl Decide for Lead {
             weights,
             public: self.public.clone(),
         });
+        if level >= FeatureLevel::ADOPTION {
+            start_epoch(draft, term_start, 0);
+        }
         Ok(Reply::Done)
     }
 }

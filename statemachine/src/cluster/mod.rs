@@ -1,5 +1,7 @@
 //! Cluster-wide state: identity, leader, feature level and id counters.
 
+mod epoch;
+mod feature_level;
 mod history;
 mod lead;
 #[cfg(test)]
@@ -16,6 +18,9 @@ use crate::id::EventNumber;
 use crate::settings::Retention;
 use crate::time::Time;
 
+pub(crate) use epoch::start_epoch;
+pub use epoch::{EPOCHS_MAX, EpochStarted};
+pub use feature_level::{FeatureLevel, FeatureLevelRaised, RaiseFeatureLevel, UnsupportedLevel};
 pub use history::HistoryForgotten;
 pub use lead::{Lead, LeaderElected};
 pub use tick::{DEADLINES_PER_TICK_MAX, Tick};
@@ -42,7 +47,7 @@ pub struct Cluster {
     /// When the last event was decided.
     #[serde(rename = "n")]
     pub now: Time,
-    /// How many events have been folded.
+    /// The number of the last applied event.
     #[serde(rename = "v")]
     pub events: EventNumber,
     /// Numbers given out so far.
@@ -63,4 +68,10 @@ pub struct Cluster {
     /// When it is looked for what is too old, if anything will be.
     #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
     pub forgets_at: Option<Time>,
+    /// Determines which event kinds, fields and formats may be written.
+    #[serde(rename = "fl", default, skip_serializing_if = "FeatureLevel::is_initial")]
+    pub feature_level: FeatureLevel,
+    /// The latest [`EPOCHS_MAX`] epochs with their start times, oldest first.
+    #[serde(rename = "ep", default, skip_serializing_if = "Vector::is_empty")]
+    pub epochs: Vector<(Time, EpochStarted)>,
 }

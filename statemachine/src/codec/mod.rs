@@ -16,6 +16,10 @@ mod reader;
 
 use reader::Reader;
 
+/// Precedes a snapshot above the initial feature level. `MessagePack` never uses this byte, so a version that
+/// predates feature levels rejects the snapshot instead of ignoring its new fields.
+const LEVEL_MARKER: u8 = 0xc1;
+
 /// What one turn of the leader decided: one entry of the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Batch {
@@ -187,7 +191,11 @@ impl Batch {
 impl State {
     /// As a snapshot.
     pub fn encode(&self) -> Vec<u8> {
-        to_bytes(self)
+        let mut bytes = to_bytes(self);
+        if !self.cluster.feature_level.is_initial() {
+            bytes.insert(0, LEVEL_MARKER);
+        }
+        bytes
     }
 
     /// From a snapshot.
@@ -195,7 +203,7 @@ impl State {
     /// # Errors
     /// When the bytes are no state that this version can read.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut state: Self = from_bytes(bytes)?;
+        let mut state: Self = from_bytes(bytes.strip_prefix(&[LEVEL_MARKER]).unwrap_or(bytes))?;
         state.complete();
         Ok(state)
     }

@@ -178,6 +178,17 @@ impl State {
         self.frameworks.get(self.framework_ids.get(wire_id)?)
     }
 
+    /// Finds a framework, removed or not, by its wire id or by a unique suffix such as `0003`.
+    pub fn find_framework(&self, text: &str) -> Option<FrameworkId> {
+        self.framework_ids.get(text).copied().or_else(|| {
+            let suffix = format!("-{text}");
+            let own =
+                self.framework_ids.iter().filter(|(name, _)| name.starts_with(&*self.cluster.id));
+            let mut found = own.filter(|(name, _)| name.ends_with(&suffix)).map(|(_, id)| *id);
+            found.next().filter(|_| found.next().is_none())
+        })
+    }
+
     /// Whether a framework is there and can tell lost tasks apart.
     pub(crate) fn is_partition_aware(&self, framework: FrameworkId) -> bool {
         let framework = self.frameworks.get(&framework);

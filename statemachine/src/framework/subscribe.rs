@@ -192,7 +192,7 @@ fn fresh(state: &State, brought: Option<&Arc<str>>) -> (FrameworkId, Arc<str>) {
         return (FrameworkId(number), wire_id.clone());
     }
     loop {
-        let wire_id: Arc<str> = format!("{}-{number:04}", state.cluster.id).into();
+        let wire_id: Arc<str> = format!("{}-{number:04}", state.cluster.id_prefix()).into();
         if !state.framework_ids.contains_key(&wire_id) {
             return (FrameworkId(number), wire_id);
         }

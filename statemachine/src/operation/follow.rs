@@ -175,7 +175,7 @@ impl State {
         }
     }
 
-    fn pending_on(&self, agent: AgentId) -> Vec<Arc<Followed>> {
+    pub(crate) fn pending_on(&self, agent: AgentId) -> Vec<Arc<Followed>> {
         let pending = self.agents.get(&agent).into_iter().flat_map(|agent| &agent.operations);
         pending.filter_map(|key| self.operations.get(key).cloned()).collect()
     }

@@ -168,8 +168,10 @@ impl Fold for TaskLaunched {
 
 impl State {
     /// A task enters the books, and what it uses is in use.
-    pub(super) fn add_task(&mut self, task: Task) -> Arc<Task> {
-        self.occupy(task.agent, task.key.framework, &task.role, &task.resources);
+    pub(crate) fn add_task(&mut self, task: Task) -> Arc<Task> {
+        if task.holds() {
+            self.occupy(task.agent, task.key.framework, &task.role, &task.resources);
+        }
         let task = Arc::new(task);
         self.tasks.insert(task.key.clone(), task.clone());
         if let Some(agent) = self.agent_mut(task.agent) {
@@ -179,7 +181,7 @@ impl State {
     }
 
     /// An executor enters the books with the launch under way.
-    pub(super) fn start_executor(&mut self, key: &ExecutorKey, role: &Role, new: &NewExecutor) {
+    pub(crate) fn start_executor(&mut self, key: &ExecutorKey, role: &Role, new: &NewExecutor) {
         self.occupy(key.agent, key.framework, role, &new.resources);
         let executor = Executor {
             key: key.clone(),

@@ -4,6 +4,9 @@
 //! batch reaches the same state.
 
 pub mod mutation;
+mod restore;
+
+pub use restore::Restore;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

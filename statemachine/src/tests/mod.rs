@@ -6,6 +6,7 @@ mod agents;
 mod frameworks;
 mod maintenance;
 mod offers;
+mod restore;
 mod tasks;
 
 use proptest::prelude::*;

@@ -20,6 +20,10 @@ pub enum Input {
     Greeting {
         reply: oneshot::Sender<Box<protocol::agents::Hello>>,
     },
+    /// Like `Greeting`, after the master has requested the inventory.
+    InventoryRequested {
+        reply: oneshot::Sender<Box<protocol::agents::Hello>>,
+    },
     /// A leader has taken the agent in; what is owed to it goes to `outbound`.
     Welcomed {
         welcome: protocol::agents::Welcome,

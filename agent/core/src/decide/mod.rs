@@ -14,6 +14,7 @@ mod executor_children;
 mod group;
 mod group_call;
 mod input;
+mod inventory;
 mod kill;
 mod launch;
 mod leave;
@@ -122,7 +123,8 @@ impl<'a> Transition<'a> {
     /// Decides one input.
     pub fn take(&mut self, input: Input) {
         match input {
-            Input::Greeting { reply } => self.greet(reply),
+            Input::Greeting { reply } => self.greet(reply, false),
+            Input::InventoryRequested { reply } => self.greet(reply, true),
             Input::Welcomed { welcome, outbound, reply } => self.welcome(welcome, outbound, reply),
             Input::Disconnected => self.disconnect(),
             Input::Directive(message) => self.direct(*message),
@@ -175,8 +177,8 @@ impl<'a> Transition<'a> {
             M::Ping(_) => self.send(from_agent::Message::Pong(protocol::agents::Pong {})),
             M::Refused(refused) => self.refused(&refused),
             M::Unregistered(_) => self.farewell(live::Unregistration::Taken),
-            // The session deals with these two before anything comes here.
-            M::Welcome(_) | M::NotLeader(_) => {}
+            // The session handles these during registration.
+            M::Welcome(_) | M::NotLeader(_) | M::InventoryRequest(_) => {}
         }
     }
 

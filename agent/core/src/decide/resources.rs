@@ -15,12 +15,13 @@ use crate::state::wire::Wire;
 const POSTPONEMENT: Duration = Duration::from_secs(1);
 
 impl Transition<'_> {
-    pub(super) fn resources(&mut self, resources: Resources) {
+    pub(super) fn resources(&mut self, mut resources: Resources) {
         let index = resources.index;
         if self.live.postponed.as_ref().is_some_and(|newer| newer.index > index) {
             return;
         }
         if index > self.state.last_directive_index {
+            self.retain_undestroyed(&mut resources);
             let (after, staying) = self.volumes_after(&resources);
             if self.live.shortage.is_some() {
                 return self.postpone(resources, &staying);
@@ -32,6 +33,26 @@ impl Transition<'_> {
             self.live.postponed = None;
         }
         self.confirm(index);
+    }
+
+    /// Adds back the volumes that a directive omits without destroying them. Only DESTROY deletes data: a master
+    /// that cannot adopt this agent may have been restored from a backup that predates the volume.
+    fn retain_undestroyed(&self, directive: &mut Resources) {
+        let listed: BTreeSet<_> = directive.total.iter().filter_map(Volume::of).collect();
+        let recent =
+            directive.destroyed.iter().filter(|it| it.index > self.state.last_directive_index);
+        let destroyed: BTreeSet<_> = recent.map(|it| (&it.role, &it.id)).collect();
+        for resource in &self.state.total {
+            let Some(volume) = Volume::of(resource) else { continue };
+            if !listed.contains(&volume) && !destroyed.contains(&(&volume.role, &volume.id)) {
+                tracing::warn!(
+                    role = volume.role,
+                    id = volume.id,
+                    "the master does not know this persistent volume; keeping its data"
+                );
+                directive.total.push(resource.0.clone());
+            }
+        }
     }
 
     /// The volumes that there are to be, and those of them that the agent has already.

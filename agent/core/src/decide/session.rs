@@ -8,6 +8,7 @@ use protocol::agents::{Draining, ExecutorReport, FromAgent, Hello, TaskReport, W
 use protocol::v1::agent_info::capability::Type as Capability;
 use protocol::{rpc, v1};
 
+use super::inventory::inventory;
 use super::live::UPDATE_RETRY_FIRST;
 use super::{Effect, Transition};
 use crate::outlet::Outlet;
@@ -28,8 +29,11 @@ pub const CAPABILITIES: [Capability; 7] = [
 ];
 
 impl Transition<'_> {
-    pub(super) fn greet(&mut self, reply: oneshot::Sender<Box<Hello>>) {
-        let hello = Box::new(self.hello());
+    pub(super) fn greet(&mut self, reply: oneshot::Sender<Box<Hello>>, with_inventory: bool) {
+        let mut hello = Box::new(self.hello());
+        // An id without a cluster was assigned by another cluster manager.
+        let is_foreign = hello.cluster_id.is_empty() && !hello.agent_id.is_empty();
+        hello.inventory = (with_inventory || is_foreign).then(|| inventory(self.state));
         self.live.told_estimate.clone_from(&self.live.estimate);
         self.effect(Effect::Greet(reply, hello));
     }
@@ -61,6 +65,8 @@ impl Transition<'_> {
             tells_stops: true,
             running_frameworks: self.running_frameworks(),
             checkpointed_resources,
+            term: self.state.term,
+            inventory: None,
         }
     }
 
@@ -103,7 +109,7 @@ impl Transition<'_> {
         outbound: Arc<dyn Outlet<FromAgent>>,
         reply: oneshot::Sender<bool>,
     ) {
-        let known = self.state.identity.as_ref();
+        let known = self.state.identity.as_ref().filter(|known| !known.cluster_id.is_empty());
         let is_ours = known.is_none_or(|known| known.cluster_id == welcome.cluster_id);
         if !is_ours || welcome.term < self.state.term {
             self.effect(Effect::ConfirmWelcome(reply, false));

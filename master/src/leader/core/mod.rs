@@ -262,7 +262,7 @@ impl<T> Core<T> {
             return Err(Rejection::Invalid(fault.into()));
         }
         self.demand.add(&self.state, &record.events);
-        notices::log(&record.events);
+        notices::log(&self.state, &record.events);
         turn.bytes += bytes;
         turn.records.push(record);
         turn.written.push(written);

@@ -34,7 +34,7 @@ pub(crate) async fn execute(
         }
     };
     let name = agent_id(&call).to_owned();
-    let agent = master.committed.state().parse_agent(&name).ok_or_else(|| unknown(&name))?;
+    let agent = master.committed.state().find_agent(&name).ok_or_else(|| unknown(&name))?;
     let command = command(agent, &call).map_err(OperatorError::Invalid)?;
     match change.submit(master, command).await? {
         Ok(_) => Ok(()),

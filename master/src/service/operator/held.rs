@@ -51,7 +51,7 @@ pub(crate) async fn mark_unreachable(
 
 fn read_ids(state: &State, names: &str) -> Result<Vec<AgentId>, OperatorError> {
     let read = |name: &str| {
-        let id = state.parse_agent(name).filter(|id| state.agents.contains_key(id));
+        let id = state.find_agent(name).filter(|id| state.agents.contains_key(id));
         id.ok_or_else(|| OperatorError::NotFound(format!("No agent found with ID '{name}'")))
     };
     names.split(',').map(read).collect()

@@ -42,6 +42,9 @@ impl Outcome {
     }
 
     fn of(master: &Master, target: OperationRef) -> Self {
+        if master.committed.load().state.is_directive_discarded(target.agent, target.directive) {
+            return Self::Gone;
+        }
         if master.confirmed.has(target.agent, target.directive) {
             return Self::Finished;
         }

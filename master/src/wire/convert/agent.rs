@@ -5,12 +5,13 @@ use protocol::agents::Hello;
 use protocol::resource::ResourceError;
 use protocol::rpc::VERSION;
 use protocol::v1::{self, AgentInfo, agent_info};
+use statemachine::adoption::AdmitAgent;
 use statemachine::agent::{
     Agent, Attribute, Description, Domain, Drain, DrainState, ExecutorReport, Register, TaskReport,
 };
-use statemachine::{Capabilities, EventNumber, Session, State, TaskState};
+use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState};
 
-use super::{decode_own, resources};
+use super::{decode_own, inventory, resources};
 use crate::config::Config;
 
 /// Port of an agent's HTTP API unless it says otherwise.
@@ -42,6 +43,9 @@ pub(crate) enum HelloError {
     /// It does not say where it is (semantics 234).
     #[error("the agent has no domain, which --require-agent-domain requires")]
     NoDomain,
+    /// The inventory is invalid.
+    #[error("invalid inventory: {0}")]
+    Inventory(String),
     /// Its resources break a rule.
     #[error(transparent)]
     Resources(#[from] ResourceError),
@@ -61,10 +65,12 @@ pub(crate) fn read(
         let (theirs, ours) = (hello.cluster_id.clone(), state.cluster.id.to_string());
         return Err(HelloError::OtherCluster { theirs, ours });
     }
-    let agent = match hello.agent_id.as_str() {
-        "" => None,
-        text => Some(state.parse_agent(text).ok_or_else(|| HelloError::Id(text.to_owned()))?),
-    };
+    let agent = state.parse_agent(&hello.agent_id);
+    let may_adopt = (!hello.cluster_id.is_empty() || hello.inventory.is_some())
+        && protocol::id::validate(&hello.agent_id).is_ok();
+    if agent.is_none() && !hello.agent_id.is_empty() && !may_adopt {
+        return Err(HelloError::Id(hello.agent_id.clone()));
+    }
     let description = describe(hello)?;
     match (&description.domain, &config.allocation.domain) {
         (Some(_), None) => return Err(HelloError::Domain),
@@ -100,6 +106,28 @@ pub(crate) fn read(
         estimate: resources::read(&hello.oversubscribed)?,
         checkpointed: resources::read(&hello.checkpointed_resources)?,
     })
+}
+
+/// Builds the command for a validated Hello. An agent that already has an id may need to be adopted.
+pub(crate) fn command(
+    state: &State,
+    hello: &Hello,
+    register: Register,
+) -> Result<Command, HelloError> {
+    if hello.agent_id.is_empty() {
+        return Ok(register.into());
+    }
+    let inventory = hello.inventory.as_ref().map(|it| inventory::read(state, it)).transpose();
+    let admit = AdmitAgent {
+        register: Box::new(register),
+        wire_id: hello.agent_id.as_str().into(),
+        position: EventNumber(hello.last_launch_index.max(hello.last_directive_index)),
+        fencing_token: hello.term,
+        inventory: inventory.map_err(|error| HelloError::Inventory(error.to_string()))?,
+        // Set by the leader.
+        term_start: EventNumber::default(),
+    };
+    Ok(admit.into())
 }
 
 fn describe(hello: &Hello) -> Result<Description, HelloError> {

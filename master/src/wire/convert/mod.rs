@@ -3,6 +3,7 @@
 pub(crate) mod agent;
 pub(crate) mod constraints;
 pub(crate) mod framework;
+mod inventory;
 pub(crate) mod kill;
 pub(crate) mod maintenance;
 pub(crate) mod offer;

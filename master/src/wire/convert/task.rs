@@ -58,7 +58,7 @@ pub(crate) fn read_group(
     }
 }
 
-fn read_checked(
+pub(super) fn read_checked(
     state: &State,
     mut info: TaskInfo,
     of_group: Option<&ExecutorInfo>,
@@ -102,7 +102,9 @@ pub(crate) fn user(info: &TaskInfo) -> Option<&str> {
     user_of(info.command.as_ref()).or_else(of_executor)
 }
 
-fn read_executor(info: &ExecutorInfo) -> Result<ExecutorSpec, protocol::resource::ResourceError> {
+pub(super) fn read_executor(
+    info: &ExecutorInfo,
+) -> Result<ExecutorSpec, protocol::resource::ResourceError> {
     let payload = ExecutorInfo { resources: Vec::new(), ..info.clone() };
     Ok(ExecutorSpec {
         id: info.executor_id.value.as_str().into(),

@@ -103,8 +103,7 @@ impl OfferQuery {
 
 /// The agent of this id, of which what follows the cluster's is enough, whether or not it is there.
 pub fn agent_named(state: &State, text: &str) -> Option<AgentId> {
-    let whole = || format!("{}-{text}", state.cluster.id);
-    state.parse_agent(text).or_else(|| state.parse_agent(&whole()))
+    state.find_agent(text)
 }
 
 /// Runs the allocator on `state` and returns a verdict for each role and agent.

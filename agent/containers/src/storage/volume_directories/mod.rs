@@ -70,6 +70,8 @@ pub struct VolumeDirectories {
     books: Mutex<Books>,
     /// See [`VolumeDirectories::close`].
     is_closed: AtomicBool,
+    /// See [`VolumeDirectories::checkpointed_through`].
+    checkpointed: u64,
 }
 
 /// What goes on on one disk.
@@ -110,7 +112,31 @@ impl VolumeDirectories {
             disks,
             books,
             is_closed: AtomicBool::new(false),
+            checkpointed: u64::MAX,
         }
+    }
+
+    /// Sets the last directive in the recovered checkpoint. If the checkpoint was lost or replaced by an older
+    /// copy, it lacks the volumes created since, and their absence must not be taken for a DESTROY.
+    #[must_use]
+    pub fn checkpointed_through(self, directive: u64) -> Self {
+        Self { checkpointed: directive, ..self }
+    }
+
+    /// Returns the oldest volume whose directory has not been created yet, with the directive that created it.
+    pub fn first_missing(&self) -> Option<(u64, Volume)> {
+        let wanted = lock(&self.wanted).clone()?;
+        let books = lock(&self.books);
+        let missing = wanted.iter().filter(|(volume, since)| {
+            **since != 0 && books.there.get(volume).is_none_or(|known| known.since != **since)
+        });
+        missing.min_by_key(|(_, since)| **since).map(|(volume, since)| (*since, volume.clone()))
+    }
+
+    /// Waits for the pending changes on a disk, and retries those that failed.
+    pub async fn synchronize(self: Arc<Self>, disk: DiskSource) {
+        let turn = Arc::clone(&self.work_on(&disk).turn);
+        in_turn(turn, move || self.bring_about(&disk)).await;
     }
 
     /// Containers have their volumes mounted, and need no way to them: nobody but the agent is to pass its directory on other
@@ -231,7 +257,21 @@ impl VolumeDirectories {
             (volume.clone(), TrackedVolume { since: *since, disk: None })
         };
         books.there = read.unwrap_or_else(|| wanted.iter().map(of_older).collect());
-        books.is_written = is_there || self.write_down(&books.there);
+        let tracked = books.there.len();
+        books.there.retain(|volume, known| {
+            let is_wanted =
+                wanted.get(volume).is_some_and(|since| [0, known.since].contains(since));
+            let is_covered = is_wanted || known.since.max(1) <= self.checkpointed;
+            if !is_covered {
+                tracing::warn!(
+                    ?volume,
+                    "persistent volume is not in the checkpoint; keeping its data"
+                );
+            }
+            is_covered
+        });
+        books.is_written =
+            (is_there && books.there.len() == tracked) || self.write_down(&books.there);
         books.is_open = true;
     }
 

@@ -177,3 +177,15 @@ fn what_an_older_agent_had_elsewhere_is_not_taken_for_empty() {
     let why = agent.find(&Fixture::volume("b")).expect_err("it has none").to_string();
     assert!(why.contains("volumes/roles/r/b is missing"), "{why}");
 }
+
+#[test]
+fn a_stale_or_lost_checkpoint_deletes_no_volume() {
+    for (directive, wanted) in [(1, vec![(Fixture::volume("a"), 1)]), (0, vec![])] {
+        let fixture = Fixture::new();
+        fixture.check(&[("a", 1), ("b", 2)], &[]);
+        let agent = VolumeDirectories::new(fixture.0.path()).checkpointed_through(directive);
+        agent.note_wanted(wanted.into_iter().collect());
+        agent.bring_about(&Fixture::volume("b").disk);
+        assert!(fixture.file("a").exists() && fixture.file("b").exists());
+    }
+}

@@ -1,0 +1,161 @@
+//! Enforces the cluster feature level: finds the level that every member supports, keeps older masters from
+//! joining, and marks the data directory so that an older binary cannot open it.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use journal::{Identity, Journal, MemberStatus};
+use protocol::quorum::{self, IdentifyRequest};
+use protocol::rpc::{self, ConnectOptions};
+use statemachine::cluster::FeatureLevel;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+use super::replica::Reader;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// This master's view of feature levels. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct FeatureGate {
+    /// `--max-feature-level`.
+    maximum: FeatureLevel,
+    options: ConnectOptions,
+    committed: Arc<OnceLock<Reader>>,
+    /// The highest level that this master has proposed. Probes and membership changes hold the lock, so no
+    /// member can join between a probe and the commit of its result.
+    proposed: Arc<Mutex<FeatureLevel>>,
+}
+
+/// Keeps the feature level from rising while a master is added to the quorum.
+#[derive(Debug)]
+pub(crate) struct JoinGuard<'a>(MutexGuard<'a, FeatureLevel>);
+
+impl FeatureGate {
+    pub(crate) fn new(maximum: Option<FeatureLevel>, options: ConnectOptions) -> Self {
+        let maximum = maximum.unwrap_or(FeatureLevel::LATEST);
+        Self { maximum, options, committed: Arc::default(), proposed: Arc::default() }
+    }
+
+    /// Connects the gate to the committed state.
+    pub(crate) fn attach(&self, committed: &Reader) {
+        self.committed.get_or_init(|| committed.clone());
+    }
+
+    /// Returns the committed feature level.
+    pub(crate) fn current(&self) -> FeatureLevel {
+        self.committed.get().map(|it| it.load().state.cluster.feature_level).unwrap_or_default()
+    }
+
+    /// Returns the level that this master advertises to the leader.
+    pub(crate) fn supported(&self) -> FeatureLevel {
+        self.maximum.max(self.current())
+    }
+
+    pub(crate) async fn lock_for_join(&self) -> JoinGuard<'_> {
+        let mut required = self.proposed.lock().await;
+        *required = self.current().max(*required);
+        JoinGuard(required)
+    }
+
+    /// Returns a level above `current` that every voter and learner supports, or the reason why there is none.
+    pub(crate) async fn probe(
+        &self,
+        journal: &Journal,
+        current: FeatureLevel,
+    ) -> Result<FeatureLevel, String> {
+        if self.maximum <= current {
+            return Err("this master allows no higher level".to_owned());
+        }
+        let mut proposed = self.proposed.try_lock().map_err(|_| "a master is joining")?;
+        let members = journal.members().await.map_err(|error| error.to_string())?;
+        let own = journal.identity().node;
+        let peers = members.iter().filter(|member| member.node != own);
+        let levels = try_join_all(peers.map(|peer| self.probe_peer(peer, current))).await?;
+        let level = levels.into_iter().fold(self.maximum, Ord::min);
+        *proposed = level.max(*proposed);
+        Ok(level)
+    }
+
+    async fn probe_peer(
+        &self,
+        peer: &MemberStatus,
+        current: FeatureLevel,
+    ) -> Result<FeatureLevel, String> {
+        let address = &peer.address;
+        let channel = rpc::channel(address, &self.options).map_err(|error| error.to_string())?;
+        let mut client = rpc::quorum_client(channel);
+        let response = timeout(PROBE_TIMEOUT, client.identify(IdentifyRequest {})).await;
+        let identity = response.ok().and_then(Result::ok).map(tonic::Response::into_inner);
+        let identity = identity.filter(|it| it.incarnation == peer.incarnation);
+        let level =
+            advertised(&identity.ok_or_else(|| format!("master {address} is unreachable"))?);
+        if level <= current {
+            return Err(format!("master {address} supports only level {level}"));
+        }
+        Ok(level)
+    }
+
+    /// Probes until the level can rise above `current`. Never returns if this master allows no higher level.
+    pub(crate) async fn next_level(
+        &self,
+        journal: &Journal,
+        current: FeatureLevel,
+    ) -> FeatureLevel {
+        if self.maximum <= current {
+            return std::future::pending().await;
+        }
+        let mut logged = String::new();
+        loop {
+            match self.probe(journal, current).await {
+                Ok(level) => return level,
+                Err(reason) if reason != logged => {
+                    tracing::info!(level = %current, reason, "cannot raise the feature level yet");
+                    logged = reason;
+                }
+                Err(_) => {}
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+impl JoinGuard<'_> {
+    /// Rejects a master that could not read the journal.
+    pub(crate) fn check(&self, address: &str, joining: &quorum::Identity) -> Result<(), Status> {
+        let (supported, required) = (advertised(joining), *self.0);
+        if supported >= required {
+            return Ok(());
+        }
+        Err(Status::invalid_argument(format!(
+            "cannot add the master at {address}: it supports feature level {supported}, but the \
+             cluster is at level {required}; upgrade it first"
+        )))
+    }
+}
+
+/// Returns a peer's level, capped at this version's. Versions that predate feature levels send 0.
+fn advertised(identity: &quorum::Identity) -> FeatureLevel {
+    identity.feature_level.max(1).try_into().unwrap_or(FeatureLevel::LATEST)
+}
+
+/// Waits until the cluster leaves the initial level, then fences the data directory.
+pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
+    let mut applied = committed.listen();
+    while committed.load().state.cluster.feature_level.is_initial() {
+        // A lagging receiver is harmless: the loop reads the newest state.
+        let _ = applied.recv().await;
+    }
+    drop(applied);
+    loop {
+        let dir = dir.clone();
+        let fenced = tokio::task::spawn_blocking(move || Identity::fence(&dir)).await;
+        let Ok(Err(error)) = fenced else { return };
+        tracing::warn!(%error, "cannot record the feature level in the data directory; retrying");
+        sleep(RETRY_INTERVAL * 30).await;
+    }
+}
