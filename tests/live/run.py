@@ -26,10 +26,13 @@ from scenarios import (
     quorum,
     reconcile,
     reservations,
+    restore,
     security,
     serving,
     sessions,
+    stored_data,
     tasks,
+    upgrade,
 )
 
 SCENARIOS = {
@@ -52,6 +55,9 @@ SCENARIOS = {
     "sessions": sessions.run,
     "drain": drain.run,
     "past": past.run,
+    "restore": restore.run,
+    "stored_data": stored_data.run,
+    "upgrade": upgrade.run,
     "fuzz": fuzz.run,
     "lend": lend.run,
     "crashes": crashes.run,
