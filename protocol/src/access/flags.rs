@@ -8,13 +8,15 @@ use super::Acls;
 #[derive(Clone, Debug, Default, PartialEq, clap::Args)]
 pub struct OperatorFlags {
     /// Require authentication on read-only endpoints, such as /state and /metrics
-    #[arg(long, help_heading = "Authentication and authorization", alias = "authenticate_http_readonly", env = "MESOLITH_AUTHENTICATE_HTTP_READONLY",
+    #[arg(long, help_heading = "Authentication and authorization",
+          alias = "authenticate_http_readonly", env = "MESOLITH_AUTHENTICATE_HTTP_READONLY",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = ArgAction::Set)]
     pub authenticate_http_readonly: bool,
 
     /// Require authentication on endpoints that can change state, including all of /api/v1
-    #[arg(long, help_heading = "Authentication and authorization", alias = "authenticate_http_readwrite", env = "MESOLITH_AUTHENTICATE_HTTP_READWRITE",
+    #[arg(long, help_heading = "Authentication and authorization",
+          alias = "authenticate_http_readwrite", env = "MESOLITH_AUTHENTICATE_HTTP_READWRITE",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = ArgAction::Set)]
     pub authenticate_http_readwrite: bool,

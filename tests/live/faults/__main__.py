@@ -14,6 +14,7 @@ from scenarios import crashes
 
 from .cluster import FragileCluster
 from .kinds import ALONE, OFTEN
+from .restore import check_restore, take_backup
 
 # How much time all tasks may take once nothing is wrong any more.
 PATIENCE_SECONDS = 180
@@ -37,6 +38,7 @@ def main():
     with FragileCluster(arguments.mesolith, *shape, arguments.directory, dice) as cluster:
         marks = cluster.path("marks")
         os.mkdir(marks)
+        backup = take_backup(cluster)
         with Client(cluster.addresses(), capabilities=CAPABILITIES) as client:
             client.wait("a registration", lambda: client.registrations)
             over = threading.Event()
@@ -55,6 +57,7 @@ def main():
             crashes.check_marks(client, marks)
             print(f"  {len(client.tasks)} tasks ended, {again} launched under a new name", flush=True)
         check_journals(cluster, client, cluster.wait_equal())
+        check_restore(cluster, backup, dice)
 
 
 def work(client, marks, dice, over):

@@ -53,7 +53,7 @@ def run(mesolith: str, dice: Random) -> None:
         root = Path(cluster.directory)
         subprocess.run(["tar", "-xf", FIXTURE, "--no-same-owner", "-C", root], check=True)
         cluster.verify("master")
-        recorded = [event["event"] for event in cluster.journal("master")]
+        recorded = [event["event"] for event in cluster.journal("master") if event["event"] != "JournalBlank"]
         cluster.start_both()
         with Workload(cluster, dice) as work:
             work.agent_id("agent")
@@ -64,7 +64,7 @@ def run(mesolith: str, dice: Random) -> None:
         cluster.stop()
         assert (root / ROWS).read_text() == "stored rows\n"
         cluster.verify("master")
-        events = [event["event"] for event in cluster.journal("master")]
+        events = [event["event"] for event in cluster.journal("master") if event["event"] != "JournalBlank"]
         assert events[: len(recorded) + 3] == [*recorded, "LeaderElected", "FeatureLevelRaised", "EpochStarted"], events
         assert "AgentAdopted" not in events
 

@@ -86,7 +86,9 @@ def transfer(work: Workload, name: str) -> None:
 def check_old_master_is_rejected(work: Workload) -> None:
     cluster = work.cluster
     cluster.kill("master-2")
-    downgraded = subprocess.run([PREVIOUS, *cluster.masters["master-2"]["command"][1:]], capture_output=True, text=True, timeout=60)
+    downgraded = subprocess.run(
+        [PREVIOUS, *cluster.masters["master-2"]["command"][1:]], capture_output=True, text=True, timeout=60, check=False
+    )
     assert downgraded.returncode != 0 and "format 3" in downgraded.stderr, downgraded.stderr
     cluster.start("master-2")
 
@@ -94,5 +96,8 @@ def check_old_master_is_rejected(work: Workload) -> None:
     flags = ["--join", "--ip", "127.0.0.1", "--port", str(port), "--work-dir", f"{cluster.directory}/joining"]
     cluster.started.append(subprocess.Popen([PREVIOUS, "master", *flags], stderr=subprocess.DEVNULL))
     add = [cluster.mesolith, "quorum", "add", f"127.0.0.1:{port}", "--master", ",".join(cluster.addresses())]
-    wait("the join to be rejected", lambda: "supports feature level 1" in subprocess.run(add, capture_output=True, text=True).stderr)
+    wait(
+        "the join to be rejected",
+        lambda: "supports feature level 1" in subprocess.run(add, capture_output=True, text=True, check=False).stderr,
+    )
     assert len(wait("the quorum", lambda: quorum(work))["members"]) == 3
