@@ -5,6 +5,7 @@
 
 mod allocation;
 mod core;
+mod deferred;
 mod inbox;
 mod notices;
 mod shell;

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
+use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
 use crate::config::clock::Clock;
 use crate::quorum::features::FeatureGate;
@@ -130,6 +131,7 @@ impl Shell {
             .await?;
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut deferred = DeferredReconciliations::default();
         let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
         loop {
             tokio::select! {
@@ -147,10 +149,16 @@ impl Shell {
                     upgrade.set(features.next_level(&journal, level));
                 }
                 _ = tick.tick(), if !reign.core.is_full() => {
-                    if reign.core.is_due(reign.clock.now()) { reign.turn([]).await?; }
+                    let due = deferred.take_due(reign.core.state(), reign.clock.now());
+                    if !due.is_empty() || reign.core.is_due(reign.clock.now()) {
+                        reign.turn(due.into_iter().map(internal)).await?;
+                    }
                 }
                 more = self.take(&mut taken), if !reign.core.is_full() => {
                     more?;
+                    for request in &mut taken {
+                        deferred.defer(reign.core.state(), reign.clock.now(), &mut request.command);
+                    }
                     // what does not fit into this turn is for the next
                     let requests = std::iter::from_fn(|| taken.pop_front());
                     let of_this_term = requests.filter(|request| request.term == term);
@@ -194,7 +202,11 @@ impl Shell {
 }
 
 fn raise(level: FeatureLevel, term_start: EventNumber) -> Input<ReplyTo> {
-    let command = RaiseFeatureLevel { level, term_start }.into();
+    internal(RaiseFeatureLevel { level, term_start }.into())
+}
+
+/// Wraps a command whose reply no client waits for.
+fn internal(command: Command) -> Input<ReplyTo> {
     Input { command, caller: Caller::default(), ticket: ReplyTo::Nobody }
 }
 

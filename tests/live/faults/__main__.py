@@ -107,7 +107,8 @@ def end(lasting, until=float("inf")):
 
 def check_journals(cluster, client, last):
     """Up to this entry all masters have the same whole history, it is sound, and it says what the client saw."""
-    cluster.stop()
+    for name in cluster.masters | cluster.agents:
+        cluster.kill(name)
     first = None
     for name in cluster.masters:
         cluster.verify(name)

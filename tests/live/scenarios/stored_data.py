@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 from random import Random
+from typing import Self
 
 from cluster import PR_SET_CHILD_SUBREAPER, Cluster, free_ports
 from faults.cluster import wait
@@ -21,7 +22,7 @@ ROWS = f"agent/volumes/roles/{ROLE}/rows/table"
 class Pair(Cluster):
     """One master and one agent whose flags do not depend on the machine. The caller starts them."""
 
-    def __enter__(self) -> "Pair":
+    def __enter__(self) -> Self:
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         port = free_ports(2)
         small_files = ["--journal-segment-bytes", "2000", "--journal-snapshot-bytes", "2000"]

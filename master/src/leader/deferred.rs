@@ -1,0 +1,109 @@
+//! Briefly defers the reconciliation of unknown tasks after an election.
+//!
+//! If the journal was restored from a backup, such a task may be running on an agent that is about to
+//! reconnect. Reporting it as gone would make its framework replace it.
+
+use std::collections::BTreeMap;
+
+use statemachine::cluster::Tick;
+use statemachine::task::{Question, Reconcile};
+use statemachine::{Command, Connection, FrameworkId, NamedAgent, State, TaskKey, Time};
+
+/// How long after the election a response may wait for an agent.
+const WINDOW_MS: u64 = 10_000;
+/// The maximum number of deferred tasks per framework. Further ones are reconciled immediately.
+const TASKS_MAX: usize = 20_000;
+
+/// The tasks whose reconciliation is deferred. They are dropped with leadership, as the streams are.
+#[derive(Debug, Default)]
+pub(super) struct DeferredReconciliations(BTreeMap<FrameworkId, Vec<Question>>);
+
+impl DeferredReconciliations {
+    /// Removes from a RECONCILE the tasks that an adoption could still recover.
+    pub(super) fn defer(&mut self, state: &State, now: Time, command: &mut Command) {
+        let Command::Reconcile(Reconcile { framework, tasks }) = command else { return };
+        if tasks.is_empty() || !is_open(state, now) || !state.frameworks.contains_key(framework) {
+            return;
+        }
+        let deferred = self.0.entry(*framework).or_default();
+        let (may_appear, capacity) = (may_appear(state, *framework), TASKS_MAX - deferred.len());
+        deferred.extend(tasks.extract_if(.., |task| may_appear(task)).take(capacity));
+        if tasks.is_empty() {
+            // An empty list would request all tasks.
+            *command = Tick.into();
+        }
+    }
+
+    /// Returns the reconciliations that need not wait any longer.
+    pub(super) fn take_due(&mut self, state: &State, now: Time) -> Vec<Command> {
+        let mut due = Vec::new();
+        self.0.retain(|&framework, deferred| {
+            let (is_open, may_appear) = (is_open(state, now), may_appear(state, framework));
+            let tasks: Vec<_> = deferred.extract_if(.., |it| !is_open || !may_appear(it)).collect();
+            if !tasks.is_empty() {
+                due.push(Reconcile { framework, tasks }.into());
+            }
+            !deferred.is_empty()
+        });
+        due
+    }
+}
+
+fn is_open(state: &State, now: Time) -> bool {
+    !state.cluster.epochs.is_empty() && now < state.cluster.elected_at.after_ms(WINDOW_MS)
+}
+
+/// Returns a test for unknown tasks whose agent has not reconnected, or is itself missing from the journal.
+fn may_appear(state: &State, framework: FrameworkId) -> impl Fn(&Question) -> bool + '_ {
+    let is_awaited = |connection: Connection| matches!(connection, Connection::Awaited { .. });
+    let any_awaited = state.agents.values().any(|agent| is_awaited(agent.connection));
+    move |question| {
+        let is_agent_expected = match &question.agent {
+            None => any_awaited,
+            Some(NamedAgent::Stranger(id)) => id.starts_with(&*state.cluster.id),
+            Some(NamedAgent::Ours(id)) => state
+                .agents
+                .get(id)
+                .map_or(id.0 >= state.cluster.agents, |it| is_awaited(it.connection)),
+        };
+        is_agent_expected
+            && !state.tasks.contains_key(&TaskKey { framework, task: question.task.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use statemachine::testing::World;
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_task_waits_for_its_agent_or_the_end_of_the_window() {
+        for agent_returns in [true, false] {
+            let mut world = World::at_latest_level();
+            let (agent, framework) = (world.agent("cpus:2"), world.framework(&["a"]));
+            world.launch(framework, "old", "cpus:1");
+            let backup = world.state.clone();
+            world.pass_ms(2000);
+            world.launch(framework, "new", "cpus:1");
+            let restore = world.restore(&backup);
+            let reconcile = |tasks: &[&str]| {
+                let ask =
+                    |task: &&str| Question { task: (*task).into(), agent: Some(agent.into()) };
+                Command::from(Reconcile { framework, tasks: tasks.iter().map(ask).collect() })
+            };
+            let (mut deferred, mut command) =
+                (DeferredReconciliations::default(), reconcile(&["old", "new"]));
+            deferred.defer(&world.state, world.now, &mut command);
+            assert_eq!(command, reconcile(&["old"]));
+            assert!(deferred.take_due(&world.state, world.now).is_empty());
+            if agent_returns {
+                let hello = restore.hello(&mut world, agent);
+                world.must(hello);
+            } else {
+                world.pass_ms(WINDOW_MS);
+            }
+            assert_eq!(deferred.take_due(&world.state, world.now), [reconcile(&["new"])]);
+        }
+    }
+}
