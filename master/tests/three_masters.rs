@@ -127,6 +127,7 @@ async fn every_read_says_how_far_its_master_is() {
 }
 
 /// semantics 248; gaps 1
+/// gaps 40, 42
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_forgotten_when_the_leader_is_lost() {
     let mut cluster = Cluster::start(3).await;

@@ -33,6 +33,7 @@ from scenarios import (
     sessions,
     stored_data,
     tasks,
+    tutorial,
     upgrade,
 )
 
@@ -60,6 +61,7 @@ SCENARIOS = {
     "restore": restore.run,
     "stored_data": stored_data.run,
     "upgrade": upgrade.run,
+    "tutorial": tutorial.run,
     "fuzz": fuzz.run,
     "lend": lend.run,
     "crashes": crashes.run,

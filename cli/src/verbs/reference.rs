@@ -107,7 +107,9 @@ fn description(arg: &Arg) -> String {
     if (1..=VALUES_MAX).contains(&values.len()) {
         parts.push(format!("One of {}", values.join(", ")));
     }
-    parts.extend(arg.get_all_aliases().into_iter().flatten().map(|it| format!("Alias `--{it}`")));
+    // Underscore spellings are documented once, under the flag syntax.
+    let aliases = arg.get_all_aliases().into_iter().flatten().filter(|it| !it.contains('_'));
+    parts.extend(aliases.map(|it| format!("Alias `--{it}`")));
     parts.extend(arg.get_env().map(|name| format!("Env `{}`", name.display())));
     parts.join(". ")
 }

@@ -16,6 +16,7 @@ async fn all_apply_the_same_in_the_same_order() {
     assert!(hashes.iter().all(|status| status.hash.is_some() && status.hash == hashes[0].hash));
 }
 
+/// gaps 35
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_leader_is_replaced_and_comes_back() {
     let mut quorum = Quorum::form(3, |_| {}).await;
@@ -42,6 +43,7 @@ async fn proposals_need_the_leader_of_their_term() {
 }
 
 /// semantics 247
+/// gaps 36
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_reaches_nobody_says_so() {
     let quorum = Quorum::form(3, |_| {}).await;

@@ -16,6 +16,7 @@ use crate::types::gate::TermGate;
 use crate::types::raft::{Payload, RaftEntry, TypeConfig, log_id};
 
 /// semantics 247
+/// gaps 41
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_stops_decisions_not_reads_and_passes() {
     let quorum = Quorum::form(1, |_| {}).await;

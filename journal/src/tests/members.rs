@@ -10,6 +10,7 @@ fn voters(journal: &Journal) -> Vec<u64> {
     members.iter().filter(|member| member.voter).map(|member| member.node).collect()
 }
 
+/// gaps 38
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grows_from_one_to_three_and_replaces_the_dead_while_proposing() {
     let mut quorum = Quorum::form(1, |_| {}).await;
@@ -95,6 +96,7 @@ async fn a_removed_leader_hands_over() {
     quorum.agree(0..10).await;
 }
 
+/// gaps 39
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lost_its_directory_is_not_let_back_in() {
     let mut quorum = Quorum::form(3, |_| {}).await;

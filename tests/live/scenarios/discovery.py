@@ -1,5 +1,4 @@
-"""The leader is killed while a client knows one address only. What docs/OPERATORS.md has for such clients is tried as it
-stands there."""
+"""Kills the leader under a client that knows one address, using the recipes of docs/cluster.md as printed."""
 
 import re
 import shutil
@@ -12,7 +11,7 @@ from unittest import SkipTest
 from client import Client
 from cluster import Cluster, free_ports
 
-GUIDE = Path(__file__).parents[3] / "docs" / "OPERATORS.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "cluster.md"
 
 
 def run(mesolith, dice):

@@ -33,8 +33,8 @@ const SECTIONS: [(char, RangeInclusive<u32>); 21] = [
 ];
 
 /// The limits of Mesos, as `docs/BETTER.md` has them.
-const LIMITS: [(char, RangeInclusive<u32>); 5] =
-    [('1', 1..=20), ('2', 21..=34), ('4', 46..=54), ('5', 55..=64), ('6', 65..=75)];
+const LIMITS: [(char, RangeInclusive<u32>); 6] =
+    [('1', 1..=20), ('2', 21..=34), ('3', 35..=45), ('4', 46..=54), ('5', 55..=64), ('6', 65..=75)];
 
 /// One of the documents.
 struct Table {

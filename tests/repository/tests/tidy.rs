@@ -88,7 +88,7 @@ fn is_path(word: &str) -> bool {
 
 /// Crates and folders at the root.
 fn is_top(name: &str) -> bool {
-    !name.is_empty() && name != "target" && root().join(name).is_dir()
+    !["", "..", "target"].contains(&name) && root().join(name).is_dir()
 }
 
 #[test]

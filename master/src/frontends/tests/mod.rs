@@ -179,6 +179,7 @@ fn what_is_anothers_is_out_of_reach() {
 }
 
 proptest! {
+    /// gaps 45
     #[test]
     fn schedulers_disturb_nobody(call in mutate::any_of(scheduler_calls())) {
         check_scheduler(&call.to_string());
