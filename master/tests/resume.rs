@@ -174,6 +174,6 @@ async fn positions_that_are_none_or_far_are_refused() {
         assert!(answer.text().contains(says), "{}", answer.text());
     };
     check("SUBSCRIBE", "soon", 400, "not a valid 'Mesolith-After' position").await;
-    check("SUBSCRIBE", "1000000", 503, "not to 1000000").await;
+    check("SUBSCRIBE", "1000000", 503, "waiting for index 1000000").await;
     check("GET_STATE", "1", 400, "SUBSCRIBE").await;
 }

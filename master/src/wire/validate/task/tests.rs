@@ -143,7 +143,7 @@ fn checks_say_what_to_do_and_how() {
     for time in ["delay", "interval", "timeout", "grace_period"] {
         let tcp = r#""type":"TCP","tcp":{"port":1}"#;
         health(&format!(r#"{tcp},"{time}_seconds":0"#), "");
-        let words = "Task uses invalid health check: its times must not be negative";
+        let words = "Task uses invalid health check: its durations must not be negative";
         health(&format!(r#"{tcp},"{time}_seconds":-1"#), words);
         health(&format!(r#"{tcp},"{time}_seconds":"NaN""#), "must not be negative");
     }
