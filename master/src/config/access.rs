@@ -38,7 +38,7 @@ pub struct AccessFlags {
           require_equals = true, action = clap::ArgAction::Set)]
     pub authenticate_agents: bool,
     /// Connect back to a v0 scheduler only at the IP address that its messages come from
-    #[arg(long, alias = "require_peer_address_ip_match", env = "LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
+    #[arg(long, help_heading = "Network", alias = "require_peer_address_ip_match", env = "LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
           value_parser = clap::builder::BoolishValueParser::new())]
     pub require_peer_address_ip_match: bool,
     /// Operator authentication and ACLs.

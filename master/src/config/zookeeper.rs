@@ -9,10 +9,16 @@ use protocol::duration_text;
 pub struct ZooKeeperFlags {
     /// Publish the leader in ZooKeeper for clients that use zk:// URLs, such as zk://host1:2181,host2:2181/mesos, with
     /// an optional user:password@ before the hosts. Only for discovery: the quorum is defined by --masters
-    #[arg(long, env = "MESOLITH_ZK", hide_env_values = true, value_name = "URL")]
+    #[arg(
+        long,
+        help_heading = "ZooKeeper",
+        env = "MESOLITH_ZK",
+        hide_env_values = true,
+        value_name = "URL"
+    )]
     pub zk: Option<zookeeper::Url>,
     /// ZooKeeper session timeout. It does not affect the failover time
-    #[arg(long, alias = "zk_session_timeout", env = "MESOLITH_ZK_SESSION_TIMEOUT",
+    #[arg(long, help_heading = "ZooKeeper", alias = "zk_session_timeout", env = "MESOLITH_ZK_SESSION_TIMEOUT",
           value_name = "DURATION", default_value = "10secs", value_parser = duration_text::parse)]
     pub zk_session_timeout: Duration,
 }

@@ -1,4 +1,4 @@
-//! The agents' service: each holds one stream to the leader.
+//! The gRPC service for agents. Each agent holds one stream to the leader.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -42,7 +42,9 @@ impl Agents for AgentsService {
         let peer = request.extensions().get::<Peer>().copied();
         let mut incoming = request.into_inner();
         let first = tokio::time::timeout(self.0.config.agent_ping_timeout, incoming.message());
-        let first = first.await.map_err(|_| Status::deadline_exceeded("no hello came"))??;
+        let first = first.await.map_err(|_| {
+            Status::deadline_exceeded("timed out waiting for the agent's registration")
+        })??;
         let Some(from_agent::Message::Hello(hello)) = first.and_then(|first| first.message) else {
             return Err(Status::invalid_argument("the first message must be a hello"));
         };
@@ -167,7 +169,7 @@ async fn listen(
             _ = pings.tick() => {
                 missed += 1;
                 if missed > master.config.max_agent_ping_timeouts {
-                    tracing::warn!(%session, missed, "an agent does not answer its pings");
+                    tracing::warn!(%session, missed, "agent missed too many pings; closing its session");
                     break agent::Cause::Silent;
                 }
                 let ping = to_agent::Message::Ping(Ping {});
@@ -274,7 +276,7 @@ fn oversubscribe(
             Some((agent::Oversubscribe { agent, session, estimate }.into(), resources.len()))
         }
         Err(error) => {
-            tracing::warn!(%agent, %error, "an estimate of revocable resources makes no sense");
+            tracing::warn!(%agent, %error, "ignoring an invalid estimate of revocable resources");
             None
         }
     }
@@ -306,7 +308,7 @@ fn update(
             Some((command.into(), bytes))
         }
         Err(error) => {
-            tracing::warn!(%task, %error, "an update makes no sense");
+            tracing::warn!(%task, %error, "ignoring an invalid status update");
             None
         }
     }

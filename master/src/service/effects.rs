@@ -102,7 +102,7 @@ fn answer(
         }
         (ReplyTo::Leader(term), Ok(_)) => master.stand.serve(term),
         (ReplyTo::Leader(_), Err(rejection)) => {
-            tracing::error!(%rejection, "this master cannot lead");
+            tracing::error!(%rejection, "cannot start the leader's term");
         }
     }
 }
