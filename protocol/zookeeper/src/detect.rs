@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use zookeeper_client::{Client, Error};
 
-use crate::ensemble::{DEFAULT_SESSION_TIMEOUT, RETRY_INTERVAL};
+use crate::ensemble::{DEFAULT_SESSION_TIMEOUT, RETRY_INTERVAL, session_lost};
 use crate::entry;
 use crate::url::Url;
 
@@ -80,16 +80,23 @@ async fn follow(url: &Url, leader: &watch::Sender<Vec<String>>) {
     let mut last_error = None;
     loop {
         let client = url.ensemble.connect_with_retry(DEFAULT_SESSION_TIMEOUT).await;
-        while !client.state().is_terminated() {
-            let error = read_and_wait(&client, url, leader).await.err();
-            if let Some(error) = &error {
-                if last_error.as_ref() != Some(error) {
-                    tracing::warn!(%url, %error, "cannot read the leader from ZooKeeper; retrying");
+        let work = async {
+            loop {
+                let error = read_and_wait(&client, url, leader).await.err();
+                if let Some(error) = &error {
+                    if last_error.as_ref() != Some(error) {
+                        tracing::warn!(%url, %error, "cannot read the leader from ZooKeeper; retrying");
+                    }
+                    sleep(RETRY_INTERVAL).await;
                 }
-                sleep(RETRY_INTERVAL).await;
+                last_error = error;
             }
-            last_error = error;
+        };
+        tokio::select! {
+            () = work => {}
+            () = session_lost(client.clone()) => tracing::warn!(%url, "lost the ZooKeeper session"),
         }
+        sleep(RETRY_INTERVAL).await;
     }
 }
 

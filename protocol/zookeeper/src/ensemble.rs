@@ -3,13 +3,16 @@
 use std::fmt;
 use std::time::Duration;
 
-use tokio::time::sleep;
-use zookeeper_client::{Acl, Acls, Client, CreateMode, Error, Permission};
+use tokio::time::{sleep, timeout};
+use zookeeper_client::{Acl, Acls, Client, CreateMode, Error, Permission, SessionState};
 
 /// The session timeout that Mesos uses by default.
-pub const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a failed operation is retried.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// An unresponsive server is abandoned after this long, however long the session timeout is.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(4);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Servers negotiate a far lower timeout; this only keeps the request within the protocol's range.
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -49,6 +52,7 @@ impl Ensemble {
         let mut connector = Client::connector()
             .with_server_version(3, 4, 0)
             .with_session_timeout(session_timeout.min(SESSION_TIMEOUT_MAX))
+            .with_connection_timeout(CONNECTION_TIMEOUT)
             .with_fail_eagerly();
         if let Some(auth) = &self.auth {
             connector = connector.with_auth(&auth.scheme, &auth.credentials);
@@ -92,5 +96,23 @@ impl Ensemble {
             created = client.create(path, data, &options).await;
         }
         created.map(|(_, sequence)| sequence.into_i64())
+    }
+}
+
+/// Completes when a session should be replaced: it has ended, or has been disconnected for ten seconds.
+///
+/// The client's own reconnection delay doubles up to the session timeout, which may be minutes.
+pub(crate) async fn session_lost(client: Client) {
+    let mut watcher = client.state_watcher();
+    loop {
+        match watcher.state() {
+            state if state.is_terminated() => return,
+            SessionState::Disconnected => {
+                if timeout(RECONNECT_TIMEOUT, watcher.changed()).await.is_err() {
+                    return;
+                }
+            }
+            _ => _ = watcher.changed().await,
+        }
     }
 }

@@ -10,7 +10,7 @@ mod publish;
 mod url;
 
 pub use detect::{Detector, LookupError, lookup};
-pub use ensemble::{Auth, DEFAULT_SESSION_TIMEOUT, Ensemble};
+pub use ensemble::{Auth, Ensemble};
 pub use publish::publish;
 pub use url::{SCHEME, Url, UrlError};
 

@@ -10,7 +10,7 @@ use protocol::v1::MasterInfo;
 use tokio::time::{Instant, sleep};
 use zookeeper_client::{Client, CreateMode, Error};
 
-use crate::ensemble::RETRY_INTERVAL;
+use crate::ensemble::{RETRY_INTERVAL, session_lost};
 use crate::entry;
 use crate::url::Url;
 
@@ -33,20 +33,28 @@ pub async fn publish(
     let mut last_error = None;
     loop {
         let client = url.ensemble.connect_with_retry(session_timeout).await;
+        let lost = session_lost(client.clone());
         let mut publisher = Publisher { url, client, leading_term: &leading_term, entry: None };
-        while !publisher.client.state().is_terminated() {
-            let result = match leading_term() {
-                Some(term) => publisher.lead(term, &info()).await,
-                None => publisher.follow().await,
-            };
-            if let Err(error) = &result {
-                if last_error.as_ref() != Some(error) {
-                    tracing::warn!(%url, %error, "cannot publish the leader in ZooKeeper; retrying");
+        let work = async {
+            loop {
+                let result = match leading_term() {
+                    Some(term) => publisher.lead(term, &info()).await,
+                    None => publisher.follow().await,
+                };
+                if let Err(error) = &result {
+                    if last_error.as_ref() != Some(error) {
+                        tracing::warn!(%url, %error, "cannot publish the leader in ZooKeeper; retrying");
+                    }
+                    sleep(RETRY_INTERVAL).await;
                 }
-                sleep(RETRY_INTERVAL).await;
+                last_error = result.err();
             }
-            last_error = result.err();
+        };
+        tokio::select! {
+            () = work => {}
+            () = lost => tracing::warn!(%url, "lost the ZooKeeper session"),
         }
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -137,7 +145,7 @@ impl<F: Fn() -> Option<u64>> Publisher<'_, F> {
     /// Waits for leadership, and withdraws this master's entry if it does not return in time.
     async fn follow(&mut self) -> Result<(), Error> {
         let since = Instant::now();
-        while (self.leading_term)().is_none() && !self.client.state().is_terminated() {
+        while (self.leading_term)().is_none() {
             if let Some(entry) = self.entry.filter(|_| since.elapsed() >= WITHDRAW_DELAY) {
                 self.delete(entry.sequence).await?;
                 self.entry = None;
