@@ -21,6 +21,7 @@ from scenarios import (
     kill,
     leave,
     lend,
+    libmesos,
     operators,
     past,
     production,
@@ -31,10 +32,12 @@ from scenarios import (
     security,
     serving,
     sessions,
+    spark,
     stored_data,
     tasks,
     tutorial,
     upgrade,
+    zk,
 )
 
 SCENARIOS = {
@@ -64,6 +67,11 @@ SCENARIOS = {
     "tutorial": tutorial.run,
     "fuzz": fuzz.run,
     "lend": lend.run,
+    "zookeeper": zk.run,
+    "libmesos": libmesos.run,
+    "libmesos-tls": libmesos.run_tls,
+    "spark-coarse": spark.run_coarse,
+    "spark-fine": spark.run_fine,
     "crashes": crashes.run,
     "faults": faults.run,
 }

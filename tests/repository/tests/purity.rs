@@ -95,6 +95,12 @@ fn the_agent_core_has_no_io_clock_or_randomness() {
 }
 
 #[test]
+fn client_libraries_depend_only_on_the_protocol() {
+    check("zookeeper", &ours_but(&["protocol"]));
+    check("libmesos", &ours_but(&["protocol"]));
+}
+
+#[test]
 fn agents_know_no_cluster_state() {
     check("agent", &ours_but(&["agent", "protocol"]));
 }
