@@ -63,6 +63,7 @@ fn the_journal_knows_no_mesos() {
 fn the_protocol_only_translates() {
     check("protocol", &["rand", "redb", "openraft", "nix", "tracing-subscriber"]);
     check("protocol", &ours_but(&["protocol"]));
+    check("libprocess", &ours_but(&["protocol"]));
 }
 
 /// The sources are checked too, because `protocol` brings in tokio and `std` has a clock and I/O.

@@ -41,7 +41,10 @@ impl Connection {
         let (master, principal) = (&self.frontend.master, self.principals.get(pid));
         let existing = self.session(pid)?.filter(|session| session.term == term);
         if principal.is_none() && master.access.requires(Realm::Scheduler) {
-            return Err(Reject::Abort(format!("Framework at {pid} is not authenticated")));
+            return Err(Reject::Abort(format!(
+                "Framework at {pid} is not authenticated. Give the scheduler a credential; if it has \
+                 one, restart it, because its authenticated connection has closed"
+            )));
         }
         let call =
             scheduler::validate(master, Client { term, principal, pid: Some(pid) }, call, bytes)?;
