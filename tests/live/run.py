@@ -13,6 +13,7 @@ from scenarios import (
     crashes,
     discovery,
     drain,
+    drivers,
     executor,
     failover,
     faults,
@@ -52,6 +53,8 @@ SCENARIOS = {
     "operators": operators.run,
     "executor": executor.run,
     "groups": groups.run,
+    "go-v0": drivers.run_go_v0,
+    "go-v1": drivers.run_go_v1,
     "failover": failover.run,
     "latency": quorum.latency,
     "recovery": quorum.recovery,
@@ -75,6 +78,8 @@ SCENARIOS = {
     "crashes": crashes.run,
     "faults": faults.run,
 }
+# These need software that CI does not install, and run only when named.
+ON_REQUEST = {"native-v0": drivers.run_native}
 
 
 ENDS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -106,7 +111,7 @@ def main():
     for name in arguments.scenario or SCENARIOS:
         started = time.monotonic()
         try:
-            SCENARIOS[name](arguments.mesolith, random.Random(f"{arguments.seed} {name}"))
+            (SCENARIOS | ON_REQUEST)[name](arguments.mesolith, random.Random(f"{arguments.seed} {name}"))
             outcome, passed = "ok", passed + 1
         except SkipTest as reason:
             print(f"live {name} ... skipped: {reason}", flush=True)
