@@ -26,6 +26,12 @@ pub(super) struct Slot {
     pub(super) is_reserved: bool,
 }
 
+/// Returns the number of sockets for links to v0 schedulers: half of what clients leave.
+pub(super) fn link_descriptors() -> usize {
+    limits::raise_open_files();
+    limits::open_files() / 8
+}
+
 impl Capacity {
     /// Raises the open-file limit, and leaves a quarter of it for files and outgoing connections.
     pub(super) fn new() -> Self {

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tower::ServiceExt;
 
-use super::capacity::{Capacity, Slot};
+use super::capacity::{Capacity, Slot, link_descriptors};
 use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
@@ -77,8 +77,11 @@ impl Services {
     /// From now on clients and agents are served.
     pub(crate) fn open(&self, master: Arc<Master>) {
         let agents = rpc::agents_server(AgentsService(master.clone()));
-        let dialer =
-            Dialer::new(self.tls.clone(), master.config.access.require_peer_address_ip_match);
+        let dialer = Dialer::new(
+            self.tls.clone(),
+            master.config.access.require_peer_address_ip_match,
+            link_descriptors(),
+        );
         let v0 = v0::Frontend::new(master.clone(), dialer);
         // it is opened once only
         let _ = self.master.set(Open { master, agents, v0 });
@@ -193,9 +196,9 @@ async fn select_protocol(
         Ok(Ok((Protocol::V0, _))) if slot.is_reserved => {}
         // A driver does not replace a closed connection, so it waits for the master to start.
         Ok(Ok((Protocol::V0, stream))) => loop {
-            let _active = slot.connection.start_request();
             if let Some(open) = services.master.get() {
-                return Box::pin(open.v0.clone().serve(stream, origin, local)).await;
+                let pin = || slot.connection.start_request();
+                return Box::pin(open.v0.clone().serve(stream, origin, local, pin)).await;
             }
             tokio::time::sleep(ACCEPT_AGAIN).await;
         },

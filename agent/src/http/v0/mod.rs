@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use agent_model::keys::ExecutorKey;
 use libprocess::{Dialer, Inbound, Origin, Pid, RejectionLog};
 use protocol::tls::Tls;
+use protocol_server::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Api;
@@ -40,7 +41,8 @@ impl Frontend {
     /// `None` if the agent's address does not form a pid.
     pub(super) fn start(api: Arc<Api>, tls: Option<Tls>) -> Option<Arc<Self>> {
         let own_pid = Pid::new(AGENT_ID, api.address).ok()?;
-        let (dialer, log) = (Dialer::new(tls, false), RejectionLog::default());
+        let (dialer, log) =
+            (Dialer::new(tls, false, limits::open_files() / 4), RejectionLog::default());
         let frontend = Arc::new(Self { api, own_pid, dialer, log, sessions: Mutex::default() });
         let keys: Vec<_> = frontend.api.known.read().state.executors.keys().cloned().collect();
         for key in keys {

@@ -57,17 +57,17 @@ impl Connection {
         }
     }
 
-    pub(super) async fn receive(&mut self, envelope: Envelope) {
-        let Err(reject) = self.dispatch(&envelope).await else { return };
+    pub(super) async fn receive(&mut self, envelope: &Envelope) {
+        let Err(reject) = self.dispatch(envelope).await else { return };
         let (Reject::Abort(reason) | Reject::Drop(reason)) = &reject;
         let Envelope { from, name, .. } = envelope;
-        self.frontend.log.warn(&from, format_args!("{name} from {}: {reason}", self.origin.peer));
+        self.frontend.log.warn(from, format_args!("{name} from {}: {reason}", self.origin.peer));
         let Reject::Abort(message) = reject else { return };
-        match self.session(&from) {
+        match self.session(from) {
             Ok(Some(session)) => session.abort(message),
             Ok(None) => {
                 let error = FrameworkError { message };
-                self.frontend.dialer.notify(self.origin, &self.own_pid, &from, error);
+                self.frontend.dialer.notify(self.origin, &self.own_pid, from, error);
             }
             // A client must not be able to abort another client's driver.
             Err(_) => {}
@@ -104,6 +104,11 @@ impl Connection {
                 })
             }
         }
+    }
+
+    pub(super) fn has_session(&self, pid: &Pid) -> bool {
+        let session = self.frontend.session(pid);
+        session.is_some_and(|session| session.principal.as_ref() == self.principals.get(pid))
     }
 
     /// Returns the session of `pid`, unless it has a principal that this connection lacks.

@@ -46,21 +46,26 @@ impl Frontend {
         Arc::new(Self { master, dialer, log, authenticator, sessions: Mutex::default() })
     }
 
-    /// Handles the messages of a connection, accepted on `local`, until it closes.
-    pub(crate) async fn serve(
+    /// Handles the messages of a connection, accepted on `local`, until it closes. Once a scheduler
+    /// has a session on it, the guard from `pin` is held to prevent its eviction.
+    pub(crate) async fn serve<G>(
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Unpin,
         origin: Origin,
         local: SocketAddr,
+        pin: impl Fn() -> G,
     ) {
         let is_receiver = |id: &str| id == MASTER_ID || id.starts_with(authentication::ID_PREFIX);
         let mut inbound = Inbound::new(stream, origin.peer.ip(), is_receiver, MESSAGE_BYTES_MAX);
         let Some(first) = inbound.next(&self.log).await else { return };
         let Some(own_pid) = self.own_pid(&first.host, local) else { return };
         let mut connection = Connection::new(self.clone(), origin, own_pid);
-        let mut next = Some(first);
+        let (mut next, mut guard) = (Some(first), None);
         while let Some(envelope) = next {
-            connection.receive(envelope).await;
+            connection.receive(&envelope).await;
+            if guard.is_none() && connection.has_session(&envelope.from) {
+                guard = Some(pin());
+            }
             next = inbound.next(&self.log).await;
         }
     }

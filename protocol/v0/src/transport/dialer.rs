@@ -44,34 +44,37 @@ impl Scope {
         [Self::Connection(origin.peer), Self::Host(origin.peer.ip()), Self::Daemon]
     }
 
-    fn limit(self) -> (usize, &'static str) {
+    fn limit(self, total: usize) -> (usize, &'static str) {
         match self {
-            Self::Connection(_) => (256, "per client connection"),
-            Self::Host(_) => (2048, "per client IP address"),
-            Self::Daemon => (16_384, "in total"),
+            Self::Connection(_) => ((total / 4).min(256), "per client connection"),
+            Self::Host(_) => ((total / 2).min(2048), "per client IP address"),
+            Self::Daemon => (total, "in total"),
         }
     }
 }
 
 /// Opens links. Clones share the limits.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Dialer {
     tls: Option<Tls>,
     require_peer_match: bool,
+    links_max: usize,
     open: Arc<Mutex<HashMap<Scope, usize>>>,
 }
 
 impl Dialer {
-    /// Creates a dialer. With `require_peer_match` it connects only to a client's own IP address.
-    pub fn new(tls: Option<Tls>, require_peer_match: bool) -> Self {
-        Self { tls, require_peer_match, open: Arc::default() }
+    /// Creates a dialer that may use `descriptors` sockets. With `require_peer_match` it connects
+    /// only to a client's own IP address.
+    pub fn new(tls: Option<Tls>, require_peer_match: bool, descriptors: usize) -> Self {
+        let links_max = descriptors.clamp(4, 16_384);
+        Self { tls, require_peer_match, links_max, open: Arc::default() }
     }
 
     /// Reserves capacity for one link, or fails at once if a limit is reached.
     pub fn reserve(&self, origin: Origin) -> io::Result<LinkPermit> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         for scope in Scope::of(origin) {
-            let (limit, name) = scope.limit();
+            let (limit, name) = scope.limit(self.links_max);
             if open.get(&scope).is_some_and(|count| *count >= limit) {
                 return Err(io::Error::other(format!(
                     "the limit of {limit} links {name} is reached"

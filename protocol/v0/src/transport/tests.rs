@@ -118,7 +118,7 @@ async fn all_messages_arrive_from_a_client_that_never_reads_and_then_exits() {
 
 #[test]
 fn a_client_at_its_link_limit_does_not_affect_others() {
-    let dialer = Dialer::default();
+    let dialer = Dialer::new(None, false, usize::MAX);
     let reserve = |host, port| {
         dialer
             .reserve(Origin { peer: SocketAddr::from(([127, 0, 0, host], port)), is_tls: false })
@@ -134,9 +134,19 @@ fn a_client_at_its_link_limit_does_not_affect_others() {
 }
 
 #[test]
+fn links_stay_within_the_descriptor_budget() {
+    let dialer = Dialer::new(None, false, 8);
+    let origin = |host| Origin { peer: SocketAddr::from(([127, 0, 0, host], 1)), is_tls: false };
+    let hosts = [1, 1, 1, 2, 3, 4, 5, 6, 7, 8];
+    let permits = hosts.map(|host| dialer.reserve(origin(host)));
+    let rejected: Vec<_> = (0..hosts.len()).filter(|index| permits[*index].is_err()).collect();
+    assert_eq!(rejected, [2, 9]);
+}
+
+#[test]
 fn peer_matching_allows_only_the_clients_own_address() {
     let other = IpAddr::from([127, 0, 0, 2]);
-    assert!(Dialer::new(None, false).allows(LOOPBACK, other));
-    assert!(!Dialer::new(None, true).allows(LOOPBACK, other));
-    assert!(Dialer::new(None, true).allows(other, other));
+    assert!(Dialer::new(None, false, 4).allows(LOOPBACK, other));
+    assert!(!Dialer::new(None, true, 4).allows(LOOPBACK, other));
+    assert!(Dialer::new(None, true, 4).allows(other, other));
 }
