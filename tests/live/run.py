@@ -59,6 +59,7 @@ SCENARIOS = {
     "latency": quorum.latency,
     "recovery": quorum.recovery,
     "disk": quorum.disk,
+    "backup-access": quorum.backup_access,
     "discovery": discovery.run,
     "sessions": sessions.run,
     "drain": drain.run,

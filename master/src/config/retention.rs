@@ -65,7 +65,7 @@ pub struct JournalFlags {
           env = "MESOLITH_JOURNAL_SNAPSHOT_ENTRIES",
           default_value_t = 100_000, value_parser = at_least_one())]
     pub journal_snapshot_entries: u64,
-    /// Interval between the Raft leader's heartbeats. A duration, below the election timeout.
+    /// Interval between the Raft leader's heartbeats. At most half the election timeout.
     #[arg(long, help_heading = "Quorum", alias = "raft_heartbeat_interval",
           env = "MESOLITH_RAFT_HEARTBEAT_INTERVAL",
           value_name = "DURATION", default_value = "40ms", value_parser = duration_text::parse)]
@@ -83,6 +83,20 @@ fn at_least_one() -> RangedU64ValueParser {
 }
 
 impl JournalFlags {
+    /// Validates the Raft timing at startup; the journal is opened only after the other masters have responded.
+    pub(crate) fn check_timing(&self) -> Result<(), journal::OpenError> {
+        let (heartbeat, election) = (self.raft_heartbeat_interval, self.raft_election_timeout);
+        let problem =
+            if !(Duration::from_millis(200)..=Duration::from_secs(3600)).contains(&election) {
+                "--raft-election-timeout must be between 200ms and 1hrs"
+            } else if !(Duration::from_millis(1)..=election / 2).contains(&heartbeat) {
+                "--raft-heartbeat-interval must be between 1ms and half of --raft-election-timeout"
+            } else {
+                return Ok(());
+            };
+        Err(journal::OpenError::Settings(problem.into()))
+    }
+
     /// The settings of the journal in `dir` that belongs to `node`.
     pub(crate) fn settings(&self, dir: &Path, node: u64) -> journal::Config {
         let election_ms = super::milliseconds(self.raft_election_timeout);
@@ -139,6 +153,23 @@ mod tests {
         let expected =
             journal::Config { subjects: history::SUBJECTS, ..journal::Config::new("d", 2) };
         assert_eq!(format!("{settings:?}"), format!("{expected:?}"));
+    }
+
+    #[test]
+    fn timing_flags_are_validated_and_reach_the_journal() {
+        let flags = |arguments: &[&str]| parse(arguments).expect("flags").journal;
+        let slow = flags(&["--raft-election-timeout=6secs", "--raft_heartbeat_interval=1secs"]);
+        slow.check_timing().expect("valid");
+        let settings = slow.settings(Path::new("d"), 1);
+        assert_eq!((settings.heartbeat_ms, settings.election_ms), (1000, (6000, 8000)));
+        for (flag, value) in [
+            ("--raft-election-timeout", "100ms"),
+            ("--raft-heartbeat-interval", "0ms"),
+            ("--raft-heartbeat-interval", "1secs"),
+        ] {
+            let error = flags(&[flag, value]).check_timing().expect_err("invalid");
+            assert!(error.to_string().contains(&format!("{flag} must")), "{error}");
+        }
     }
 
     #[test]

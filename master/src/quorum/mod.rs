@@ -2,6 +2,7 @@
 
 pub(crate) mod bootstrap;
 pub(crate) mod features;
+pub(crate) mod handoff;
 pub(crate) mod leadership;
 pub(crate) mod replica;
 pub(crate) mod rpc;

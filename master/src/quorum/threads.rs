@@ -4,27 +4,36 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Enough for one to encode a large batch while the other sends a heartbeat.
 const COUNT: usize = 2;
 
-/// They end with this, and wait for nobody.
+/// Dropping the runtime stops its threads without waiting for their tasks.
 #[derive(Debug)]
-pub(crate) struct Threads(Option<Runtime>);
+pub(crate) struct Threads {
+    runtime: Option<Runtime>,
+    handle: Handle,
+}
 
 impl Threads {
     pub(crate) fn start() -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(COUNT).thread_name("journal").enable_all();
-        builder.build().map(|runtime| Self(Some(runtime)))
+        builder
+            .build()
+            .map(|runtime| Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 
-    /// Has all that `work` spawns run on them.
+    pub(crate) fn handle(&self) -> Handle {
+        self.handle.clone()
+    }
+
+    /// Polls `work` so that the tasks it spawns run on this runtime.
     pub(crate) async fn host<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|context| {
-            let _inside = self.0.as_ref().map(Runtime::enter);
+            let _inside = self.handle.enter();
             work.as_mut().poll(context)
         })
         .await
@@ -33,7 +42,7 @@ impl Threads {
 
 impl Drop for Threads {
     fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
+        if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
     }

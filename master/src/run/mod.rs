@@ -107,6 +107,7 @@ pub async fn run_on(
     if !config.join {
         config.founders()?;
     }
+    config.journal.check_timing().map_err(RunError::Journal)?;
     let (config, threads) = (Arc::new(config), Threads::start().map_err(RunError::Threads)?);
     let security = Arc::new(Security::load::<RunError>(Sources {
         tls: config.tls.clone(),
@@ -131,7 +132,7 @@ pub async fn run_on(
         },
     );
     tracing::info!(address = %config.address(), "master listening");
-    let served = tokio::spawn(serve(listener, way.tls.clone(), doors.clone()));
+    let served = tokio::spawn(serve(listener, way.tls.clone(), doors.clone(), threads.handle()));
     let ran = tokio::select! {
         () = shutdown => Ok(()),
         () = reloads => Ok(()),

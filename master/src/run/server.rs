@@ -10,16 +10,17 @@ use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use libprocess::{Dialer, Origin, Protocol, Replay};
 use protocol::agents::agents_server::AgentsServer;
 use protocol::quorum::quorum_server::QuorumServer;
 use protocol::rpc;
-use protocol::tls::{self, Accepted, Tls};
+use protocol::tls::{Accepted, Tls};
 use protocol_server::http::IDLE_TIMEOUT;
 use protocol_server::limits::ActiveRequest;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tower::ServiceExt;
@@ -31,6 +32,7 @@ use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
 use crate::frontends::v0;
 use crate::quorum::features::FeatureGate;
+use crate::quorum::handoff::{Handoff, MovableStream};
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 
@@ -95,7 +97,12 @@ impl Services {
         }
     }
 
-    async fn answer(self, request: Request<Incoming>, active: &ActiveRequest) -> Response<Body> {
+    async fn answer(
+        self,
+        request: Request<Incoming>,
+        active: &ActiveRequest,
+        handoff: &Handoff,
+    ) -> Response<Body> {
         let path = request.uri().path();
         if path.starts_with("/mesolith.quorum.") {
             if let Err(status) = self.quorum_auth.check(path, request.headers()).await {
@@ -103,6 +110,7 @@ impl Services {
             }
             if is_raft(path) {
                 active.pin();
+                handoff.move_to_raft().await;
             }
             return grpc(self.quorum.oneshot(request).await);
         }
@@ -146,7 +154,7 @@ fn early(path: &str) -> Response<Body> {
 }
 
 /// Accepts connections until dropped, which also closes them.
-pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Services) {
+pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Services, raft: Handle) {
     let mut capacity = Capacity::new();
     let mut connections = JoinSet::new();
     loop {
@@ -158,11 +166,17 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                 let Ok(local) = stream.local_addr() else { continue };
                 let (doors, tls) = (doors.clone(), tls.clone());
                 let slot = capacity.admit(address.ip()).await;
-                connections.spawn(async move {
+                let handoff = Handoff::new(raft.clone());
+                connections.spawn(handoff.clone().run(async move {
                     let served = async {
-                        match tls::accept(tls.as_ref(), stream).await {
+                        let accepted = match &tls {
+                            Some(tls) => tls.accept_wrapped(stream, |it| handoff.wrap(it)).await,
+                            None => Ok(Accepted::Left(handoff.wrap(stream))),
+                        };
+                        match accepted {
                             Ok(stream) => {
-                                select_protocol(stream, address, local, doors, &slot).await;
+                                select_protocol(stream, address, local, doors, &slot, handoff)
+                                    .await;
                             }
                             Err(error) => tracing::debug!(%error, %address, "TLS handshake failed"),
                         }
@@ -171,7 +185,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                         () = served => {}
                         () = slot.connection.evicted() => {}
                     }
-                });
+                }));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -184,15 +198,18 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
 
 /// Serves a connection as v0 or as HTTP, depending on its first bytes.
 async fn select_protocol(
-    stream: Accepted,
+    stream: Accepted<MovableStream>,
     peer: SocketAddr,
     local: SocketAddr,
     services: Services,
     slot: &Slot,
+    handoff: Handoff,
 ) {
     let origin = Origin { peer, is_tls: matches!(stream, Accepted::Right(_)) };
     match tokio::time::timeout(IDLE_TIMEOUT, libprocess::sniff(stream)).await {
-        Ok(Ok((Protocol::Http, stream))) => converse(stream, Peer(peer.ip()), services, slot).await,
+        Ok(Ok((Protocol::Http, stream))) => {
+            converse(stream, Peer(peer.ip()), services, slot, handoff).await;
+        }
         Ok(Ok((Protocol::V0, _))) if slot.is_reserved => {}
         // A driver does not replace a closed connection, so it waits for the master to start.
         Ok(Ok((Protocol::V0, stream))) => loop {
@@ -206,8 +223,14 @@ async fn select_protocol(
     }
 }
 
-async fn converse(stream: Replay<Accepted>, peer: Peer, doors: Services, slot: &Slot) {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+async fn converse(
+    stream: Replay<Accepted<MovableStream>>,
+    peer: Peer,
+    doors: Services,
+    slot: &Slot,
+    handoff: Handoff,
+) {
+    let mut builder = auto::Builder::new(handoff.clone());
     // Half-close stays off, so that end of input immediately reveals a disconnected scheduler.
     builder
         .http1()
@@ -223,13 +246,16 @@ async fn converse(stream: Replay<Accepted>, peer: Peer, doors: Services, slot: &
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
     let answer = service_fn(move |mut request: Request<Incoming>| {
-        let doors = doors.clone();
+        let (doors, handoff) = (doors.clone(), handoff.clone());
         request.extensions_mut().insert(peer);
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));
         async move {
-            let response =
-                if is_allowed { doors.answer(request, &active).await } else { overloaded() };
+            let response = if is_allowed {
+                doors.answer(request, &active, &handoff).await
+            } else {
+                overloaded()
+            };
             // The body owns the guard, so a streaming connection is never considered idle.
             let hold = move |error| {
                 let _active = &active;

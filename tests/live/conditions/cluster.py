@@ -13,6 +13,7 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
+from typing import Self
 from unittest import SkipTest
 
 from cluster import PR_SET_CHILD_SUBREAPER, Cluster
@@ -41,7 +42,7 @@ class ConditionedCluster(Cluster):
         self.masters, self.agents, self.relays, self.ports = {}, {}, [], set()
         self.cleanup = ExitStack()
 
-    def __enter__(self) -> "ConditionedCluster":
+    def __enter__(self) -> Self:
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         try:
             self._create_members()
@@ -53,7 +54,7 @@ class ConditionedCluster(Cluster):
             raise
         return self
 
-    def __exit__(self, error: type | None = None, *rest: object) -> None:
+    def __exit__(self, error: type[BaseException] | None = None, *rest: object) -> None:
         self.stop()
         self.cleanup.close()
         super().__exit__(error, *rest)

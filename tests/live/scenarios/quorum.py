@@ -9,6 +9,7 @@ from pathlib import Path
 from conditions import ConditionedCluster
 from faults.cluster import wait
 
+TERM_EPOCH = 1_577_836_800
 SMALL_FILES = ["--journal-segment-bytes", "200000", "--journal-snapshot-bytes", "200000"]
 
 
@@ -90,6 +91,8 @@ def recovery(mesolith, _dice):
         cluster.recover(survivor)
         assert roles(cluster) == {"before", "after"}
         lost = cluster.quorum("show")
+        # The term of a recovery comes from the clock, in seconds, and the first recovery was only a moment ago.
+        wait("the clock to pass the term", lambda: time.time() - TERM_EPOCH > lost["term"])
         cluster.restore(backup, first=min(cluster.masters.keys() - {survivor}))
         restored = cluster.quorum("show")
         assert restored["cluster_id"] == lost["cluster_id"]
@@ -101,6 +104,37 @@ def recovery(mesolith, _dice):
         cluster.stop()
         for name in cluster.masters:
             cluster.verify(name)
+
+
+def backup_access(mesolith, _dice):
+    """Any authentication flag protects backups, which need both change_quorum and an unrestricted view."""
+    with ConditionedCluster(mesolith, 1, 0) as cluster:
+        known = [{"principal": name, "secret": "s"} for name in ("admin", "viewer", "restricted")]
+        files = {it["principal"]: it for it in known} | {"all": {"credentials": known}, "guess": {"principal": "admin", "secret": "x"}}
+        for name, content in files.items():
+            Path(cluster.path(name)).write_text(json.dumps(content))
+        acls = {
+            "change_quorum": [{"principals": {"values": ["viewer"]}, "masters": {"type": "NONE"}}],
+            "view_tasks": [{"principals": {"values": ["restricted"]}, "users": {"type": "NONE"}}],
+        }
+        for flags, anonymous, rejected, allowed in [
+            (
+                ["--authenticate-agents", "--credentials", cluster.path("all"), "--acls", json.dumps(acls)],
+                401,
+                {"guess": 401, "viewer": 403, "restricted": 403},
+                "admin",
+            ),
+            (["--credential", cluster.path("viewer")], 403, {"admin": 403}, "viewer"),
+        ]:
+            cluster.kill("master-1")
+            cluster.masters["master-1"]["command"] += flags
+            cluster.start("master-1")
+            cluster.wait_ready()
+            assert cluster.request("master-1", "/backup")[0] == anonymous
+            for name, status in rejected.items():
+                result = cluster.cli("backup", "create", cluster.path("denied"), "--credential", cluster.path(name), check=False)
+                assert f"returned {status}" in result.stderr, result.stderr
+            cluster.backup("--credential", cluster.path(allowed))
 
 
 def lose_majority(cluster):
@@ -141,6 +175,11 @@ def disk(mesolith, dice):
         log = cluster.log(name)
         assert log.index("disk is filling up") < log.index("pruning the oldest history")
         assert cluster.quorum("show")["first_index"] > 0
+        # Another program takes all remaining space at once.
+        cluster.fill_disk(name)
+        write_bulk(cluster, dice, 10)
+        cluster.free_disk(name)
+        write_bulk(cluster, dice, 30)
         # Without the marker this is a cluster of an earlier release: it keeps its history until the operator opts in.
         cluster.kill(name)
         Path(cluster.path(name), "auto-prune").unlink()
