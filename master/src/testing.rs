@@ -9,9 +9,9 @@ use tokio::sync::watch;
 
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::quorum::features::FeatureGate;
-use crate::quorum::rpc::{Place, QuorumService};
-use crate::quorum::threads::Threads;
-use crate::quorum::transport::Grpc;
+use crate::quorum::rpc::{JoinState, QuorumService};
+use crate::quorum::threads::RaftRuntime;
+use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
 
 /// Opens a journal that folds into `machine`, and answers its peers on `listener` from now on.
@@ -24,13 +24,13 @@ pub async fn open_journal(
     machine: Box<dyn Machine>,
 ) -> Result<Journal, OpenError> {
     let address = listener.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
-    let threads =
-        Threads::start().map_err(|source| OpenError::Io { path: config.dir.clone(), source })?;
+    let threads = RaftRuntime::start()
+        .map_err(|source| OpenError::Io { path: config.dir.clone(), source })?;
     let dir = config.dir.clone();
     let journal = threads
-        .host(Journal::open(config, machine, Arc::new(Grpc(ConnectOptions::default()))))
+        .host(Journal::open(config, machine, Arc::new(GrpcTransport(ConnectOptions::default()))))
         .await?;
-    let (place, _) = watch::channel(Place::Open(Box::new(journal.clone())));
+    let (place, _) = watch::channel(JoinState::Open(Box::new(journal.clone())));
     let features = FeatureGate::new(None, ConnectOptions::default());
     let service = QuorumService {
         address,
@@ -41,7 +41,7 @@ pub async fn open_journal(
         features,
     };
     tokio::spawn(async move {
-        serve(listener, None, Services::new(QuorumAuth::Open, service)).await;
+        serve(listener, None, Services::new(QuorumAuth::Open, service), threads.handle()).await;
         drop(threads);
     });
     Ok(journal)

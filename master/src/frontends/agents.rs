@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::auth::Realm;
 use crate::frontends::http::Peer;
 use crate::leader::{Caller, ReplyTo, SubmitError};
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 use crate::sessions::streams::Opened;
 use crate::wire::convert;
@@ -49,7 +49,7 @@ impl Agents for AgentsService {
             return Err(Status::invalid_argument("the first message must be a hello"));
         };
         let term = match self.0.stand.now() {
-            Standing::Leading(term) => term,
+            LeaderStatus::Leading(term) => term,
             standing => return Ok(answer(not_leader(&self.0, standing))),
         };
         let address = address(peer, &hello);
@@ -78,9 +78,9 @@ fn answer(message: to_agent::Message) -> Response<ToAgents> {
     Response::new(Box::pin(futures::stream::iter([Ok(message)])))
 }
 
-fn not_leader(master: &Master, standing: Standing) -> to_agent::Message {
+fn not_leader(master: &Master, standing: LeaderStatus) -> to_agent::Message {
     let leader = match standing {
-        Standing::Following(address) => address,
+        LeaderStatus::Following(address) => address,
         _ => String::new(),
     };
     to_agent::Message::NotLeader(NotLeader { leader, masters: master.addresses() })
@@ -119,7 +119,7 @@ async fn begin(
     let submitted = master.inbox.submit(term, (command, bytes), caller, ticket).await;
     // a stream that was opened after leadership had gone would wait for ever
     match (submitted, master.stand.now()) {
-        (Ok(()), Standing::Leading(current)) if current == term => Ok(opened),
+        (Ok(()), LeaderStatus::Leading(current)) if current == term => Ok(opened),
         (_, standing) => Err(not_leader(master, standing)),
     }
 }

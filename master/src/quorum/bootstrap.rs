@@ -14,7 +14,7 @@ use protocol::rpc::{self, ConnectOptions};
 use tokio::sync::watch;
 
 use crate::config::{Config, QuorumError};
-use crate::quorum::rpc::Place;
+use crate::quorum::rpc::JoinState;
 
 /// How long a founder may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -98,7 +98,7 @@ pub(crate) struct NodeAssignment {
 pub(crate) async fn take_place(
     (config, way): (&Config, &ConnectOptions),
     identity: &mut Identity,
-    place: &mut watch::Receiver<Place>,
+    place: &mut watch::Receiver<JoinState>,
 ) -> Result<NodeAssignment, FormError> {
     if identity.node != 0 {
         return Ok(NodeAssignment { node: identity.node, founding: None });
@@ -113,12 +113,12 @@ pub(crate) async fn take_place(
 async fn accept_invitation(
     dir: &Path,
     identity: &mut Identity,
-    place: &mut watch::Receiver<Place>,
+    place: &mut watch::Receiver<JoinState>,
 ) -> Result<NodeAssignment, FormError> {
     tracing::info!("waiting to be added to a quorum (mesolith quorum add)");
-    let invited = place.wait_for(|place| matches!(place, Place::Invited(..))).await;
+    let invited = place.wait_for(|place| matches!(place, JoinState::Invited(..))).await;
     let invited = invited.map_err(|_| FormError::Stopped)?.clone();
-    let Place::Invited(_, invitation) = invited else { return Err(FormError::Stopped) };
+    let JoinState::Invited(_, invitation) = invited else { return Err(FormError::Stopped) };
     identity.join(dir, invitation.node, &invitation.cluster_id).map_err(FormError::Join)?;
     Ok(NodeAssignment { node: invitation.node, founding: None })
 }

@@ -133,11 +133,11 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::quorum::threads::Threads;
+    use crate::quorum::threads::RaftRuntime;
 
     #[tokio::test]
     async fn a_moved_connection_is_served_while_the_client_runtime_is_blocked() -> io::Result<()> {
-        let (raft, listener) = (Threads::start()?, TcpListener::bind("127.0.0.1:0").await?);
+        let (raft, listener) = (RaftRuntime::start()?, TcpListener::bind("127.0.0.1:0").await?);
         let mut peer = std::net::TcpStream::connect(listener.local_addr()?)?;
         let handoff = Handoff::new(raft.handle());
         let (mut input, mut output) = tokio::io::split(handoff.wrap(listener.accept().await?.0));

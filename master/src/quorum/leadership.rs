@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// Whether this master may answer for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum LeaderStatus {
     /// It leads in this term, and serves.
     Leading(u64),
     /// It leads, and is about to serve.
@@ -41,28 +41,30 @@ impl LeadershipWatch {
 
     /// Where this master stands now. Leadership that is gone is gone here at once, also when this
     /// process stood still meanwhile and has not heard of it yet.
-    pub(crate) fn now(&self) -> Standing {
+    pub(crate) fn now(&self) -> LeaderStatus {
         let standing = self.told();
         match standing {
             // a master whose disk is full still hears from the one that leads
-            Standing::Electing | Standing::Stopped(_) => match self.heard.leader() {
-                Some((_, address)) => Standing::Following(address),
+            LeaderStatus::Electing | LeaderStatus::Stopped(_) => match self.heard.leader() {
+                Some((_, address)) => LeaderStatus::Following(address),
                 None => standing,
             },
             standing => standing,
         }
     }
 
-    fn told(&self) -> Standing {
+    fn told(&self) -> LeaderStatus {
         match &*self.leadership.borrow() {
-            Leadership::Leader { .. } if !self.lease.holds() => Standing::Electing,
+            Leadership::Leader { .. } if !self.lease.holds() => LeaderStatus::Electing,
             Leadership::Leader { term } if self.serving.load(Ordering::Acquire) == *term => {
-                Standing::Leading(*term)
+                LeaderStatus::Leading(*term)
             }
-            Leadership::Leader { .. } => Standing::Recovering,
-            Leadership::Follower { leader: (_, address) } => Standing::Following(address.clone()),
-            Leadership::Electing => Standing::Electing,
-            Leadership::Stopped(reason) => Standing::Stopped(reason.clone()),
+            Leadership::Leader { .. } => LeaderStatus::Recovering,
+            Leadership::Follower { leader: (_, address) } => {
+                LeaderStatus::Following(address.clone())
+            }
+            Leadership::Electing => LeaderStatus::Electing,
+            Leadership::Stopped(reason) => LeaderStatus::Stopped(reason.clone()),
         }
     }
 
@@ -94,17 +96,17 @@ mod tests {
         let lease = Lease::new();
         lease.renew(Instant::now(), Duration::MAX);
         let stand = LeadershipWatch::new(receiver, lease.clone(), LeaderContact::default());
-        assert_eq!(stand.now(), Standing::Electing);
+        assert_eq!(stand.now(), LeaderStatus::Electing);
         sender.send_replace(Leadership::Leader { term: 2 });
-        assert_eq!(stand.now(), Standing::Recovering);
+        assert_eq!(stand.now(), LeaderStatus::Recovering);
         stand.serve(2);
-        assert_eq!(stand.now(), Standing::Leading(2));
+        assert_eq!(stand.now(), LeaderStatus::Leading(2));
         lease.end();
-        assert_eq!(stand.now(), Standing::Electing, "nothing confirms it");
+        assert_eq!(stand.now(), LeaderStatus::Electing, "nothing confirms it");
         lease.renew(Instant::now(), Duration::MAX);
         sender.send_replace(Leadership::Leader { term: 4 });
-        assert_eq!(stand.now(), Standing::Recovering);
+        assert_eq!(stand.now(), LeaderStatus::Recovering);
         sender.send_replace(Leadership::Follower { leader: (3, "c:1".into()) });
-        assert_eq!(stand.now(), Standing::Following("c:1".into()));
+        assert_eq!(stand.now(), LeaderStatus::Following("c:1".into()));
     }
 }

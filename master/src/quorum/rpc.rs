@@ -21,7 +21,7 @@ use super::features::{FeatureGate, JoinGuard};
 
 /// What a master is before its journal is open, and after.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum JoinState {
     /// It waits for its place in a quorum.
     Waiting(Identity),
     /// It has been given one.
@@ -36,7 +36,7 @@ pub(crate) struct QuorumService {
     pub(crate) address: String,
     /// Where its journal lies.
     pub(crate) dir: PathBuf,
-    pub(crate) place: watch::Sender<Place>,
+    pub(crate) place: watch::Sender<JoinState>,
     pub(crate) way: ConnectOptions,
     /// Whether a leader's first message may give this master its place.
     pub(crate) may_join: bool,
@@ -48,8 +48,8 @@ type FrameStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
 impl QuorumService {
     fn journal(&self) -> Result<Journal, Status> {
         match &*self.place.borrow() {
-            Place::Open(journal) => Ok((**journal).clone()),
-            Place::Waiting(_) | Place::Invited(..) => {
+            JoinState::Open(journal) => Ok((**journal).clone()),
+            JoinState::Waiting(_) | JoinState::Invited(..) => {
                 Err(Status::unavailable("this master has not joined a quorum yet"))
             }
         }
@@ -57,7 +57,8 @@ impl QuorumService {
 
     /// What a peer may have before the journal is open: it may need that to open its own.
     async fn lend(&self, request: Bytes) -> Option<Bytes> {
-        let (Place::Waiting(identity) | Place::Invited(identity, _)) = self.place.borrow().clone()
+        let (JoinState::Waiting(identity) | JoinState::Invited(identity, _)) =
+            self.place.borrow().clone()
         else {
             return None;
         };
@@ -74,17 +75,19 @@ impl QuorumService {
             return;
         }
         self.place.send_if_modified(|place| {
-            let Place::Waiting(identity) = place else { return false };
+            let JoinState::Waiting(identity) = place else { return false };
             let Some(invitation) = journal::invitation(identity, request) else { return false };
-            *place = Place::Invited(identity.clone(), invitation);
+            *place = JoinState::Invited(identity.clone(), invitation);
             true
         });
     }
 
     fn identity(&self) -> quorum::Identity {
         let (identity, is_blank) = match &*self.place.borrow() {
-            Place::Waiting(identity) | Place::Invited(identity, _) => (identity.clone(), true),
-            Place::Open(journal) => (journal.identity(), journal.status().last_index == 0),
+            JoinState::Waiting(identity) | JoinState::Invited(identity, _) => {
+                (identity.clone(), true)
+            }
+            JoinState::Open(journal) => (journal.identity(), journal.status().last_index == 0),
         };
         quorum::Identity {
             cluster_id: identity.cluster_id,
@@ -158,8 +161,8 @@ impl Quorum for QuorumService {
 
     async fn show(&self, _: Request<ShowRequest>) -> Result<Response<QuorumStatus>, Status> {
         match &*self.place.borrow() {
-            Place::Open(journal) => Ok(Response::new(show(journal, &self.features))),
-            Place::Waiting(_) | Place::Invited(..) => {
+            JoinState::Open(journal) => Ok(Response::new(show(journal, &self.features))),
+            JoinState::Waiting(_) | JoinState::Invited(..) => {
                 let state = "waiting to join a quorum".to_owned();
                 Ok(Response::new(QuorumStatus { state, ..QuorumStatus::default() }))
             }

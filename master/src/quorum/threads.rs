@@ -11,12 +11,12 @@ const COUNT: usize = 2;
 
 /// Dropping the runtime stops its threads without waiting for their tasks.
 #[derive(Debug)]
-pub(crate) struct Threads {
+pub(crate) struct RaftRuntime {
     runtime: Option<Runtime>,
     handle: Handle,
 }
 
-impl Threads {
+impl RaftRuntime {
     pub(crate) fn start() -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(COUNT).thread_name("journal").enable_all();
@@ -40,7 +40,7 @@ impl Threads {
     }
 }
 
-impl Drop for Threads {
+impl Drop for RaftRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

@@ -11,9 +11,9 @@ use tonic::Status;
 /// Makes connections. Each kind of traffic gets one of its own, so that no heartbeat waits behind a
 /// snapshot.
 #[derive(Clone, Debug)]
-pub(crate) struct Grpc(pub(crate) ConnectOptions);
+pub(crate) struct GrpcTransport(pub(crate) ConnectOptions);
 
-impl Transport for Grpc {
+impl Transport for GrpcTransport {
     fn peer(&self, node: u64, address: &str) -> Box<dyn Peer> {
         let client = rpc::channel(address, &self.0)
             .map(rpc::quorum_client)

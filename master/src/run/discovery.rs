@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
 /// Starts the publisher in a separate task, so that no failure in it affects the quorum. Dropping the handle stops it.
@@ -18,7 +18,7 @@ pub(super) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
             );
         }
         let leading_term = || match master.stand.now() {
-            Standing::Leading(term) => Some(term),
+            LeaderStatus::Leading(term) => Some(term),
             _ => None,
         };
         zookeeper::publish(url, flags.zk_session_timeout, leading_term, || master.info()).await;

@@ -28,9 +28,9 @@ use crate::quorum::bootstrap::{self, FormError};
 use crate::quorum::features::{FeatureGate, fence_directory};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::{Reader, Replica};
-use crate::quorum::rpc::{Place, QuorumService};
-use crate::quorum::threads::Threads;
-use crate::quorum::transport::Grpc;
+use crate::quorum::rpc::{JoinState, QuorumService};
+use crate::quorum::threads::RaftRuntime;
+use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
 use crate::service::effects;
 use crate::service::master::Master;
@@ -108,7 +108,7 @@ pub async fn run_on(
         config.founders()?;
     }
     config.journal.check_timing().map_err(RunError::Journal)?;
-    let (config, threads) = (Arc::new(config), Threads::start().map_err(RunError::Threads)?);
+    let (config, threads) = (Arc::new(config), RaftRuntime::start().map_err(RunError::Threads)?);
     let security = Arc::new(Security::load::<RunError>(Sources {
         tls: config.tls.clone(),
         credential: config.access.credential.clone(),
@@ -118,7 +118,7 @@ pub async fn run_on(
     let access = Access::new(&config.access, Arc::clone(&security))?;
     let reloads = security.watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
-    let (place, seen) = watch::channel(Place::Waiting(identity.clone()));
+    let (place, seen) = watch::channel(JoinState::Waiting(identity.clone()));
     let (quorum_auth, way) = QuorumAuth::new(&config, &access, seen.clone());
     let doors = Services::new(
         quorum_auth.clone(),
@@ -159,10 +159,10 @@ fn listen(config: &Config) -> Result<TcpListener, RunError> {
 
 /// Takes a place in the quorum, opens the doors, and leads when it is this master's turn.
 async fn work(
-    (config, threads): (&Arc<Config>, &Threads),
+    (config, threads): (&Arc<Config>, &RaftRuntime),
     (way, access): (&ConnectOptions, Access),
     mut identity: Identity,
-    (place, mut seen): (watch::Sender<Place>, watch::Receiver<Place>),
+    (place, mut seen): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
     doors: &Services,
 ) -> Result<(), RunError> {
     let taken = bootstrap::take_place((config, way), &mut identity, &mut seen).await?;
@@ -170,7 +170,7 @@ async fn work(
     doors.features.attach(&committed);
     let settings = config.journal.settings(&config.work_dir, taken.node);
     let (counters, began) = (Counters::default(), Instant::now());
-    let opening = Journal::open(settings, Box::new(replica), Arc::new(Grpc(way.clone())));
+    let opening = Journal::open(settings, Box::new(replica), Arc::new(GrpcTransport(way.clone())));
     let journal = threads.host(opening).await.map_err(RunError::Journal)?;
     counters.fetch.record(began.elapsed());
     // a journal that has stopped already says so by itself
@@ -179,7 +179,7 @@ async fn work(
         journal.shutdown().await;
         return Err(error.into());
     }
-    place.send_replace(Place::Open(Box::new(journal.clone())));
+    place.send_replace(JoinState::Open(Box::new(journal.clone())));
     let tasks = start((config, access), journal.clone(), (committed, counters), doors);
     bootstrap::form((config, way), &journal, taken).await?;
     Box::pin(tasks).await;

@@ -3,7 +3,7 @@
 use protocol::v1::MasterInfo;
 
 use super::master::Master;
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 
 /// Maps the leader's quorum address to the address that it advertises to clients.
 pub(crate) fn public(master: &Master, address: String) -> String {
@@ -16,9 +16,9 @@ pub(crate) fn public(master: &Master, address: String) -> String {
 /// Returns the leader's `MasterInfo`. On a follower it lacks the fault domain.
 pub(crate) fn info(master: &Master) -> Option<MasterInfo> {
     let address = match master.stand.now() {
-        Standing::Following(address) => address,
-        Standing::Electing => return None,
-        Standing::Leading(_) | Standing::Recovering | Standing::Stopped(_) => {
+        LeaderStatus::Following(address) => address,
+        LeaderStatus::Electing => return None,
+        LeaderStatus::Leading(_) | LeaderStatus::Recovering | LeaderStatus::Stopped(_) => {
             return Some(master.info());
         }
     };

@@ -3,15 +3,15 @@
 use http::Uri;
 
 use super::body::ApiError;
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::leader_info::public;
 use crate::service::master::Master;
 
 /// The term in which this master leads; otherwise where to go, or to wait.
 pub(crate) fn leading(master: &Master, uri: &Uri) -> Result<u64, ApiError> {
     match master.stand.now() {
-        Standing::Leading(term) => Ok(term),
-        Standing::Following(address) => {
+        LeaderStatus::Leading(term) => Ok(term),
+        LeaderStatus::Following(address) => {
             let path = uri.path_and_query().map_or("", |path| path.as_str());
             Err(ApiError::Elsewhere(format!("//{}{path}", public(master, address))))
         }
@@ -25,30 +25,30 @@ pub(crate) async fn readable(master: &Master, uri: &Uri) -> Result<(), ApiError>
     let is_alone = || master.journal.status().members.len() <= 1;
     match leading(master, uri) {
         Ok(_) => confirm(master).await,
-        Err(_) if matches!(master.stand.now(), Standing::Stopped(_)) && is_alone() => Ok(()),
+        Err(_) if matches!(master.stand.now(), LeaderStatus::Stopped(_)) && is_alone() => Ok(()),
         Err(refusal) => Err(refusal),
     }
 }
 
 /// Fails unless this master is certain to have no successor.
 pub(crate) async fn confirm(master: &Master) -> Result<(), ApiError> {
-    master.journal.read_barrier().await.map_err(|_| unavailable(Standing::Electing))
+    master.journal.read_barrier().await.map_err(|_| unavailable(LeaderStatus::Electing))
 }
 
 /// Where the leader is for clients, as `host:port`.
 pub(crate) fn leader(master: &Master) -> Result<String, ApiError> {
     match master.stand.now() {
-        Standing::Leading(_) => Ok(master.config.public_address()),
-        Standing::Following(address) => Ok(public(master, address)),
+        LeaderStatus::Leading(_) => Ok(master.config.public_address()),
+        LeaderStatus::Following(address) => Ok(public(master, address)),
         other => Err(unavailable(other)),
     }
 }
 
-fn unavailable(standing: Standing) -> ApiError {
+fn unavailable(standing: LeaderStatus) -> ApiError {
     ApiError::Unavailable(match standing {
-        Standing::Recovering => "Master has not finished recovery".to_owned(),
-        Standing::Stopped(reason) => format!("This master cannot commit changes: {reason}"),
-        Standing::Leading(_) | Standing::Following(_) | Standing::Electing => {
+        LeaderStatus::Recovering => "Master has not finished recovery".to_owned(),
+        LeaderStatus::Stopped(reason) => format!("This master cannot commit changes: {reason}"),
+        LeaderStatus::Leading(_) | LeaderStatus::Following(_) | LeaderStatus::Electing => {
             "No leader elected".to_owned()
         }
     })

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::auth::{Access, Realm};
 use crate::config::Config;
-use crate::quorum::rpc::Place;
+use crate::quorum::rpc::JoinState;
 use peers::PeerVerifier;
 
 /// The policy that protects the quorum service.
@@ -37,7 +37,7 @@ impl QuorumAuth {
     pub(crate) fn new(
         config: &Config,
         access: &Access,
-        place: watch::Receiver<Place>,
+        place: watch::Receiver<JoinState>,
     ) -> (Self, ConnectOptions) {
         let mut options = access.security.connect_options();
         let policy = match &options.credential {

@@ -20,7 +20,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
 use crate::auth::Access;
-use crate::quorum::rpc::Place;
+use crate::quorum::rpc::JoinState;
 
 /// Request header that asks for the two response headers below.
 pub(super) const PROBE: &str = "mesolith-peer-probe";
@@ -54,7 +54,7 @@ pub(crate) struct PeerVerifier {
     token: String,
     /// `--masters`, used until the journal names the members.
     configured: Vec<String>,
-    place: watch::Receiver<Place>,
+    place: watch::Receiver<JoinState>,
     verified: watch::Sender<VerifiedPeers>,
     probe_now: Notify,
 }
@@ -63,7 +63,7 @@ impl PeerVerifier {
     pub(super) fn new(
         access: Access,
         configured: Vec<String>,
-        place: watch::Receiver<Place>,
+        place: watch::Receiver<JoinState>,
     ) -> Self {
         let token = Hash::from_bytes(rand::random()).to_string();
         let credential = Credential::new(PRINCIPAL, "");
@@ -170,7 +170,7 @@ impl PeerVerifier {
     }
 
     fn members(&self) -> Vec<String> {
-        let Place::Open(journal) = &*self.place.borrow() else { return Vec::new() };
+        let JoinState::Open(journal) = &*self.place.borrow() else { return Vec::new() };
         journal.status().members.into_iter().map(|member| member.address).collect()
     }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{Frontend, MASTER_ID, MESSAGE_BYTES_MAX, Session};
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 
 /// How long a message waits for a new leader's first commit. Drivers take seconds to retry.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -130,9 +130,9 @@ impl Connection {
         let (master, deadline) = (&self.frontend.master, Instant::now() + RECOVERY_TIMEOUT);
         let reason = loop {
             match master.stand.now() {
-                Standing::Leading(term) => return Ok(term),
-                Standing::Recovering if Instant::now() < deadline => sleep(RECOVERY_POLL).await,
-                Standing::Following(leader) => {
+                LeaderStatus::Leading(term) => return Ok(term),
+                LeaderStatus::Recovering if Instant::now() < deadline => sleep(RECOVERY_POLL).await,
+                LeaderStatus::Following(leader) => {
                     break format!("the leader is {leader}; give the scheduler a zk:// URL");
                 }
                 _ => break "no leader is elected".to_owned(),

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, Reject};
 use super::{DISCONNECTED, Frontend, REMOVED, lock};
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 use crate::service::scheduler::{self, Client, ValidCall};
 use crate::sessions::streams::{Encoding, Opened};
@@ -312,7 +312,7 @@ impl Forwarder<'_> {
         let master = &self.frontend.master;
         if self.events.is_none()
             || self.session.is_ending.load(Ordering::Acquire)
-            || master.stand.now() != Standing::Leading(self.session.term)
+            || master.stand.now() != LeaderStatus::Leading(self.session.term)
         {
             return None;
         }

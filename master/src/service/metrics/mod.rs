@@ -11,7 +11,7 @@ use protocol_server::metrics::Metrics;
 use crate::auth::Rights;
 
 use crate::config::clock;
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
 /// All metrics now. What there is in the cluster only the leader says, so that the masters' numbers can be
@@ -26,7 +26,7 @@ pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
     if master.config.publish_per_framework_metrics {
         frameworks::add(&mut metrics, state, &master.counters);
     }
-    let leads = matches!(master.stand.now(), Standing::Leading(_));
+    let leads = matches!(master.stand.now(), LeaderStatus::Leading(_));
     if !leads {
         metrics.clear_gauges();
     }

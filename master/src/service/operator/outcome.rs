@@ -5,7 +5,7 @@ use std::time::Duration;
 use statemachine::{AgentId, EventNumber};
 use tokio::time::Instant;
 
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
 /// Interval at which a wait checks that the agent is still registered.
@@ -60,7 +60,7 @@ impl Outcome {
         let deadline = Instant::now() + wait;
         loop {
             let outcome = Self::of(master, target);
-            let leads = matches!(master.stand.now(), Standing::Leading(_));
+            let leads = matches!(master.stand.now(), LeaderStatus::Leading(_));
             if outcome != Self::Pending || !leads || Instant::now() >= deadline {
                 return outcome;
             }

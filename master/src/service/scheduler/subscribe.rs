@@ -7,7 +7,7 @@ use statemachine::{FrameworkId, Session};
 
 use super::{CallError, Client, ValidCall, events};
 use crate::leader::{Caller, ReplyTo};
-use crate::quorum::leadership::Standing;
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::caller;
 use crate::service::master::Master;
 use crate::sessions::streams::{Encoding, Opened};
@@ -47,7 +47,7 @@ pub(crate) async fn subscribe(
         Err(cause) => events::fail(master, session, cause),
     }
     // A stream that was opened after the loss of leadership would never be closed.
-    if master.stand.now() != Standing::Leading(client.term) {
+    if master.stand.now() != LeaderStatus::Leading(client.term) {
         return Err(CallError::LeadershipLost);
     }
     Ok(opened)
