@@ -68,6 +68,16 @@ def run(mesolith: str, dice: Random) -> None:
         events = [event["event"] for event in cluster.journal("master") if event["event"] != "JournalBlank"]
         assert events[: len(recorded) + 3] == [*recorded, "LeaderElected", "FeatureLevelRaised", "EpochStarted"], events
         assert "AgentAdopted" not in events
+    with Pair(mesolith, 1, 1) as cluster:
+        check_level_can_be_held(cluster)
+
+
+def check_level_can_be_held(cluster: Pair) -> None:
+    cluster.masters["master"]["command"].append("--max-feature-level=1")
+    cluster.start("master")
+    wait("a leader", cluster.leader)
+    shown = subprocess.check_output([cluster.mesolith, "quorum", "show", "--json", "--master", cluster.addresses()[0]])
+    assert json.loads(shown)["feature_level"] == 1
 
 
 def record(mesolith: str, archive: str) -> None:
