@@ -385,8 +385,16 @@ mod tests {
     fn every_event_names_what_it_touches() {
         for event in golden() {
             let facts = of(&event, &Names::at_start());
-            // roles have names and no ids, what is forgotten by age is named by its time, and calls have tags
-            let others = ["weights", "quotas", "tasks_before", "frameworks_before", "call"];
+            // Keys of the events that concern roles, retention, calls or the whole cluster, which have no id.
+            let others = [
+                "weights",
+                "quotas",
+                "tasks_before",
+                "frameworks_before",
+                "call",
+                "feature_level",
+                "id_tag",
+            ];
             let names = |name: &str| name.contains("_id") || others.contains(&name);
             let touched = facts.0.iter().any(|(name, _)| names(name));
             assert!(touched, "{}: {facts:?}", event.name());
