@@ -58,7 +58,7 @@ func readCommands(handle func(command)) {
 
 // takeLaunches returns the queued launches that fit into an offer, leaving a share for the executor.
 func takeLaunches(cpus, mem float64) (launches []command) {
-	for count := min(len(pending), tasksPerOffer, int(cpus/taskCPUs)-1, int(mem/taskMem)-64); count > 0; count-- {
+	for n := 1.0; len(pending) > 0 && n <= tasksPerOffer && (n+1)*taskCPUs <= cpus && n*taskMem+64 <= mem; n++ {
 		launches = append(launches, <-pending)
 	}
 	return launches

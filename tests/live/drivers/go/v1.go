@@ -105,7 +105,8 @@ func runV1(encoding, masters string) {
 		for ; ; time.Sleep(100 * time.Millisecond) {
 			for _, master := range strings.Split(masters, ",") {
 				client := httpcli.New(httpcli.Endpoint("http://"+master+"/api/v1/scheduler"), httpcli.Codec(codec), httpcli.Do(httpcli.With(httpcli.Timeout(time.Minute))))
-				log.Print(s.subscribe(httpsched.NewCaller(client)))
+				// After a redirected SUBSCRIBE, this version still sends other calls to the follower.
+				log.Print(s.subscribe(httpsched.NewCaller(client, httpsched.MaxRedirects(0))))
 			}
 		}
 	}()
