@@ -1,13 +1,15 @@
 //! Fills a directory so that an interrupted attempt cannot be mistaken for a journal or a backup.
 
-use std::fs::{self, DirBuilder};
-use std::io::{self, Read};
-use std::os::unix::fs::DirBuilderExt;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
 use super::BackupError;
 use crate::storage::identity::{self, private, sync_dir};
 use crate::types::error::OpenError;
+
+const BLOCK_BYTES: usize = 4096;
 
 /// A subdirectory of the destination, which may be a mount point. It is deleted on drop.
 pub(super) struct StagingDir(PathBuf);
@@ -35,8 +37,8 @@ impl StagingDir {
         if name.file_name() != Some(name.as_os_str()) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid file name"));
         }
-        let mut file = private().create_new(true).open(self.0.join(name))?;
-        io::copy(content, &mut file)?;
+        let file = private().create_new(true).open(self.0.join(name))?;
+        copy_sparse(content, &file)?;
         file.sync_all()
     }
 
@@ -62,5 +64,40 @@ impl Drop for StagingDir {
     fn drop(&mut self) {
         // A leftover is reported as a non-empty destination by the next attempt.
         let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Fills an empty file, leaving a hole for each block of zeros. Segments are about half holes, so a dense copy may not fit
+/// on the disk that held the original.
+fn copy_sparse(content: &mut dyn Read, file: &File) -> io::Result<()> {
+    let mut content = BufReader::with_capacity(64 * BLOCK_BYTES, content);
+    let (mut block, mut offset) = (Vec::with_capacity(BLOCK_BYTES), 0);
+    while content.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut block)? > 0 {
+        if block != [0; BLOCK_BYTES] {
+            file.write_all_at(&block, offset)?;
+        }
+        offset += block.len() as u64;
+        block.clear();
+    }
+    file.set_len(offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::space::allocated_bytes;
+
+    #[test]
+    fn zeros_are_restored_without_taking_disk_space() {
+        for length in [4 << 20, (4 << 20) + 7] {
+            let dir = tempfile::tempdir().expect("a temporary directory");
+            let staging = StagingDir::create(dir.path()).expect("created");
+            let mut content = vec![0; length];
+            content[100_000..110_000].fill(1);
+            staging.add(Path::new("file"), &mut content.as_slice()).expect("written");
+            let path = staging.path().join("file");
+            assert!(fs::read(&path).expect("read") == content);
+            assert!(allocated_bytes(&path) < 1 << 20);
+        }
     }
 }
