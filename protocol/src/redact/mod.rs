@@ -66,7 +66,10 @@ pub fn uri_passwords(text: &str) -> Cow<'_, str> {
         let start = position + separator.len();
         let is_http = ["http", "https"].iter().any(|scheme| text[..position].ends_with(scheme));
         let rest = text[start..].split(separator).next().unwrap_or_default();
-        if let Some(password) = find_password(rest, is_http) {
+        let before = text[..position].trim_end_matches(|it: char| it.is_ascii_alphanumeric());
+        let is_delimited = before.is_empty() || before.ends_with('\'');
+        let unescaped = is_delimited.then(|| find_unescaped_password(rest)).flatten();
+        if let Some(password) = unescaped.or_else(|| find_password(rest, is_http)) {
             masked.extend([&text[copied..start + password.start], MASK]);
             copied = start + password.end;
         }
@@ -85,6 +88,16 @@ fn find_password(rest: &str, is_http: bool) -> Option<Range<usize>> {
     })?;
     let start = uri[..end].find(':').map(|colon| colon + 1).filter(|start| *start < end);
     start.or(is_http.then_some(0)).map(|start| start..end)
+}
+
+/// Locates a password that may contain spaces and double quotes, which the fetcher accepts. In free text those end
+/// a URI, so this applies only to one that is a whole value or in single quotes.
+fn find_unescaped_password(rest: &str) -> Option<Range<usize>> {
+    let (authority, _path) = rest.split_once('/')?;
+    let (login, _host) = authority.rsplit_once('@')?;
+    let (user, password) = login.split_once(':')?;
+    let is_login = !user.contains([' ', '[']) && !login.contains('\n') && !password.is_empty();
+    is_login.then_some(user.len() + 1..login.len())
 }
 
 #[cfg(test)]

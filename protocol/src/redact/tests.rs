@@ -12,6 +12,9 @@ fn only_passwords_are_masked() {
     for (text, expected) in [
         ("fetch 'http://me:p@ss@h:80/a@b' failed", "fetch 'http://me:***@h:80/a@b' failed"),
         ("ftp://a:b@c,https://token@d", "ftp://a:***@c,https://***@d"),
+        ("http://me:two words@h/a", "http://me:***@h/a"),
+        ("fetch 'http://me:1\"@ b@h/a': 404", "fetch 'http://me:***@h/a': 404"),
+        ("curl http://h:$PORT && scp a@b:/c .", "curl http://h:$PORT && scp a@b:/c ."),
         ("https://token:@d", "https://***@d"),
         ("s3n://key:se/cret@bucket/a", "s3n://key:***@bucket/a"),
     ] {
