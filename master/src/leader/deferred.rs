@@ -1,4 +1,4 @@
-//! Briefly defers the reconciliation of unknown tasks after an election.
+//! Defers the reconciliation of unknown tasks after an election until their agent reconnects or times out.
 //!
 //! If the journal was restored from a backup, such a task may be running on an agent that is about to
 //! reconnect. Reporting it as gone would make its framework replace it.
@@ -7,27 +7,53 @@ use std::collections::BTreeMap;
 
 use statemachine::cluster::Tick;
 use statemachine::task::{Question, Reconcile};
-use statemachine::{Command, Connection, FrameworkId, NamedAgent, State, TaskKey, Time};
+use statemachine::{
+    Command, Connection, FrameworkId, NamedAgent, Settings, State, TaskId, TaskKey, Time,
+};
 
-/// How long after the election a response may wait for an agent.
-const WINDOW_MS: u64 = 10_000;
+/// The interval between scans of the deferred tasks.
+const SCAN_INTERVAL_MS: u64 = 500;
 /// The maximum number of deferred tasks per framework. Further ones are reconciled immediately.
 const TASKS_MAX: usize = 20_000;
 
 /// The tasks whose reconciliation is deferred. They are dropped with leadership, as the streams are.
-#[derive(Debug, Default)]
-pub(super) struct DeferredReconciliations(BTreeMap<FrameworkId, Vec<Question>>);
+#[derive(Debug)]
+pub(super) struct DeferredReconciliations {
+    /// How long after the election a response may wait for an agent.
+    window_ms: u64,
+    next_scan: Time,
+    /// Keyed by task id, because schedulers repeat a request until it has a response.
+    tasks: BTreeMap<FrameworkId, BTreeMap<TaskId, Question>>,
+}
 
 impl DeferredReconciliations {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            window_ms: settings.agent_reregister_timeout_ms,
+            next_scan: Time(0),
+            tasks: BTreeMap::new(),
+        }
+    }
+
     /// Removes from a RECONCILE the tasks that an adoption could still recover.
     pub(super) fn defer(&mut self, state: &State, now: Time, command: &mut Command) {
         let Command::Reconcile(Reconcile { framework, tasks }) = command else { return };
-        if tasks.is_empty() || !is_open(state, now) || !state.frameworks.contains_key(framework) {
+        if tasks.is_empty()
+            || !self.is_open(state, now)
+            || !state.frameworks.contains_key(framework)
+        {
             return;
         }
-        let deferred = self.0.entry(*framework).or_default();
-        let (may_appear, capacity) = (may_appear(state, *framework), TASKS_MAX - deferred.len());
-        deferred.extend(tasks.extract_if(.., |task| may_appear(task)).take(capacity));
+        let deferred = self.tasks.entry(*framework).or_default();
+        let may_appear = may_appear(state, *framework);
+        for question in std::mem::take(tasks) {
+            let fits = deferred.len() < TASKS_MAX || deferred.contains_key(&question.task);
+            if fits && may_appear(&question) {
+                deferred.insert(question.task.clone(), question);
+            } else {
+                tasks.push(question);
+            }
+        }
         if tasks.is_empty() {
             // An empty list would request all tasks.
             *command = Tick.into();
@@ -37,9 +63,18 @@ impl DeferredReconciliations {
     /// Returns the reconciliations that need not wait any longer.
     pub(super) fn take_due(&mut self, state: &State, now: Time) -> Vec<Command> {
         let mut due = Vec::new();
-        self.0.retain(|&framework, deferred| {
-            let (is_open, may_appear) = (is_open(state, now), may_appear(state, framework));
-            let tasks: Vec<_> = deferred.extract_if(.., |it| !is_open || !may_appear(it)).collect();
+        if now < self.next_scan {
+            return due;
+        }
+        self.next_scan = now.after_ms(SCAN_INTERVAL_MS);
+        let is_open = self.is_open(state, now);
+        self.tasks.retain(|&framework, deferred| {
+            let may_appear = may_appear(state, framework);
+            let tasks: Vec<_> =
+                deferred.values().filter(|it| !is_open || !may_appear(it)).cloned().collect();
+            for question in &tasks {
+                deferred.remove(&question.task);
+            }
             if !tasks.is_empty() {
                 due.push(Reconcile { framework, tasks }.into());
             }
@@ -47,10 +82,10 @@ impl DeferredReconciliations {
         });
         due
     }
-}
 
-fn is_open(state: &State, now: Time) -> bool {
-    !state.cluster.epochs.is_empty() && now < state.cluster.elected_at.after_ms(WINDOW_MS)
+    fn is_open(&self, state: &State, now: Time) -> bool {
+        !state.cluster.epochs.is_empty() && now < state.cluster.elected_at.after_ms(self.window_ms)
+    }
 }
 
 /// Returns a test for unknown tasks whose agent has not reconnected, or is itself missing from the journal.
@@ -93,15 +128,18 @@ mod tests {
                 Command::from(Reconcile { framework, tasks: tasks.iter().map(ask).collect() })
             };
             let (mut deferred, mut command) =
-                (DeferredReconciliations::default(), reconcile(&["old", "new"]));
+                (DeferredReconciliations::new(&world.settings), reconcile(&["old", "new"]));
             deferred.defer(&world.state, world.now, &mut command);
             assert_eq!(command, reconcile(&["old"]));
+            world.pass_ms(60_000);
+            deferred.defer(&world.state, world.now, &mut reconcile(&["new"]));
             assert!(deferred.take_due(&world.state, world.now).is_empty());
             if agent_returns {
                 let hello = restore.hello(&mut world, agent);
                 world.must(hello);
+                world.pass_ms(SCAN_INTERVAL_MS);
             } else {
-                world.pass_ms(WINDOW_MS);
+                world.pass_ms(world.settings.agent_reregister_timeout_ms);
             }
             assert_eq!(deferred.take_due(&world.state, world.now), [reconcile(&["new"])]);
         }

@@ -131,7 +131,7 @@ impl Shell {
             .await?;
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut deferred = DeferredReconciliations::default();
+        let mut deferred = DeferredReconciliations::new(&self.settings);
         let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
         loop {
             tokio::select! {
