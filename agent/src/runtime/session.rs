@@ -134,6 +134,8 @@ impl Session {
         let mut tries = 0;
         let mut complained = false;
         let mut failures = FailureLog::default();
+        // Stays set until registration: at feature level 1, only the first leader after a restore detects it.
+        let mut is_ahead = false;
         loop {
             self.detect().await;
             let Some(master) = self.candidates.pop_front() else {
@@ -141,8 +143,9 @@ impl Session {
                 continue;
             };
             tries += 1;
-            let (Ok(mut end) | Err(mut end)) = Box::pin(self.try_master(&master, false)).await;
+            let (Ok(mut end) | Err(mut end)) = Box::pin(self.try_master(&master, is_ahead)).await;
             if matches!(end, End::InventoryRequested) {
+                is_ahead = true;
                 if failures.is_due(&master, "inventory") {
                     tracing::warn!(
                         master,
@@ -157,7 +160,7 @@ impl Session {
                     tracing::info!(master, "disconnected from the leader");
                     self.backoff.reset();
                     failures = FailureLog::default();
-                    (tries, complained) = (0, false);
+                    (tries, complained, is_ahead) = (0, false, false);
                     self.learn(masters);
                 }
                 End::NotLeader { leader, masters } => {

@@ -26,7 +26,7 @@ pub struct AdmitAgent {
     pub position: EventNumber,
     /// The highest fencing token that the agent has accepted; 0 if it does not report one.
     pub fencing_token: u64,
-    /// The agent's state, sent in response to [`Rejection::InventoryRequired`].
+    /// The agent's state, sent after [`Rejection::InventoryRequired`] until the agent is registered.
     pub inventory: Option<Inventory>,
     /// The last event before this leader's election; 0 for the cluster's first leader.
     pub term_start: EventNumber,
@@ -56,8 +56,9 @@ impl Decide for AdmitAgent {
         if !must_adopt && !needs_epoch {
             return register.decide(draft);
         }
-        self.check_feature_level(state)?;
+        // Requested even if adoption has to wait, so that the agent offers it to the next leader too.
         let inventory = must_adopt.then(|| self.inventory()).transpose()?;
+        self.check_feature_level(state)?;
         let fork = self.fork(state);
         draft.atomically(|draft| {
             if needs_epoch {
@@ -85,13 +86,26 @@ impl AdmitAgent {
         let is_new_to_leader = known
             .is_some_and(|it| it.reregistered_at.unwrap_or(it.registered_at) < cluster.elected_at);
         let issued = if is_new_to_leader { self.term_start } else { cluster.events };
-        self.position > issued || cluster.epoch_that_skipped(self.position).is_some()
+        // Feature level 1 reuses numbers after a restore, so later leaders need the other two signs.
+        self.position > issued
+            || cluster.epoch_that_skipped(self.position).is_some()
+            || self.inventory.is_some()
+            || self.runs_unknown_framework(state)
+    }
+
+    /// Returns whether a task belongs to a framework that never subscribed. Removed frameworks keep their ids.
+    fn runs_unknown_framework(&self, state: &State) -> bool {
+        let mut running = self.register.tasks.iter().filter(|task| !task.state.is_terminal());
+        running.any(|task| !state.framework_ids.contains_key(&task.framework))
     }
 
     fn fork(&self, state: &State) -> Fork {
         match state.cluster.epoch_that_skipped(self.position) {
             Some((restored_at, epoch)) => Fork { event: epoch.after, restored_at },
-            None => Fork { event: self.term_start, restored_at: state.cluster.elected_at },
+            None => Fork {
+                event: self.term_start.min(self.position),
+                restored_at: state.cluster.elected_at,
+            },
         }
     }
 
@@ -102,7 +116,8 @@ impl AdmitAgent {
         }
         let reason = format!(
             "agent {} is ahead of the masters' journal, and adopting it requires feature level \
-             {required} (now {level}); upgrade and start every master, or remove the lost ones",
+             {required} (now {level}); upgrade every master and start it without \
+             --max-feature-level, or remove the lost ones",
             self.wire_id
         );
         Err(Rejection::Invalid(reason.into()))

@@ -83,8 +83,10 @@ fn an_ordinary_failover_adopts_nothing() {
     let mut world = cluster();
     world.run(FRAMEWORK, "cpus:6");
     let restore = world.restore(&world.state.clone());
-    adopt(&mut world, &restore);
-    assert_eq!(world.state.agents[&AGENT].adoption, None);
+    let hello = AdmitAgent { inventory: None, ..restore.hello(&mut world, AGENT) };
+    assert_eq!(world.must(hello), Reply::Registered(AGENT));
+    let (agent, before) = (&world.state.agents[&AGENT], &restore.lost.agents[&AGENT]);
+    assert_eq!((&agent.total, &agent.used, agent.adoption), (&before.total, &before.used, None));
 }
 
 #[test]
@@ -174,6 +176,43 @@ fn adoption_waits_for_the_feature_level() {
         matches!(world.ask(hello), Err(Rejection::Invalid(why)) if why.contains("feature level 2"))
     );
     world.must(RaiseFeatureLevel { level: FeatureLevel::ADOPTION, term_start: restore.term_start });
+    adopt(&mut world, &restore);
+}
+
+/// Reissues the lost event numbers at level 1, then elects a leader that raises the level.
+fn raise_level_under_next_leader(world: &mut World, restore: &mut Restore) {
+    while world.state.cluster.events <= restore.lost.cluster.events {
+        resubscribe(world);
+    }
+    restore.term_start = world.state.cluster.events;
+    world.lead(9);
+    world.must(RaiseFeatureLevel { level: FeatureLevel::ADOPTION, term_start: restore.term_start });
+}
+
+#[test]
+fn an_inventory_requested_at_level_1_is_adopted_by_a_later_leader() {
+    let mut world = populated(World::new());
+    let mut restore = lose_history(&mut world);
+    let hello = AdmitAgent { inventory: None, ..restore.hello(&mut world, AGENT) };
+    assert_eq!(world.ask(hello), Err(Rejection::InventoryRequired("c-S0".into())));
+    raise_level_under_next_leader(&mut world, &mut restore);
+    adopt(&mut world, &restore);
+}
+
+#[test]
+fn a_task_of_an_unknown_framework_reveals_a_restore_at_level_1() {
+    let mut world = populated(World::new());
+    world.must(crate::agent::Deactivate { agent: AGENT });
+    let backup = world.state.clone();
+    let session = world.state.frameworks[&FRAMEWORK].session().expect("connected");
+    world.must(Disconnect { framework: FRAMEWORK, session });
+    world.must(crate::agent::Reactivate { agent: AGENT });
+    let late = world.framework(&["db"]);
+    world.run(late, "cpus:6");
+    let mut restore = world.restore(&backup);
+    raise_level_under_next_leader(&mut world, &mut restore);
+    let hello = AdmitAgent { inventory: None, ..restore.hello(&mut world, AGENT) };
+    assert_eq!(world.ask(hello), Err(Rejection::InventoryRequired("c-S0".into())));
     adopt(&mut world, &restore);
 }
 
