@@ -139,7 +139,7 @@ async fn nobody_hears_the_names_that_root_keeps_from_him() {
     }
 }
 
-/// surface 30, semantics 279
+/// semantics 279
 #[tokio::test(flavor = "multi_thread")]
 async fn an_executor_has_the_containers_in_its_own() {
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -93,7 +93,7 @@ async fn groups_come_as_one_before_and_after_the_subscription() {
     }
 }
 
-/// Mesos never finishes this many (semantics 328).
+/// Mesos never finishes this many.
 #[tokio::test(flavor = "multi_thread")]
 async fn nine_thousand_tasks_reach_one_executor() {
     let work = tempfile::tempdir().expect("a temporary directory");

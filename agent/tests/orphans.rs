@@ -182,7 +182,6 @@ async fn networks_are_left_of_which_nothing_is_written_down() {
     assert!(!mounts.contains(&*joined.to_string_lossy()), "{mounts}");
 }
 
-/// surface 24
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_that_cannot_read_its_checkpoint_is_a_new_one_if_it_may() {
     let work = tempfile::tempdir().expect("a temporary directory");

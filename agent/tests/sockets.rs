@@ -30,7 +30,6 @@ fn task_in(id: &str, container: &Value) -> v1::TaskInfo {
     task
 }
 
-/// surface 17
 #[tokio::test(flavor = "multi_thread")]
 async fn executors_reach_each_agent_by_its_socket() {
     if !can_be_had(&[BUSYBOX, PYTHON]) {

@@ -1,4 +1,4 @@
-//! Runs a master or an agent until it is told to end.
+//! Runs a master or an agent until it receives a termination signal.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Lifeline {
         prctl::set_pdeathsig(Signal::SIGKILL)?;
         // It may have died before the kernel was told.
         let is_parent = getppid() == Pid::from_raw(parent);
-        anyhow::ensure!(is_parent, "process {parent} is not the parent of this one");
+        anyhow::ensure!(is_parent, "process {parent} is not the parent of this process");
         Ok(())
     }
 }

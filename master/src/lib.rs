@@ -1,8 +1,7 @@
 //! The master: requests become commands, committed events become effects.
 //!
-//! Nothing here decides about offers or tasks; the core does (`statemachine`). What lives here is
-//! the leader's loop around the core, the journal's machine, the HTTP and gRPC APIs, and the views
-//! that operators read.
+//! `statemachine` makes all decisions about offers and tasks. This crate contains the leader loop,
+//! the replica, the HTTP and gRPC APIs, and the operator views.
 //!
 //! The modules are layers, lowest first: `config`, `auth`, `telemetry`, `wire`, `views`, `quorum`,
 //! `leader`, `sessions`, `service`, `frontends`, `run`.

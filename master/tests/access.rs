@@ -64,7 +64,7 @@ fn only(principal: &str, objects: &str, value: &str) -> Value {
     ])
 }
 
-/// semantics 36, 295, 296, 306
+/// semantics 295, 296, 306
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators_prove_who_they_are_and_do_what_they_may() {
     let acls = json!({
@@ -152,7 +152,7 @@ async fn frameworks_go_by_the_principal_that_they_prove() {
     assert_eq!(tasks["get_tasks"]["tasks"][0]["task_id"]["value"], "good", "{tasks}");
 }
 
-/// surface 12: one that is refused comes again, and keeps what it runs.
+/// One that is refused comes again, and keeps what it runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agents_prove_who_they_are() {
     let acls = json!({"permissive": false,

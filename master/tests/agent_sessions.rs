@@ -68,7 +68,6 @@ async fn offers_lead_to_their_agent_by_what_it_speaks() {
     }
 }
 
-/// surface 278
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_leaves_is_told_so_and_is_gone() {
     let cluster = Cluster::start(1).await;

@@ -97,7 +97,7 @@ async fn a_deactivated_agent_shows_so_until_it_is_reactivated() {
     assert_eq!(scheduler.offer().await["agent_id"]["value"], agent.id.as_str());
 }
 
-/// semantics 21, 237 to 239, 241
+/// semantics 237 to 239, 241
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_is_drained_across_its_own_absence() {
     let cluster = Cluster::start(1).await;

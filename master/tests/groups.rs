@@ -111,7 +111,7 @@ async fn a_group_reaches_its_agent_as_one() {
     assert_eq!(failure["failure"]["status"], 0);
 }
 
-/// Refusals as Mesos words and names them, recorded from it (semantics 88, 93, 97, 147 to 151, 326).
+/// Refusals as Mesos words and names them, recorded from it (semantics 88, 93, 97, 147 to 151).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_with_a_fault_is_refused_whole() {
     let cluster = Cluster::start(1).await;

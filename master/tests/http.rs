@@ -13,7 +13,7 @@ use crate::world::scheduler::{Scheduler, info, operator};
 const JSON: (&str, &str) = ("content-type", "application/json");
 const HEALTH: &str = r#"{"type":"GET_HEALTH"}"#;
 
-/// semantics 24 to 30, 37, 307, 308, 317, 320
+/// semantics 307, 308
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operator_calls_are_checked_in_order() {
     let cluster = Cluster::start(1).await;
@@ -126,7 +126,7 @@ async fn it_is_explained_who_is_offered_what() {
     }
 }
 
-/// semantics 24, 43, 44, 48, 50, 53, 54
+/// semantics 43, 44, 48, 50, 53, 54
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduler_calls_are_checked_in_order() {
     let cluster = Cluster::start(1).await;
@@ -272,7 +272,7 @@ async fn a_framework_goes_with_its_stream() {
     world::eventually("the framework to be removed", gone).await;
 }
 
-/// semantics 37 and 295; unknown paths
+/// semantics 295; unknown paths
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_have_the_right_shape() {
     let cluster = Cluster::start(1).await;
@@ -340,7 +340,7 @@ async fn hostile_input_harms_nobody() {
     assert_eq!(operator(&address, &json!({"type": "GET_HEALTH"})).await.status, 200);
 }
 
-/// Clients take a chunk for a record (clients.md), also if that is longer than any buffer. No library shows where one ends.
+/// Clients take a chunk for a record, also if that is longer than any buffer. No library shows where one ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_is_one_chunk() {
     let cluster = Cluster::start(1).await;

@@ -87,7 +87,7 @@ async fn frameworks_are_asked_back_before_a_machine_goes_down() {
     agent_on_machine(&address).await;
 }
 
-/// semantics 19, 243, 294
+/// semantics 243, 294
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_older_endpoints_do_the_same() {
     let cluster = Cluster::start(1).await;

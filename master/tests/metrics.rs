@@ -10,7 +10,7 @@ use crate::world::http::get;
 use crate::world::scheduler::{Scheduler, info, operator};
 use crate::world::{Cluster, eventually};
 
-/// surface 37 at P0 and P1, as far as names do not vary.
+/// The main metrics of Mesos, as far as names do not vary.
 const NAMES: &str = "
     master/uptime_secs master/elected
     master/cpus_total master/cpus_used master/cpus_percent

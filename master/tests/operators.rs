@@ -251,7 +251,7 @@ async fn of_too_many_watchers_the_oldest_goes() {
     }
 }
 
-/// semantics 268, 285; surface 21: a master shows the log that it is told of, and nothing else.
+/// semantics 268, 285: a master shows the log that it is told of, and nothing else.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_shows_its_log() {
     let log = tempfile::NamedTempFile::new().expect("a file");

@@ -14,7 +14,7 @@ use crate::world::http::{Answer, get, post, request, send};
 use crate::world::scheduler::{Scheduler, info};
 use crate::world::{Cluster, DEADLINE, eventually};
 
-/// semantics 32, 33, 295, 319
+/// semantics 295
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_send_clients_to_the_leader() {
     // clients outside may know masters by another name than these know one another by

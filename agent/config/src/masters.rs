@@ -24,7 +24,7 @@ impl Masters {
     }
 }
 
-/// Reads them from the text of the flag, or from a file that it names (surface 15).
+/// Reads them from the text of the flag, or from a file that it names.
 pub(crate) fn parse(text: &str) -> Result<Masters, String> {
     if text.starts_with(zookeeper::SCHEME) {
         text.parse::<zookeeper::Url>().map_err(|error| error.to_string())?;

@@ -35,7 +35,7 @@ use crate::runtime::channels::{self, OutletReceiver};
 
 /// Events that an executor may leave unread before its stream is closed.
 const STREAM_LIMIT: usize = 65_536;
-/// How often a silent stream shows that it lives (surface 17).
+/// How often a silent stream shows that it lives.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Largest status of a task, and what it may hold beside its message and data, in bytes: the masters' journal keeps it.
 const STATUS_BYTES_MAX: usize = 1 << 20;
@@ -230,7 +230,7 @@ pub(super) fn validate_status(
     }
     let uuid = status.uuid.as_deref().ok_or("Expecting 'uuid' to be present")?;
     let uuid = uuid::Uuid::from_slice(uuid).map_err(|_| "'uuid' must be 16 bytes long")?;
-    // The version nibble tells a real uuid from any other 16 bytes (semantics 323).
+    // The version nibble tells a real uuid from any other 16 bytes.
     if !(1..=8).contains(&uuid.get_version_num()) {
         return Err("'uuid' has no valid version".to_owned());
     }

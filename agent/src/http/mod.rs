@@ -285,7 +285,7 @@ async fn serve_connection(
 }
 
 /// Finds the handler by the longest known path that is a prefix of the request's, segment by
-/// segment (semantics 317). Everything is also below `/slave(1)`. By their socket executors find what is theirs.
+/// segment. Everything is also below `/slave(1)`. By their socket executors find what is theirs.
 async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply {
     let accepts_gzip = gzip::is_accepted(request.headers());
     let path = query::decode(request.uri().path());

@@ -55,7 +55,7 @@ pub(super) fn unauthorized(challenge: &str) -> Reply {
     reply
 }
 
-/// The status as text (semantics 25).
+/// The status as text.
 pub(super) fn plain(status: StatusCode) -> Reply {
     let reason = status.canonical_reason().unwrap_or_default();
     text(status, format!("{} {reason}.", status.as_u16()))
@@ -69,7 +69,7 @@ pub(super) fn not_implemented() -> Reply {
     plain(StatusCode::NOT_IMPLEMENTED)
 }
 
-/// Only POST is answered here (semantics 24).
+/// Only POST is answered here.
 pub(super) fn only_post(method: &Method) -> Reply {
     let message =
         format!("405 Method Not Allowed. Expecting one of {{ 'POST' }}, but received '{method}'.");

@@ -261,8 +261,8 @@ fn larger(limit: usize) -> Reply {
     reply::text(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
-/// What is wrong with a body, in the words of semantics 28; an agent puts none before what does not
-/// convert (semantics 321).
+/// What is wrong with a body, in the words of Mesos; an agent puts none before what does not
+/// convert.
 fn undecodable(error: &DecodeError) -> Reply {
     reply::bad_request(match error {
         DecodeError::Json(JsonError::Parse(text)) => {

@@ -132,7 +132,7 @@ pub enum RunError {
 /// Runs an agent until `shutdown` comes. Its tasks run on: an agent with the same work directory
 /// takes them up.
 ///
-/// SIGUSR1 ends it for good (surface 278): it unregisters, kills its tasks and returns; the next
+/// SIGUSR1 ends it for good: it unregisters, kills its tasks and returns; the next
 /// run is a new agent.
 ///
 /// Ends with an error if it cannot start, if its checkpoint fails, or if the master wants it gone.

@@ -212,7 +212,7 @@ async fn ask(
     Attempt::Elsewhere(format!("too many redirects from {master}"))
 }
 
-/// Address and path of a `Location` such as `//host:port/path` (semantics 32).
+/// Address and path of a `Location` such as `//host:port/path`.
 fn location(answer: &Answer) -> Option<(Address, String)> {
     let location = answer.headers().get(http::header::LOCATION)?.to_str().ok()?;
     split(location)

@@ -1,4 +1,4 @@
-//! Journals that are read together with archives, and archives alone.
+//! Tests of reading archives, with and without a live journal.
 
 use std::fs;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Disks that fail.
+//! Tests of the journal under injected disk failures.
 
 use std::io;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use statemachine::{FrameworkId, Role, State, quota};
 use super::{active_executors, offered, used};
 use crate::auth::Rights;
 
-/// One role. What is held in it is held in those below it, too (surface 8).
+/// One role. What is held in it is held in those below it, too.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RoleView {
     /// Frameworks that subscribe to this very role, or left it and still run something in it (semantics 63).
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(roles(&world.state, Rights::ALL)[&"a".into()].allocated, Quantities::of(&used));
     }
 
-    /// semantics 137, surface 8
+    /// semantics 137
     #[test]
     fn what_is_held_below_is_held_above() {
         let mut world = World::new();

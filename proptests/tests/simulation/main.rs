@@ -2,8 +2,8 @@
 
 mod determinism;
 mod members;
+mod mutations;
 mod regressions;
 mod seeds;
-mod teeth;
 
 use proptests::bug::SHAPE;

@@ -1,4 +1,4 @@
-//! Masters join, leave and take the places of others while schedulers work, and every change comes to its end.
+//! Membership changes (add, remove, replace) complete while schedulers are active.
 
 use proptests::{Action, Plan, Shape, Step, run};
 

@@ -1,5 +1,4 @@
-//! Some clusters of each size live through whatever their seed holds. More seeds, and fresh ones, run
-//! with `cargo run --release -p proptests`.
+//! Runs a few seeds for each cluster size. `cargo run --release -p proptests` runs more.
 
 use proptests::{Plan, Shape, run};
 

@@ -1,3 +1,5 @@
+//! Tests of the step debugger.
+
 use history::testing::{Step, story, written};
 use statemachine::Batch;
 use tempfile::TempDir;

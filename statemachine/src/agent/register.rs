@@ -159,7 +159,7 @@ impl Decide for Register {
 }
 
 impl Register {
-    /// A new agent. What it reserved and stored under another id it still has (surface 9).
+    /// A new agent. What it reserved and stored under another id it still has.
     fn register(&self, draft: &mut Draft<'_>) -> Result<AgentId, Rejection> {
         let cluster = &draft.state().cluster;
         let wire_id = format!("{}-S{}", cluster.id_prefix(), cluster.agents).into();
@@ -395,7 +395,7 @@ impl Fold for AgentReregistered {
         let (before, after) = (&agent.description, &self.description);
         let is_another = (&before.attributes, &before.domain) != (&after.attributes, &after.domain);
         if is_another {
-            // whoever refused it did not refuse what it is now (surface 5)
+            // whoever refused it did not refuse what it is now
             state.book.filters.clear_agent(self.id);
         }
         if agent.firm() != self.total {

@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(told, lost.into_iter().collect::<Vec<_>>());
     }
 
-    /// surface 12; semantics 230: what frameworks and operators hear of it
+    /// semantics 230: what frameworks and operators hear of it
     #[test]
     fn an_agent_without_its_work_directory_is_replaced() {
         check(Some(1000), true, true);

@@ -77,7 +77,6 @@ fn who_can_tell_hears_that_a_task_is_out_of_reach() {
     }
 }
 
-/// surface 37
 #[test]
 fn what_is_called_lost_is_counted_as_lost() {
     for (aware, lost) in [(true, None), (false, Some(&1))] {
@@ -110,7 +109,7 @@ fn what_comes_back_counts_before_what_is_only_offered() {
     assert!(world.state.offers.is_empty());
 }
 
-/// surface 9: an agent that gets another id still has what was reserved and stored on it.
+/// An agent that gets another id still has what was reserved and stored on it.
 #[test]
 fn reservations_and_volumes_outlive_the_id_of_their_agent() {
     let mut world = World::new();
@@ -188,7 +187,7 @@ fn an_agent_with_too_little_for_its_tasks_stays_out_of_reach() {
     assert_eq!(only(&mut world, framework).state, TaskState::Running);
 }
 
-/// surface 5: with other attributes it is not what was refused.
+/// With other attributes it is not what was refused.
 #[test]
 fn refusals_of_an_agent_end_with_its_attributes() {
     let (mut world, framework) = running(true);

@@ -124,7 +124,7 @@ fn holders_are_asked_back_at_once_and_once() {
     assert_eq!(cycle(&mut world, idle), [], "it has nothing there");
 }
 
-/// semantics 114, surface 5: whoever missed an inverse offer is asked again.
+/// semantics 114: whoever missed an inverse offer is asked again.
 #[test]
 fn what_is_not_answered_expires_and_is_asked_anew() {
     let (mut world, framework, _) = busy();

@@ -52,7 +52,7 @@ fn check(
         let unique = if ids.insert(&task.id) {
             Ok(())
         } else {
-            // Mesos aborts here (semantics 326)
+            // Mesos aborts here
             Err(format!("Task has duplicate ID: {}", task.id))
         };
         unique

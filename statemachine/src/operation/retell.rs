@@ -63,7 +63,6 @@ mod tests {
         }
     }
 
-    /// surface 6
     #[test]
     fn an_end_is_told_until_it_is_acknowledged() {
         let (mut world, framework) = world();

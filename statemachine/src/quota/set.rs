@@ -34,7 +34,7 @@ pub enum Before {
     Any,
     /// No quota (semantics 188).
     None,
-    /// A quota: there is none to remove otherwise (semantics 326).
+    /// A quota: there is none to remove otherwise.
     Some,
 }
 

@@ -1,4 +1,4 @@
-//! What the pure crates must not depend on, asked of cargo itself.
+//! Checks the dependencies between crates, and that pure crates have no I/O dependencies.
 
 use std::process::Command;
 

@@ -257,7 +257,7 @@ impl Transition<'_> {
     }
 
     /// Tells each container that got or lost tasks in this turn what it has now. Once for all of them:
-    /// thousands of tasks for one executor come together (semantics 328). Executors hear of their tasks
+    /// thousands of tasks for one executor come together. Executors hear of their tasks
     /// when there is room for them (semantics 255).
     pub fn resize(&mut self) {
         let resized = std::mem::take(&mut self.live.resized);

@@ -186,7 +186,6 @@ mod tests {
         check(vec![welcome(), Input::Unregister, refused()], 1, left, false);
     }
 
-    /// surface 9
     #[test]
     fn what_frameworks_have_stored_outlives_the_agents_id() {
         let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());

@@ -1,4 +1,4 @@
-//! `mesolith quorum show`: the quorum as its leader sees it, or as any master does while there is none.
+//! `mesolith quorum show`: prints the leader's view of the quorum, or any master's if there is no leader.
 
 use std::time::Duration;
 

@@ -48,7 +48,7 @@ pub(crate) async fn answer(
     body: &Bytes,
 ) -> Result<Response<Body>, ApiError> {
     match endpoint {
-        // what every master answers itself (semantics 319)
+        // what every master answers itself
         Endpoint::Health => return Ok(status(StatusCode::OK)),
         Endpoint::Redirect => {
             return Ok(redirect(&format!("//{}", leader::leader(master)?)));

@@ -223,7 +223,6 @@ fn not_allowed(allowed: &'static str, received: &str) -> Response<Body> {
 const UNPROVEN: &str =
     "401 Unauthorized. Authentication required. With the mesolith CLI, pass --credential FILE.";
 
-/// semantics 36
 fn unproven(realm: Realm) -> Response<Body> {
     let mut response = whole("text/plain; charset=utf-8", UNPROVEN);
     *response.status_mut() = StatusCode::UNAUTHORIZED;
@@ -250,7 +249,7 @@ fn too_many(again: Duration, text: String) -> Response<Body> {
     response
 }
 
-/// A redirect to where the leader is (semantics 32).
+/// A redirect to where the leader is.
 pub(crate) fn redirect(location: &str) -> Response<Body> {
     let mut response = status(StatusCode::TEMPORARY_REDIRECT);
     match HeaderValue::from_str(location) {

@@ -113,7 +113,7 @@ impl Route {
             let rest = path.strip_prefix(prefix);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         })?;
-        // a redirect to a redirect would never end (semantics 33)
+        // a redirect to a redirect would never end
         let below_redirect =
             *route == Self::Classic(Endpoint::Redirect) && path.trim_end_matches('/') != *prefix;
         (!below_redirect).then_some(*route)
@@ -165,7 +165,6 @@ mod tests {
         assert_eq!(Route::find(path), expected, "{path}");
     }
 
-    /// semantics 33, 317
     #[test]
     fn paths_lead_to_the_longest_prefix() {
         check("/api/v1/scheduler", Some(Route::Scheduler));

@@ -34,7 +34,7 @@ struct Records {
     has_begun: bool,
 }
 
-/// The answer that carries the stream (semantics 39).
+/// The answer that carries the stream.
 pub(crate) fn response(
     master: &Arc<Master>,
     opened: Opened<Bytes>,

@@ -124,7 +124,7 @@ impl Wanted {
     }
 }
 
-/// What one event asks for. Offers given back without a filter wait for the interval (semantics 324): who gives them
+/// What one event asks for. Offers given back without a filter wait for the interval: who gives them
 /// back would get them again at once.
 fn asked(state: &State, event: &Event) -> Wanted {
     let of = Wanted::of;
@@ -199,7 +199,7 @@ mod tests {
         world.must(UpdateSchedule { windows: vec![Window { machines, unavailability }] });
     }
 
-    /// semantics 109, 170 and 324; bettered by gaps 59: what becomes free by itself is offered at once,
+    /// semantics 109, 170; bettered by gaps 59: what becomes free by itself is offered at once,
     /// too.
     #[test]
     fn whoever_brings_or_wants_resources_is_served_at_once() {

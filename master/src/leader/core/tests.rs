@@ -1,3 +1,5 @@
+//! Tests of the leader's pure core.
+
 use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;

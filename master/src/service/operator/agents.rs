@@ -89,7 +89,6 @@ mod tests {
         assert_eq!(nanoseconds(&Duration { seconds, nanos }).ok(), expected, "{seconds} {nanos}");
     }
 
-    /// semantics 21
     #[test]
     fn grace_periods_are_not_negative_and_not_endless() {
         check(0, 0, Some(0));

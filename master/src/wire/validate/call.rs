@@ -85,7 +85,7 @@ fn check_count(accept: &Accept) -> Result<(), String> {
     Err(format!("{count} tasks and operations exceed the limit of {ACCEPTED_MAX} per ACCEPT"))
 }
 
-/// 16 bytes with one of the five versions (semantics 194, 323).
+/// 16 bytes with one of the five versions (semantics 194).
 fn check_uuid(uuid: &[u8]) -> Result<(), String> {
     match uuid {
         [_, _, _, _, _, _, version, ..]
@@ -172,7 +172,7 @@ mod tests {
         }
     }
 
-    /// semantics 20, 194, 323
+    /// semantics 194
     #[test]
     fn each_type_needs_its_parts() {
         check("{}", Err("Expecting 'type' to be present"));
@@ -192,7 +192,7 @@ mod tests {
                 {"agent_id":{"value":"a"},"task_id":{"value":"t"},"uuid":"aGk="}}"#,
             Err("Not a valid UUID"),
         );
-        // semantics 323: the version of a uuid is one of five
+        // The version of a uuid is one of five
         for (uuid, valid) in [
             ("AAAAAAAAAAAAAAAAAAAAAA==", false),
             ("/////////////////////w==", false),

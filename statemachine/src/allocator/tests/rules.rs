@@ -83,7 +83,7 @@ fn only_the_agents_that_are_named_are_looked_at() {
     assert_eq!(offered, [agents[1]]);
 }
 
-/// semantics 172, surface 8: whoever orders by lot gives to all, by their weights and not by what
+/// semantics 172: whoever orders by lot gives to all, by their weights and not by what
 /// they have.
 #[test]
 fn chance_decides_where_operators_want_it() {

@@ -1,3 +1,5 @@
+//! Tests of task validation.
+
 use super::*;
 use crate::auth::Rights;
 use protocol::json;

@@ -1,5 +1,5 @@
-//! The simulation finds what it is there to find. Here those planted bugs are looked for that show within seconds of virtual
-//! time; `cargo run --release -p proptests -- --bugs` looks for all, and says how soon each is found.
+//! Mutation tests: the simulation detects the planted bugs that appear within seconds of virtual time.
+//! `cargo run --release -p proptests -- --bugs` runs all planted bugs.
 
 use proptests::bug::{Bug, Hunt};
 
