@@ -19,7 +19,7 @@ SETTLE_SECONDS = 3
 def failover(mesolith: str, kills: int) -> None:
     """Times kill -9 of the leader until the scheduler has authenticated and registered with the next one."""
     seconds = []
-    with authenticated_cluster(mesolith) as (cluster, url):
+    with authenticated_cluster(mesolith, MESOLITH_V0_TRUST_CLIENT_HOSTS="true") as (cluster, url):
         scheduler = Scheduler(cluster, go_client(), "v0", url, *CREDENTIAL)
         scheduler.expect(event="registered")
         for _ in range(kills):

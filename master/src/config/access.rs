@@ -37,6 +37,12 @@ pub struct AccessFlags {
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = clap::ArgAction::Set)]
     pub authenticate_agents: bool,
+    /// Accept v0 schedulers that authenticate on a second connection, as mesos-go does. Another
+    /// process at the scheduler's IP address could then obtain its principal
+    #[arg(long, help_heading = "Authentication and authorization", alias = "v0_trust_client_hosts", env = "MESOLITH_V0_TRUST_CLIENT_HOSTS",
+          default_value_t = false, default_missing_value = "true", num_args = 0..=1,
+          require_equals = true, action = clap::ArgAction::Set)]
+    pub v0_trust_client_hosts: bool,
     /// Connect back to a v0 scheduler only at the IP address that its messages come from
     #[arg(long, help_heading = "Network", alias = "require_peer_address_ip_match", env = "LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
           value_parser = clap::builder::BoolishValueParser::new())]

@@ -15,7 +15,7 @@ LIBRARY = "/opt/example/libmesos.so"
 
 def run_go_v0(mesolith: str, dice: random.Random) -> None:
     client = go_client()
-    with authenticated_cluster(mesolith, MESOS_NATIVE_JAVA_LIBRARY=LIBRARY) as (cluster, url):
+    with authenticated_cluster(mesolith, MESOS_NATIVE_JAVA_LIBRARY=LIBRARY, MESOLITH_V0_TRUST_CLIENT_HOSTS="true") as (cluster, url):
         check_v0(cluster, Scheduler(cluster, client, "v0", url, *CREDENTIAL))
 
 

@@ -2,8 +2,8 @@
 //!
 //! Any client can claim any pid, so a principal is bound to the pid *on one connection*. Apache's
 //! driver authenticates on the connection that it subscribes on. mesos-go authenticates from a
-//! second port; the result then goes to the first connection that subscribes the pid from the same
-//! IP address.
+//! second port. With `--v0-trust-client-hosts`, that result goes to the first connection that
+//! subscribes the pid from the same IP address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{Connection, lock};
+use crate::auth::Realm;
 
 /// The start of the process id of each exchange.
 pub(super) const ID_PREFIX: &str = "crammd5-authenticator-session";
@@ -35,7 +36,16 @@ const PRINCIPALS_MAX: usize = 1024;
 pub(super) struct Authenticator {
     /// By process id. Each holds a link, so the link limits bound their number.
     exchanges: Mutex<HashMap<String, Exchange>>,
-    unclaimed: Mutex<HashMap<(Pid, IpAddr), (Principal, Instant)>>,
+    unclaimed: Mutex<HashMap<(Pid, IpAddr), (Grant, Instant)>>,
+}
+
+/// The result of a successful exchange.
+#[derive(Debug)]
+pub(super) struct Grant {
+    principal: Principal,
+    /// The exchange is kept so that it can be verified against reloaded credentials.
+    challenge: String,
+    response: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -55,6 +65,26 @@ impl Exchange {
 }
 
 impl Connection {
+    /// Returns the principal that `pid` has authenticated as on this connection.
+    pub(super) fn principal(&self, pid: &Pid) -> Option<&Principal> {
+        self.grants.get(pid).map(|grant| &grant.principal)
+    }
+
+    /// Checks whether authentication is required and no scheduler on this connection has passed it.
+    pub(super) fn needs_authentication(&self) -> bool {
+        self.grants.is_empty() && self.frontend.master.access.requires(Realm::Scheduler)
+    }
+
+    /// Checks whether a reload has removed or changed the credential of `pid`.
+    pub(super) fn is_revoked(&self, pid: &Pid) -> bool {
+        let access = &self.frontend.master.access;
+        let Some(Grant { challenge, response, .. }) = self.grants.get(pid) else { return false };
+        let credentials = access.credentials();
+        access.requires(Realm::Scheduler)
+            && cram_md5::verify(challenge.as_bytes(), response, |name| credentials.secret(name))
+                .is_none()
+    }
+
     pub(super) fn start_authentication(&self, from: &Pid, body: &[u8]) -> Result<(), String> {
         let frontend = self.frontend.clone();
         frontend.master.counters.count("messages_authenticate");
@@ -127,7 +157,8 @@ impl Connection {
         challenge: &str,
         response: &[u8],
     ) -> Result<(), String> {
-        let credentials = self.frontend.master.access.credentials();
+        let master = &self.frontend.master;
+        let credentials = master.access.credentials();
         let Some(principal) =
             cram_md5::verify(challenge.as_bytes(), response, |name| credentials.secret(name))
         else {
@@ -135,13 +166,18 @@ impl Connection {
             return Err("authentication failed: the credential is not in --credentials".to_owned());
         };
         let (pid, principal) = (exchange.scheduler.clone(), Principal::from(principal));
+        let grant =
+            Grant { principal, challenge: challenge.to_owned(), response: response.to_vec() };
         if exchange.authenticatee.address() == pid.address() {
-            self.grant(pid, principal);
-        } else {
+            self.grant(pid, grant);
+        } else if master.config.access.v0_trust_client_hosts
+            || !master.access.requires(Realm::Scheduler)
+        {
             let mut unclaimed = lock(&self.frontend.authenticator.unclaimed);
             unclaimed.retain(|_, (_, since)| since.elapsed() < TIMEOUT);
-            unclaimed.insert((pid, self.origin.peer.ip()), (principal, Instant::now()));
+            unclaimed.insert((pid, self.origin.peer.ip()), (grant, Instant::now()));
         }
+        // Without a grant, SUBSCRIBE fails with an error that names the remedy.
         exchange.reply(AuthenticationCompleted {});
         Ok(())
     }
@@ -150,18 +186,18 @@ impl Connection {
     pub(super) fn claim_authentication(&mut self, pid: &Pid) {
         let key = (pid.clone(), self.origin.peer.ip());
         let result = lock(&self.frontend.authenticator.unclaimed).remove(&key);
-        if let Some((principal, since)) = result
+        if let Some((grant, since)) = result
             && since.elapsed() < TIMEOUT
-            && !self.principals.contains_key(pid)
+            && !self.grants.contains_key(pid)
         {
-            self.grant(key.0, principal);
+            self.grant(key.0, grant);
         }
     }
 
-    fn grant(&mut self, pid: Pid, principal: Principal) {
-        if self.principals.len() >= PRINCIPALS_MAX {
-            self.principals.retain(|pid, _| self.frontend.session(pid).is_some());
+    fn grant(&mut self, pid: Pid, grant: Grant) {
+        if self.grants.len() >= PRINCIPALS_MAX {
+            self.grants.retain(|pid, _| self.frontend.session(pid).is_some());
         }
-        self.principals.insert(pid, principal);
+        self.grants.insert(pid, grant);
     }
 }

@@ -38,12 +38,13 @@ impl Connection {
     ) -> Result<(), Reject> {
         let term = self.leader_term().await?;
         self.claim_authentication(pid);
-        let (master, principal) = (&self.frontend.master, self.principals.get(pid));
+        let (master, principal) = (&self.frontend.master, self.principal(pid));
         let existing = self.session(pid)?.filter(|session| session.term == term);
         if principal.is_none() && master.access.requires(Realm::Scheduler) {
             return Err(Reject::Abort(format!(
                 "Framework at {pid} is not authenticated. Give the scheduler a credential; if it has \
-                 one, restart it, because its authenticated connection has closed"
+                 one, restart it, because its authenticated connection has closed. mesos-go also needs \
+                 --v0-trust-client-hosts on the masters"
             )));
         }
         let call =

@@ -8,11 +8,11 @@ use std::time::Duration;
 use libprocess::messages::{Authenticate, FrameworkError, MessageError, Named};
 use libprocess::scheduler::{Request, decode};
 use libprocess::{Envelope, Origin, Pid};
-use statemachine::Principal;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Frontend, MASTER_ID, MESSAGE_BYTES_MAX, Session};
+use super::authentication::Grant;
+use super::{Frontend, MASTER_ID, MESSAGE_BYTES_MAX, Session, UNAUTHENTICATED_BYTES_MAX};
 use crate::quorum::leadership::LeaderStatus;
 
 /// How long a message waits for a new leader's first commit. Drivers take seconds to retry.
@@ -35,7 +35,7 @@ pub(super) struct Connection {
     pub(super) origin: Origin,
     pub(super) own_pid: Pid,
     /// The schedulers that are authenticated on this connection.
-    pub(super) principals: HashMap<Pid, Principal>,
+    pub(super) grants: HashMap<Pid, Grant>,
     /// Cancelled once the last message has been handled.
     pub(super) closed: CancellationToken,
 }
@@ -48,13 +48,7 @@ impl Drop for Connection {
 
 impl Connection {
     pub(super) fn new(frontend: Arc<Frontend>, origin: Origin, own_pid: Pid) -> Self {
-        Self {
-            frontend,
-            origin,
-            own_pid,
-            principals: HashMap::new(),
-            closed: CancellationToken::new(),
-        }
+        Self { frontend, origin, own_pid, grants: HashMap::new(), closed: CancellationToken::new() }
     }
 
     pub(super) async fn receive(&mut self, envelope: &Envelope) {
@@ -79,12 +73,21 @@ impl Connection {
         let body = body.as_deref().ok_or_else(|| {
             Reject::Abort(format!("The message exceeds the limit of {MESSAGE_BYTES_MAX} bytes"))
         })?;
+        if body.len() > UNAUTHENTICATED_BYTES_MAX && self.needs_authentication() {
+            return Err(Reject::Abort(format!(
+                "The message exceeds the limit of {UNAUTHENTICATED_BYTES_MAX} bytes before authentication"
+            )));
+        }
         if to != MASTER_ID {
             return self.continue_authentication(envelope, body).map_err(Reject::Drop);
         }
         if name == Authenticate::NAME {
             self.leader_term().await?;
             return self.start_authentication(from, body).map_err(Reject::Drop);
+        }
+        if self.is_revoked(from) {
+            self.frontend.master.counters.count("dropped_messages");
+            return Err(Reject::Abort("The scheduler's credential is no longer valid".to_owned()));
         }
         match decode(name, body) {
             Ok(Request::Subscribe { call, force }) => {
@@ -108,13 +111,13 @@ impl Connection {
 
     pub(super) fn has_session(&self, pid: &Pid) -> bool {
         let session = self.frontend.session(pid);
-        session.is_some_and(|session| session.principal.as_ref() == self.principals.get(pid))
+        session.is_some_and(|session| session.principal.as_ref() == self.principal(pid))
     }
 
     /// Returns the session of `pid`, unless it has a principal that this connection lacks.
     pub(super) fn session(&self, pid: &Pid) -> Result<Option<Arc<Session>>, Reject> {
         let Some(session) = self.frontend.session(pid) else { return Ok(None) };
-        if session.principal.as_ref() == self.principals.get(pid) {
+        if session.principal.as_ref() == self.principal(pid) {
             return Ok(Some(session));
         }
         // The driver has reconnected without authenticating, and would otherwise hang.

@@ -24,6 +24,9 @@ use session::Session;
 const MASTER_ID: &str = "master";
 /// Maximum size of a message, the same as for a v1 request.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// Maximum size of a message that is decoded before a required authentication. A decoded message
+/// can be 64 times larger.
+const UNAUTHENTICATED_BYTES_MAX: usize = 64 << 10;
 
 /// The texts of Mesos, which frameworks match on.
 const DISCONNECTED: &str = "Framework disconnected";

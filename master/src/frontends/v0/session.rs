@@ -82,7 +82,7 @@ impl Session {
         let session = Arc::new(Self {
             pid: pid.clone(),
             term,
-            principal: connection.principals.get(pid).cloned(),
+            principal: connection.principal(pid).cloned(),
             stream_id: scheduler::new_stream_id(),
             origin: connection.origin,
             own_pid: connection.own_pid.clone(),
