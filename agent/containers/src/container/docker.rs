@@ -29,7 +29,13 @@ impl Parameters {
                 ("read-only", "false") => all.is_read_only = false,
                 ("read-only", _) => return Err(wrong("must be true or false")),
                 ("tmpfs", value) => all.memories.push(memory(value).map_err(wrong)?),
-                _ => return Err(wrong("is not supported (supported: 'read-only', 'tmpfs')")),
+                // Metadata that the task cannot see. Marathon adds one to every container.
+                ("label", _) => {}
+                _ => {
+                    return Err(wrong(
+                        "is not supported (supported: 'label', 'read-only', 'tmpfs')",
+                    ));
+                }
             }
         }
         if all.memories.len() > MEMORIES_MAX {
@@ -155,6 +161,19 @@ mod tests {
         ] {
             check(wrong, None);
         }
+    }
+
+    #[test]
+    fn labels_are_accepted_and_unknown_parameters_are_rejected() {
+        let parse = |key: &str| {
+            let parameters = format!(r#"[{{"key":"{key}","value":"MESOS_TASK_ID=web.1"}}]"#);
+            let info = format!(
+                r#"{{"type":"DOCKER","docker":{{"image":"a","parameters":{parameters}}}}}"#
+            );
+            Parameters::of(Some(&json::from_slice(info.as_bytes()).expect("a container")))
+        };
+        assert_eq!(parse("label"), Ok(Parameters::default()));
+        assert!(parse("label-file").is_err());
     }
 
     #[test]
