@@ -42,6 +42,8 @@ class Testbed:
         self.cluster = cluster
         self.directory = Path(cluster.directory) / "framework"
         self.directory.mkdir()
+        self.registry = self.directory.parent / "registry"
+        self.registry.mkdir(0o755)
         # Elasticsearch runs as an unprivileged user.
         self.directory.parent.chmod(0o755)
         self.environment = {
@@ -61,6 +63,8 @@ class Testbed:
         masters = ",".join(self.cluster.addresses())
         command = [self.programs.mesolith, "agent", "--master", masters, "--work-dir", work_dir, "--resources", RESOURCES]
         command += ["--ip", "127.0.0.1", "--hostname", "localhost", "--port", str(AGENT_PORT)]
+        command += ["--isolation", "cgroups/all,filesystem/linux", "--docker-registry", self.registry]
+        command += ["--containerizers", "docker,mesos"]
         command += ["--executor-environment-variables", json.dumps(self.environment)]
         command += ["--executor-registration-timeout", f"{WAIT_SECONDS}secs", "--executor-reregistration-timeout", "15secs"]
         self.cluster.agents[AGENT] = {"command": command, "log": f"{work_dir}.log"}

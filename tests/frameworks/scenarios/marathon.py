@@ -1,8 +1,9 @@
-"""Marathon: health checks, scaling, a rolling update, a pod and a persistent volume."""
+"""Marathon: health checks, scaling, a rolling update, a pod, a Docker image and a persistent volume."""
 
 from pathlib import Path
 from typing import Any
 
+from image import MARKER, save_image
 from rest import get, request
 from testbed import Testbed, classpath
 
@@ -26,6 +27,12 @@ STORE = SMALL | {
     "cmd": f"echo launch >> data/log && wc -l < data/log > launches && {SERVE} $PORT0",
     "container": {"type": "MESOS", "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": 16}}]},
     "healthChecks": [CHECK | {"protocol": "COMMAND", "command": {"value": "test -s data/log"}}],
+}
+DOCKER = SMALL | {
+    "id": "/docker",
+    "cmd": f"test -e {MARKER} && exec sleep 3600",
+    "container": {"type": "DOCKER", "docker": {"image": "minimal"}},
+    "healthChecks": [CHECK | {"protocol": "COMMAND", "command": {"value": f"test -e {MARKER}"}}],
 }
 # One container serves a file that the other writes to a shared volume.
 SHARED = [{"name": "shared", "mountPath": "shared"}]
@@ -62,8 +69,9 @@ def run(testbed: Testbed, location: Path) -> None:
         # Apache's driver reports a leader change as `disconnected`, and Marathon then exits by design.
         testbed.allowed_restarts = 1
     wait_for_deployments(testbed)
-    request("POST", f"{API}/apps", WEB)
-    request("POST", f"{API}/apps", STORE)
+    save_image(testbed.registry / "minimal.tar")
+    for app in (WEB, STORE, DOCKER):
+        request("POST", f"{API}/apps", app)
     request("POST", f"{API}/pods", POD)
     check_services(testbed, instances=2)
 
@@ -79,7 +87,7 @@ def run(testbed: Testbed, location: Path) -> None:
     wait_for_deployments(testbed)
 
     assert reserved_disk(testbed) == 16
-    for path in ("apps/web", "apps/store", "pods/pod"):
+    for path in ("apps/web", "apps/store", "apps/docker", "pods/pod"):
         request("DELETE", f"{API}/{path}")
     testbed.wait_for_tasks(0)
     testbed.wait("the volume is destroyed and unreserved", lambda: reserved_disk(testbed) == 0)
@@ -89,6 +97,7 @@ def check_services(testbed: Testbed, instances: int) -> None:
     wait_for_deployments(testbed)
     testbed.wait(f"{instances} healthy instances respond", lambda: read("web", "release") == [1] * instances)
     testbed.wait("the app with a volume was launched once", lambda: read("store", "launches") == [1])
+    testbed.wait("the Docker app is healthy", lambda: healthy_tasks("docker"))
     testbed.wait("the pod is stable", lambda: get(f"{API}/pods/pod::status")["status"] == "STABLE")
     (pod,) = get(f"{API}/pods/pod::status")["instances"]
     (port,) = (endpoint["allocatedHostPort"] for container in pod["containers"] for endpoint in container.get("endpoints", []))
