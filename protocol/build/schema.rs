@@ -7,7 +7,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 /// Packages whose messages clients see.
 const PUBLIC: [&str; 2] = ["mesos.v1", "google.protobuf"];
 
-/// Messages of which Mesos writes even empty lists, but for deprecated ones (semantics 9).
+/// Messages of which Mesos writes even empty lists, but for deprecated ones.
 const WITH_EMPTY_LISTS: [&str; 7] = [
     ".mesos.v1.master.Response.GetAgents",
     ".mesos.v1.master.Response.GetExecutors",
@@ -51,7 +51,7 @@ pub(crate) enum Shape {
     Implicit,
     /// An `Option`.
     Optional,
-    /// An `Option` of which JSON shows the default when it is unset (semantics 7, 8).
+    /// An `Option` of which JSON shows the default when it is unset.
     Defaulted,
     /// A `Vec`; some of them JSON shows even when they are empty.
     Repeated { always_shown: bool },

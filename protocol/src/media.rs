@@ -28,7 +28,7 @@ pub enum DecodeError {
 }
 
 impl ContentType {
-    /// The type that a Content-Type header names, exactly and case-sensitively (semantics 27).
+    /// The type that a Content-Type header names, exactly and case-sensitively.
     pub fn from_header(header: &str) -> Option<Self> {
         [Self::Json, Self::Protobuf].into_iter().find(|known| known.as_str() == header)
     }
@@ -41,8 +41,8 @@ impl ContentType {
         }
     }
 
-    /// The type of an answer: JSON whenever the client takes it, else protobuf, else none
-    /// (semantics 29, 320). Without an Accept header a client takes everything.
+    /// The type of an answer: JSON whenever the client takes it, else protobuf, else none.
+    /// Without an Accept header a client takes everything.
     pub fn accepted_by(accept: Option<&str>) -> Option<Self> {
         [Self::Json, Self::Protobuf].into_iter().find(|known| accepts(accept, known.as_str()))
     }
@@ -71,8 +71,7 @@ impl ContentType {
 }
 
 /// Whether an Accept header allows a media type such as `application/json`: by name, `type/*` or
-/// `*/*`, where `q=0` excludes and upper case does not matter. An absent header allows everything
-/// (semantics 29).
+/// `*/*`, where `q=0` excludes and upper case does not matter. An absent header allows everything.
 pub fn accepts(accept: Option<&str>, media_type: &str) -> bool {
     let Some(accept) = accept else { return true };
     let family = media_type.split('/').next().unwrap_or_default();

@@ -77,7 +77,7 @@ impl Report {
         }
     }
 
-    /// The text for a message that lacks required fields (semantics 17); `None` if nothing is
+    /// The text for a message that lacks required fields; `None` if nothing is
     /// missing.
     pub(crate) fn into_missing(self) -> Option<String> {
         if self.missing.is_empty() {

@@ -17,7 +17,7 @@ pub trait Codec<T> {
     }
     /// Writes a value.
     fn write<S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error>;
-    /// Reads a value; `None` for one that counts as unset: null (semantics 13), an unknown enum
+    /// Reads a value; `None` for one that counts as unset: null, an unknown enum
     /// name (14).
     #[doc(hidden)]
     fn read<'de, D: Deserializer<'de>>(
@@ -76,7 +76,7 @@ pub trait Enumeration {
     fn number(name: &str) -> Option<i32>;
 }
 
-/// Numbers that JSON shows as the names of the enum `E` (semantics 2).
+/// Numbers that JSON shows as the names of the enum `E`.
 #[derive(Debug)]
 pub struct Name<E>(PhantomData<E>);
 

@@ -42,7 +42,7 @@ pub trait JsonMessage: Default {
     ) -> Result<bool, A::Error>;
 }
 
-/// Why a text is not the message that was asked for (semantics 28). The texts are fit for a
+/// Why a text is not the message that was asked for. The texts are fit for a
 /// client's eyes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
@@ -63,14 +63,14 @@ pub fn to_vec<M: JsonMessage + serde::Serialize>(message: &M) -> Vec<u8> {
     serde_json::to_vec(message).expect("messages have string keys")
 }
 
-/// Reads a message from a JSON object, with the leniency of Mesos (semantics 12-19).
+/// Reads a message from a JSON object, with the leniency of Mesos.
 pub fn from_slice<M: JsonMessage>(text: &[u8]) -> Result<M, JsonError> {
     read_text(text, "object", |json, report| {
         read::Message(std::marker::PhantomData, report).deserialize(json)
     })
 }
 
-/// Reads messages from a JSON array, as `/weights` and `/machine/up` take them (semantics 19).
+/// Reads messages from a JSON array, as `/weights` and `/machine/up` take them.
 pub fn list_from_slice<M: JsonMessage>(text: &[u8]) -> Result<Vec<M>, JsonError> {
     read_text(text, "array", |json, report| {
         list::List(std::marker::PhantomData, report).deserialize(json)

@@ -86,7 +86,7 @@ macro_rules! integer_value {
 integer_value!(i32 => serialize_i32, u32 => serialize_u32);
 integer_value!(i64 => serialize_i64, u64 => serialize_u64);
 
-/// The texts that stand for what JSON has no number for (semantics 6).
+/// The texts that stand for what JSON has no number for.
 const INFINITY: &str = "Infinity";
 const NEGATIVE_INFINITY: &str = "-Infinity";
 const NOT_A_NUMBER: &str = "NaN";

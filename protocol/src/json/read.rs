@@ -40,7 +40,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
         Ok(value.map(|value| *slot = Some(wrap(value))).is_some())
     }
 
-    /// A list; a value that is not a list is taken as its only element (semantics 16).
+    /// A list; a value that is not a list is taken as its only element.
     pub fn repeated<C: Codec<T>, T>(self, slot: &mut Vec<T>) -> Result<bool, A::Error> {
         let Input { map, name, report } = self;
         *slot = report.within(format_args!(".{name}"), |report| {
@@ -49,7 +49,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
         Ok(true)
     }
 
-    /// A map, which JSON shows as an object (semantics 11).
+    /// A map, which JSON shows as an object.
     pub fn map<C: Codec<T>, T>(self, slot: &mut BTreeMap<String, T>) -> Result<bool, A::Error> {
         let Input { map, name, report } = self;
         *slot = report.within(format_args!(".{name}"), |report| {
@@ -118,7 +118,7 @@ impl<'de, M: JsonMessage> Visitor<'de> for Message<'_, M> {
         }
         let (mut message, mut seen) = (M::default(), 0u128);
         while let Some(known) = map.next_key_seed(Key::<M>(PhantomData))? {
-            // Keys that the message does not have are passed over (semantics 12).
+            // Keys that the message does not have are passed over.
             let Some((index, name)) = known.and_then(|i| Some((i, M::FIELDS.get(i)?))) else {
                 map.next_value::<IgnoredAny>()?;
                 continue;

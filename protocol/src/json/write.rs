@@ -30,7 +30,7 @@ impl<M: SerializeMap> Output<'_, M> {
         }
     }
 
-    /// A list, shown unless it is empty (semantics 9).
+    /// A list, shown unless it is empty.
     pub fn repeated<C: Codec<T>, T>(
         &mut self,
         name: &'static str,
@@ -39,7 +39,7 @@ impl<M: SerializeMap> Output<'_, M> {
         if values.is_empty() { Ok(()) } else { self.list::<C, T>(name, values) }
     }
 
-    /// A list that is shown even when it is empty (semantics 9, its exception).
+    /// A list that is shown even when it is empty.
     pub fn list<C: Codec<T>, T>(
         &mut self,
         name: &'static str,
@@ -48,7 +48,7 @@ impl<M: SerializeMap> Output<'_, M> {
         self.0.serialize_entry(name, &Elements::<C, T>(values, PhantomData))
     }
 
-    /// A map, shown as an object unless it is empty (semantics 9, 11).
+    /// A map, shown as an object unless it is empty.
     pub fn map<C: Codec<T>, T>(
         &mut self,
         name: &'static str,

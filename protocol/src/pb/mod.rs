@@ -9,7 +9,7 @@ pub use check::{Checked, Content, Field, Table};
 /// Messages within messages; prost has the same limit.
 const MAX_DEPTH: usize = 100;
 
-/// Why bytes are not the message that was asked for (semantics 28).
+/// Why bytes are not the message that was asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtobufError {
     /// The bytes are not protobuf.
