@@ -296,7 +296,7 @@ mod tests {
             "--master a:1 --work_dir /w --hostname h --advertise_ip 1.2.3.4 --advertise_port 5 \
              --launcher_exe /l --nvidia_gpu_devices 0 --external_log_file /e --log_dir /d \
              --oversubscribed_resources cpus:1 --load_threshold_5min 1 \
-             --load_threshold_15min 1 --ssl_cert_file /c --ssl_key_file /k --ssl_ca_file /a \
+             --load_threshold_15min 1 --ssl_cert_file /c --ssl_key_file /k --ssl_ca_file /a --ssl_ca_dir /b \
              --ssl_enabled true --ssl_support_downgrade --ssl_require_client_cert --isolation cgroups/cpu --launcher posix \
              --default_container_shm_size 64MB --fetcher_cache_dir /f --domain_socket_location /x/y \
              --recover reconnect --executor_environment_variables {} --hadoop_home /h --docker_config {} --image_gc_config {} \
