@@ -32,11 +32,14 @@ async fn send(journal: &Journal, body: &[u8]) {
 async fn nonsense_is_refused_and_the_journal_goes_on() {
     let quorum = Quorum::form(1, |_| {}).await;
     let journal = &quorum.nodes[&1].journal;
-    let mut runner = proptest::test_runner::TestRunner::default();
+    let mut runner = proptest::test_runner::TestRunner::deterministic();
     let strategy = prop::collection::vec(any::<u8>(), 0..200);
     for _ in 0..100 {
         let body = strategy.new_tree(&mut runner).expect("generated").current();
         send(journal, &body).await;
+    }
+    for variant in 0..16 {
+        send(journal, &[variant, 0x54]).await;
     }
     // a header that promises gigabytes
     send(journal, &[0xc6, 0xff, 0xff, 0xff, 0xff]).await;

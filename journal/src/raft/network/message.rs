@@ -81,6 +81,10 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TransportEr
     if bytes.len() > MAX_FRAME_BYTES {
         return Err(TransportError("the message is too long".into()));
     }
+    // serde would take a bare integer for the index of a unit variant, whatever follows it.
+    if rmp_serde::from_slice::<u64>(bytes).is_ok() {
+        return Err(malformed(&"it is a number"));
+    }
     rmp_serde::from_slice(bytes).map_err(|error| malformed(&error))
 }
 
