@@ -37,10 +37,12 @@ use agent_shim::container::image_root::Backend;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::rlimit::Limit;
 use agent_sys::{directory_id, kernel, open_files};
+use futures::future::LocalBoxFuture;
 use nix::sys::stat::{Mode, umask};
 use protocol::access::CredentialsError;
 use protocol::tls::TlsError;
 use protocol::v1;
+use protocol_server::daemon::{CancellationToken, run_until};
 use protocol_server::security::{Security, Sources as SecuritySources};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -136,7 +138,16 @@ pub enum RunError {
 /// run is a new agent.
 ///
 /// Ends with an error if it cannot start, if its checkpoint fails, or if the master wants it gone.
-pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+    run_until(shutdown, |stop| boxed(config, stop)).await
+}
+
+#[inline(never)]
+fn boxed(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, Result<(), RunError>> {
+    Box::pin(run_agent(config, stop))
+}
+
+async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), RunError> {
     let goodbyes = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     keep_apart();
     let security = load_security(&config)?;
@@ -199,7 +210,7 @@ pub async fn run(mut config: Config, shutdown: impl Future<Output = ()>) -> Resu
         () = collected => Ok(()),
         () = pruned => Ok(()),
         () = lent => Ok(()),
-        () = shutdown => Ok(()),
+        () = stop.cancelled() => Ok(()),
     };
     if let Ok(cgroups) = cgroups {
         cgroups.leave();

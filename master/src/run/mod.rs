@@ -10,10 +10,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use journal::{Identity, Journal, OpenError};
 use protocol::access::CredentialsError;
 use protocol::rpc::ConnectOptions;
 use protocol::tls::TlsError;
+use protocol_server::daemon::{CancellationToken, run_until};
 use protocol_server::security::{Security, Sources};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -97,8 +99,25 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
 /// As [`run`].
 pub async fn run_on(
     listener: TcpListener,
-    mut config: Config,
+    config: Config,
     shutdown: impl Future<Output = ()>,
+) -> Result<(), RunError> {
+    run_until(shutdown, |stop| boxed(listener, config, stop)).await
+}
+
+#[inline(never)]
+fn boxed(
+    listener: TcpListener,
+    config: Config,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), RunError>> {
+    Box::pin(run_master(listener, config, stop))
+}
+
+async fn run_master(
+    listener: TcpListener,
+    mut config: Config,
+    stop: CancellationToken,
 ) -> Result<(), RunError> {
     if let Ok(address) = listener.local_addr() {
         config.port = address.port();
@@ -134,7 +153,7 @@ pub async fn run_on(
     tracing::info!(address = %config.address(), "master listening");
     let served = tokio::spawn(serve(listener, way.tls.clone(), doors.clone(), threads.handle()));
     let ran = tokio::select! {
-        () = shutdown => Ok(()),
+        () = stop.cancelled() => Ok(()),
         () = reloads => Ok(()),
         () = quorum_auth.run() => Ok(()),
         failed = work((&config, &threads), (&way, access), identity, (place, seen), &doors) => failed,
