@@ -6,6 +6,7 @@ use protocol::access::OperatorFlags;
 
 /// Flags for credentials and access control lists.
 #[derive(Clone, Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct AccessFlags {
     /// JSON file with the principals that can authenticate, reloaded on SIGHUP:
     /// {"credentials":[{"principal":"ops","secret":"…"}]}
