@@ -328,9 +328,12 @@ impl Transition<'_> {
         self.leave_when_empty();
     }
 
-    /// Tells the master that it need not reckon with an executor any more. Said once: what is lost of
-    /// it, the next Hello makes up for.
+    /// Reports an executor's exit to the master, once. If the message is lost, the next Hello omits the executor.
     pub(super) fn send_exited(&mut self, key: &ExecutorKey, status: i32) {
+        if !self.live.is_connected {
+            self.live.exits_since_hello.push((key.clone(), status));
+            return;
+        }
         self.send(from_agent::Message::ExecutorExited(ExecutorExited {
             framework_id: key.framework_id.clone(),
             executor_id: key.executor_id.clone(),

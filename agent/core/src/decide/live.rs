@@ -26,6 +26,8 @@ pub(crate) const UPDATE_RETRY_MAX: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Default)]
 pub struct LiveState {
     pub is_connected: bool,
+    /// Executors that exited during registration, with their wait status. The Hello listed them as running.
+    pub(super) exits_since_hello: Vec<(ExecutorKey, i32)>,
     /// Host of the leader that the agent is connected to, as that one names it.
     pub master_hostname: Option<String>,
     /// How an operator has it emptied, if one does.

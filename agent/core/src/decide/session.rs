@@ -35,6 +35,7 @@ impl Transition<'_> {
         let is_foreign = hello.cluster_id.is_empty() && !hello.agent_id.is_empty();
         hello.inventory = (with_inventory || is_foreign).then(|| inventory(self.state));
         self.live.told_estimate.clone_from(&self.live.estimate);
+        self.live.exits_since_hello.clear();
         self.effect(Effect::Greet(reply, hello));
     }
 
@@ -134,11 +135,47 @@ impl Transition<'_> {
             self.live.retries.insert(task.clone(), UPDATE_RETRY_FIRST);
             self.send_oldest(&task);
         }
+        for (executor, status) in std::mem::take(&mut self.live.exits_since_hello) {
+            self.send_exited(&executor, status);
+        }
     }
 
     pub(super) fn disconnect(&mut self) {
         self.live.is_connected = false;
         self.live.master_hostname = None;
         self.effect(Effect::Detach);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use protocol::agents::from_agent;
+
+    use super::*;
+    use crate::decide::live::LiveState;
+    use crate::decide::tests::{null_outlet, settings};
+    use crate::state::State;
+
+    #[test]
+    fn an_exit_between_hello_and_welcome_is_reported_on_the_new_stream() {
+        let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
+        let mut transition = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
+        let key = |id: &str| ExecutorKey { framework_id: "f".into(), executor_id: id.into() };
+        transition.send_exited(&key("before"), 1);
+        transition.greet(oneshot::channel().0, false);
+        transition.send_exited(&key("between"), 9);
+        transition.welcome(Welcome::default(), null_outlet(), oneshot::channel().0);
+
+        let mut exits = Vec::new();
+        for effect in transition.effects.iter().skip_while(|it| !matches!(it, Effect::Attach(_))) {
+            if let Effect::Send(message) = effect
+                && let from_agent::Message::ExecutorExited(exit) = &**message
+            {
+                exits.push((exit.executor_id.as_str(), exit.status));
+            }
+        }
+        assert_eq!(exits, [("between", 9)]);
     }
 }
