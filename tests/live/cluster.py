@@ -218,7 +218,10 @@ def kill(pid, number=signal.SIGKILL):
 def is_running(pid):
     try:
         with open(f"/proc/{pid}/stat", "rb") as stat:
-            return stat.read().rsplit(b")", 1)[1].split()[0] not in (b"Z", b"X")
+            fields = stat.read().rsplit(b")", 1)[1].split()
+        state, threads = fields[0], int(fields[17])
+        # The main thread can be a zombie while other threads still hold the sockets.
+        return state not in (b"Z", b"X") or threads > 1
     except (FileNotFoundError, ProcessLookupError):  # it may be gone before the file is opened, or after
         return False
 
