@@ -85,7 +85,10 @@ class Testbed:
         process.kill()
         process.wait()
         self.wait("the killed scheduler is disconnected", lambda: not self.is_subscribed())
+        # Marathon exits while its own election still lists the killed instance, until that ZooKeeper session expires.
+        allowed, self.allowed_restarts = self.allowed_restarts, 5
         self.start_scheduler(process.args, self.scheduler_environment)
+        self.allowed_restarts = allowed
         assert self.framework()["id"] == framework_id
 
     def spawn(self, name: str, command: Command) -> subprocess.Popen[bytes]:
