@@ -16,13 +16,13 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use agent::ExceptInShims;
+use mimalloc::MiMalloc;
 use protocol::build_info::{self, Commit};
-use tikv_jemallocator::Jemalloc;
 
 /// What masters allocate in one thread they free in another. This takes a quarter of the processor time from each task that
 /// the system's allocator would cost.
 #[global_allocator]
-static ALLOCATOR: ExceptInShims<Jemalloc> = ExceptInShims(Jemalloc);
+static ALLOCATOR: ExceptInShims<MiMalloc> = ExceptInShims(MiMalloc);
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().collect();

@@ -7,13 +7,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
 use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink};
-use tikv_jemallocator::Jemalloc;
 
 /// That of `mesolith`.
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Simulate clusters under seeded crashes and partitions, and check invariants after every event.
 #[derive(Debug, Parser)]

@@ -10,7 +10,7 @@ pub(crate) const IS_SHIM: &CStr = c"MESOLITH_IS_SHIM";
 
 /// The system's allocator in shims, and `A` in all other processes.
 ///
-/// One that is made for many threads, such as jemalloc, has a page for each size. A shim that has just been forked would
+/// One that is made for many threads, such as mimalloc, has a page for each size. A shim that has just been forked would
 /// have to copy some thirty of them, which is most of its memory.
 #[derive(Debug)]
 pub struct ExceptInShims<A>(pub A);
