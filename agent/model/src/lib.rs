@@ -11,4 +11,5 @@ pub mod launch;
 pub mod layout;
 pub mod sandbox_layout;
 pub mod tokens;
+pub mod totals;
 pub mod volume;

@@ -267,7 +267,7 @@ impl Transition<'_> {
         let is_told = |effect: &mut Effect| matches!(effect, Effect::Tell { .. });
         let told: Vec<Effect> = self.effects.extract_if(.., is_told).collect();
         for key in resized {
-            let share = self.state.share_of(&key);
+            let share = self.allocation(&key);
             if let Some(executor) = self.running(&key) {
                 let container_id = executor.container_id.clone();
                 self.effect(Effect::Update { container_id: container_id.clone(), share });

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::Process;
+use agent_model::totals::TaskTotals;
 use protocol::agents::{Draining, Resources};
 use protocol::v1::agent::response::WaitContainer;
 use protocol::v1::{self, executor};
@@ -124,6 +125,8 @@ pub struct LiveExecutor {
     /// Why its tasks failed, when the agent ended it.
     pub verdict: Option<Termination>,
     pub(super) volumes: LiveVolumes,
+    /// The totals of its unfinished tasks, computed on first use.
+    pub(super) totals: Option<TaskTotals>,
     /// How the last containers of its tasks have ended, the newest first.
     pub(super) ends: VecDeque<(String, WaitContainer)>,
 }

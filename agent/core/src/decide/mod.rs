@@ -31,6 +31,7 @@ mod termination;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod totals;
 mod update;
 mod volumes;
 
@@ -184,6 +185,7 @@ impl<'a> Transition<'a> {
 
     /// Makes an event so: in the state at once, on disk before the effects of this turn.
     fn record(&mut self, event: Event) {
+        self.update_totals(&event);
         let forgotten = apply(self.state, &event);
         if forgotten != PrunedEntries::default() {
             self.forgotten.push(forgotten);

@@ -59,8 +59,9 @@ impl Transition<'_> {
         let Some(executor) = self.running(key).filter(|it| it.is_custom()) else { return };
         let container_id = executor.container_id.clone();
         let runs = self.live.containers.get(&container_id).is_some_and(|it| it.process.is_some());
+        let all = volumes_in(&self.allocation(key).resources);
         let Some(live) = self.live.executors.get_mut(key) else { return };
-        let (live, all) = (&mut live.volumes, volumes_in(&self.state.resources_of(key)));
+        let live = &mut live.volumes;
         for known in live.there.iter_mut().chain(&mut live.coming).chain([&mut live.failed]) {
             // At once: one that comes back may be another of the same name.
             live.has_lost_any |= known.extract_if(.., |it| !all.contains(it)).count() > 0;

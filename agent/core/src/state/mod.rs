@@ -174,7 +174,7 @@ impl Task {
     }
 
     /// Whether an update with this uuid was stored before.
-    pub(crate) fn has_update(&self, uuid: &[u8]) -> bool {
+    pub fn has_update(&self, uuid: &[u8]) -> bool {
         let mut latest = self.statuses.iter();
         self.unacknowledged.has(uuid) || latest.any(|status| status.uuid.as_deref() == Some(uuid))
     }
