@@ -97,7 +97,9 @@ impl Files {
     pub(super) fn write(&mut self, events: &[Event]) -> Result<(), CheckpointError> {
         // What came before a state is in it.
         let newest = events.iter().rposition(|event| matches!(event, Event::Compacted(_)));
-        let events = &events[newest.unwrap_or(0)..];
+        let (skipped, events) = events.split_at(newest.unwrap_or(0));
+        // Keys do not depend on how batches were grouped: the log predicts them for pending updates.
+        self.next += skipped.len() as u64;
         if newest.is_some() {
             match self.begin_anew(events) {
                 Ok(()) => return Ok(()),

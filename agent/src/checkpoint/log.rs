@@ -16,6 +16,7 @@ use redb::{Database, ReadableDatabase, ReadableTable};
 use tokio::sync::mpsc;
 
 use super::files::{Capacity, EVENTS, FORMAT, Files, format, make};
+use super::pending::{PendingUpdates, is_missing};
 use super::verify;
 
 /// Batches that may wait for the disk. When as many do, the agent takes no new input until some are
@@ -36,6 +37,8 @@ pub(crate) const TASK_BYTES: u64 = 1 << 10;
 const SHARES: u64 = 4;
 /// Least pause between two times on a disk that is full, on which it is always worth a try.
 const COMPACT_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between commits while executors send updates faster than they are committed.
+const GROUP_PAUSE: Duration = Duration::from_millis(3);
 
 /// Why the checkpoint cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +109,8 @@ impl CheckpointError {
 struct Batch {
     number: u64,
     events: Vec<Event>,
+    /// Whether it has updates whose executor is not waiting for the commit.
+    has_pending: bool,
 }
 
 /// The agent's end of the checkpoint.
@@ -117,6 +122,9 @@ pub(crate) struct Log {
     sent: u64,
     /// Number of the last batch known to be durable.
     written: u64,
+    /// Key of the next event handed over.
+    next_key: u64,
+    pending: PendingUpdates,
     events_since_compaction: u64,
     last_compaction: Option<Instant>,
     size: Arc<Size>,
@@ -187,10 +195,19 @@ impl Log {
         if found != FORMAT {
             return Err(CheckpointError::Format { path: path.to_owned(), found });
         }
-        let (state, next, count, size) = load(&database, &open)?;
+        let (mut state, next, count, size) = load(&database, &open)?;
         let size = Arc::new(size);
         let files = Files::new(path, database, storage, next, Arc::clone(&size));
-        let files = files.map_err(|error| open(error.into()))?;
+        let mut files = files.map_err(|error| open(error.into()))?;
+        let (mut pending, mut updates) =
+            PendingUpdates::open(path, next).map_err(|error| open(error.into()))?;
+        updates.retain(|update| {
+            is_missing(update, &state).then(|| apply(&mut state, update)).is_some()
+        });
+        if !updates.is_empty() {
+            files.write(&updates)?;
+        }
+        pending.clear().map_err(|error| open(error.into()))?;
         let room = files.room.clone();
         let (batches, received) = sync_channel(WINDOW);
         let (answers, durable) = mpsc::channel(WINDOW);
@@ -203,6 +220,8 @@ impl Log {
             durable,
             sent: 0,
             written: 0,
+            next_key: next + updates.len() as u64,
+            pending,
             events_since_compaction: count,
             last_compaction: None,
             size,
@@ -262,6 +281,7 @@ impl Log {
             self.coming.remove(&(self.sent + 1));
             return Ok(self.sent);
         }
+        let has_pending = self.pending.append(self.sent + 1, self.next_key, &events, state);
         self.events_since_compaction += events.len() as u64;
         let tasks = state.tasks.len() as u64;
         let most =
@@ -276,7 +296,8 @@ impl Log {
             self.last_compaction = Some(Instant::now());
         }
         self.sent += 1;
-        let batch = Batch { number: self.sent, events };
+        self.next_key += events.len() as u64;
+        let batch = Batch { number: self.sent, events, has_pending };
         if let Err(error) = self.batches.try_send(batch) {
             let mut answers = std::iter::from_fn(|| self.durable.try_recv().ok());
             let why = match error {
@@ -296,11 +317,17 @@ impl Log {
         self.written
     }
 
+    /// Returns whether all appended executor updates would survive a crash of the agent.
+    pub(crate) fn holds_updates(&self) -> bool {
+        self.pending.is_complete()
+    }
+
     /// Waits until more is durable. Never returns while nothing is under way.
     pub(crate) async fn wait(&mut self) -> Result<(), CheckpointError> {
         match self.durable.recv().await {
             Some(Ok(number)) => {
                 self.written = number;
+                self.pending.committed(number);
                 self.coming.retain(|batch, _| *batch > number);
                 Ok(())
             }
@@ -343,11 +370,15 @@ fn write_all(
         let mut waiting = vec![first];
         waiting.extend(batches.try_iter());
         let number = waiting.last().map_or(0, |batch| batch.number);
+        let is_streaming = waiting.iter().filter(|batch| batch.has_pending).count() > 1;
         let events: Vec<Event> = waiting.into_iter().flat_map(|batch| batch.events).collect();
         let answer = files.write(&events).map(|()| number);
         let has_failed = answer.is_err();
         if answers.blocking_send(answer).is_err() || has_failed {
             return;
+        }
+        if is_streaming {
+            thread::sleep(GROUP_PAUSE);
         }
     }
 }

@@ -5,10 +5,12 @@
 //!              └─────▶ writer thread ──▶ group commit ──▶ effects are executed
 //! ```
 //!
-//! Nothing is sent to the master, a shim or an executor before the events that caused it are durable.
+//! Nothing is sent to the master, a shim or an executor before the events that caused it are durable. The one
+//! exception is the HTTP response to an executor's call: see [`pending`].
 
 mod files;
 pub(crate) mod log;
+mod pending;
 pub(crate) mod salvage;
 mod storage;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use agent_core::decide::live::LiveState;
-use agent_core::decide::{Effect, Input, Settings, StopReason, Transition};
+use agent_core::decide::{Effect, ExecutorResponse, Input, Settings, StopReason, Transition};
 use agent_core::history::History;
 use agent_core::state::State;
 use protocol_server::security::Security;
@@ -116,11 +116,18 @@ impl EventLoop {
         let mut turn =
             Transition::new(state, live, &self.settings, Instant::now(), clock.as_secs_f64());
         decision(&mut turn);
-        let (events, effects, forgotten) = (turn.events, turn.effects, turn.forgotten);
+        let (events, mut effects, forgotten) = (turn.events, turn.effects, turn.forgotten);
         for forgotten in forgotten {
             history.keep(forgotten);
         }
+        let has_events = !events.is_empty();
         let number = self.log.append(events, state)?;
+        // Messages record no events. Their responses keep waiting, which limits how many are parked.
+        if has_events && self.log.holds_updates() {
+            let is_accepted =
+                |it: &mut Effect| matches!(it, Effect::Answer(_, ExecutorResponse::Accepted));
+            effects.extract_if(.., is_accepted).for_each(|effect| self.effects.carry_out(effect));
+        }
         self.parked.push_back((number, effects));
         Ok(())
     }
