@@ -35,6 +35,12 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often an idle connection is tried, and how long the other side may take to answer.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Longer than the default agent ping interval, so that a healthy session sends no HTTP/2 pings.
+const SESSION_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(16);
+
+/// In a session request, asks for an empty message every [`KEEPALIVE_INTERVAL`]. In the response, promises it.
+pub const HEARTBEAT_HEADER: &str = "mesolith-heartbeat";
+
 /// Why an address cannot be connected to.
 #[derive(Debug, thiserror::Error)]
 #[error("'{address}' is not an address of the form host:port")]
@@ -94,9 +100,29 @@ fn host(address: &str) -> &str {
 /// Creates a lazy, reconnecting channel to `address` (`host:port`). Each connection attempt uses
 /// the most recently loaded certificates. Must be called on a tokio runtime.
 pub fn channel(address: &str, options: &ConnectOptions) -> Result<Channel, AddressError> {
+    connect(address, options, KEEPALIVE_INTERVAL)
+}
+
+/// Creates a [`channel`] for an agent session, which has its own pings.
+pub fn session_channel(address: &str, options: &ConnectOptions) -> Result<Channel, AddressError> {
+    connect(address, options, SESSION_KEEPALIVE_INTERVAL)
+}
+
+/// Creates a session request that asks for heartbeats.
+pub fn session_request<S>(messages: S) -> Request<S> {
+    let mut request = Request::new(messages);
+    request.metadata_mut().insert(HEARTBEAT_HEADER, 1.into());
+    request
+}
+
+fn connect(
+    address: &str,
+    options: &ConnectOptions,
+    keepalive: Duration,
+) -> Result<Channel, AddressError> {
     let endpoint = endpoint(address, None)?
         .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .http2_keep_alive_interval(keepalive)
         .keep_alive_timeout(KEEPALIVE_INTERVAL)
         .keep_alive_while_idle(true)
         .tcp_nodelay(true);

@@ -207,8 +207,8 @@ impl Session {
 
     /// One try, from Hello to its end; what cut it short comes as an error.
     async fn try_master(&self, master: &str, with_inventory: bool) -> Result<End, End> {
-        let channel =
-            rpc::channel(master, &self.way).map_err(|error| End::Failed(error_chain(&error)))?;
+        let channel = rpc::session_channel(master, &self.way)
+            .map_err(|error| End::Failed(error_chain(&error)))?;
         let (outbound, OutletReceiver { messages: received, .. }) =
             channels::outlet(OUTBOUND_LIMIT);
         let hello = self
@@ -225,10 +225,13 @@ impl Session {
             return Err(End::Failed("cannot queue the registration".to_owned()));
         }
         let mut client = rpc::agents_client(channel);
-        let opened = client.session(ReceiverStream::new(received));
+        let opened = client.session(rpc::session_request(ReceiverStream::new(received)));
         let timed_out = |_| End::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
-        let mut inbound = opened.map_err(|status| End::Failed(cause(&status)))?.into_inner();
+        let response = opened.map_err(|status| End::Failed(cause(&status)))?;
+        let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
+        let silence_max = if has_heartbeats { 2 * rpc::KEEPALIVE_INTERVAL } else { Duration::MAX };
+        let mut inbound = Inbound { messages: response.into_inner(), silence_max };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
             Some(to_agent::Message::Welcome(welcome)) => {
@@ -254,7 +257,7 @@ impl Session {
         master: &str,
         welcome: Welcome,
         outbound: Arc<dyn Outlet<FromAgent>>,
-        mut inbound: Streaming<ToAgent>,
+        mut inbound: Inbound,
     ) -> Result<End, End> {
         let masters = welcome.masters.clone();
         let ping_timeout = Duration::from_millis(welcome.ping_timeout_ms).max(PING_TIMEOUT_MIN);
@@ -286,11 +289,18 @@ impl Session {
     }
 }
 
+/// The stream from a master.
+struct Inbound {
+    messages: Streaming<ToAgent>,
+    /// The master counts as unreachable after this long without a heartbeat or another message.
+    silence_max: Duration,
+}
+
 /// The next message; nothing when the stream is over, however it ended.
-async fn next(inbound: &mut Streaming<ToAgent>) -> Option<to_agent::Message> {
+async fn next(inbound: &mut Inbound) -> Option<to_agent::Message> {
     loop {
-        match inbound.message().await {
-            // A message of a kind that this agent does not know is passed over.
+        match timeout(inbound.silence_max, inbound.messages.message()).await.ok()? {
+            // A heartbeat, or a message of an unknown kind.
             Ok(Some(ToAgent { message: None })) => {}
             Ok(Some(ToAgent { message })) => return message,
             Ok(None) => return None,

@@ -10,7 +10,7 @@ use protocol::agents::{
     ExecutorExited, ExecutorMessage, FrameworkStopped, FromAgent, Hello, NotLeader, Ping, Refused,
     ToAgent, Update, from_agent, to_agent,
 };
-use protocol::v1;
+use protocol::{rpc, v1};
 use statemachine::{
     AgentId, Command, EventNumber, Principal, Session, TaskState, agent, framework, operation, task,
 };
@@ -21,6 +21,7 @@ use crate::frontends::http::Peer;
 use crate::leader::{Caller, ReplyTo, SubmitError};
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
+use crate::sessions::liveness::{HEARTBEAT_AGENTS_MAX, Heartbeats, aligned_interval};
 use crate::sessions::streams::Opened;
 use crate::wire::convert;
 
@@ -40,6 +41,8 @@ impl Agents for AgentsService {
     ) -> Result<Response<ToAgents>, Status> {
         let proven = self.0.access.authenticate(Realm::Agents, request.metadata().as_ref());
         let peer = request.extensions().get::<Peer>().copied();
+        let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
+            && self.0.streams.agents() < HEARTBEAT_AGENTS_MAX;
         let mut incoming = request.into_inner();
         let first = tokio::time::timeout(self.0.config.agent_ping_timeout, incoming.message());
         let first = first.await.map_err(|_| {
@@ -64,8 +67,17 @@ impl Agents for AgentsService {
         match begin(&self.0, term, hello, address, principal).await {
             Ok(opened) => {
                 let session = opened.session;
-                tokio::spawn(listen(self.0.clone(), (session, term), incoming));
-                Ok(Response::new(Box::pin(drain(opened))))
+                tokio::spawn(listen(
+                    self.0.clone(),
+                    (session, term),
+                    incoming,
+                    Heartbeats::new(has_heartbeats),
+                ));
+                let mut response = Response::<ToAgents>::new(Box::pin(drain(opened)));
+                if has_heartbeats {
+                    response.metadata_mut().insert(rpc::HEARTBEAT_HEADER, 1.into());
+                }
+                Ok(response)
             }
             Err(last) => Ok(answer(last)),
         }
@@ -87,10 +99,10 @@ fn not_leader(master: &Master, standing: LeaderStatus) -> to_agent::Message {
 }
 
 /// What waits for the agent, until its stream ends.
-fn drain(opened: Opened<ToAgent>) -> impl Stream<Item = Result<ToAgent, Status>> + Send {
+fn drain(opened: Opened<Box<ToAgent>>) -> impl Stream<Item = Result<ToAgent, Status>> + Send {
     futures::stream::unfold(opened, |mut opened| async move {
         let message = opened.drain.next().await?;
-        Some((Ok(message), opened))
+        Some((Ok(*message), opened))
     })
 }
 
@@ -101,7 +113,7 @@ async fn begin(
     hello: Hello,
     address: String,
     principal: Option<Principal>,
-) -> Result<Opened<ToAgent>, to_agent::Message> {
+) -> Result<Opened<Box<ToAgent>>, to_agent::Message> {
     let bytes = prost::Message::encoded_len(&hello);
     let is_new = hello.agent_id.is_empty();
     master.counters.count_either(is_new, ["messages_register_slave", "messages_reregister_slave"]);
@@ -150,22 +162,24 @@ async fn listen(
     master: Arc<Master>,
     (session, term): (Session, u64),
     mut incoming: Streaming<FromAgent>,
+    mut heartbeats: Heartbeats,
 ) {
-    let mut pings = tokio::time::interval(master.config.agent_ping_timeout);
-    pings.tick().await;
+    let mut pings = aligned_interval(master.config.agent_ping_timeout);
     let mut missed = 0;
     let cause = loop {
-        tokio::select! {
+        // Boxed, so that an idle session does not hold space for a message and its command.
+        let handling = tokio::select! {
             next = incoming.message() => match next {
                 Ok(Some(FromAgent { message: Some(message) })) => {
-                    missed = 0;
-                    if take(&master, (session, term), message).await.is_err() {
-                        break agent::Cause::Closed;
-                    }
+                    Box::pin(take(&master, (session, term), message))
                 }
-                Ok(Some(FromAgent { message: None })) => {}
+                Ok(Some(FromAgent { message: None })) => continue,
                 Ok(None) | Err(_) => break agent::Cause::Closed,
             },
+            _ = heartbeats.tick() => {
+                master.streams.direct(session, ToAgent::default());
+                continue;
+            }
             _ = pings.tick() => {
                 missed += 1;
                 if missed > master.config.max_agent_ping_timeouts {
@@ -174,7 +188,12 @@ async fn listen(
                 }
                 let ping = to_agent::Message::Ping(Ping {});
                 master.streams.direct(session, ToAgent { message: Some(ping) });
+                continue;
             }
+        };
+        missed = 0;
+        if handling.await.is_err() {
+            break agent::Cause::Closed;
         }
     };
     master.streams.end_because(session, cause);

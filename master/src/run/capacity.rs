@@ -6,8 +6,8 @@
 use std::net::IpAddr;
 
 use protocol_server::limits::{self, Connection, ConnectionLimiter};
+use tokio::sync::Semaphore;
 
-const CLIENTS_MAX: usize = 32_768;
 const RESERVED_CONNECTIONS: usize = 64;
 /// Paths that a reserved connection may request, besides the quorum service.
 const RESERVED_PATHS: [&str; 4] = ["/health", "/ready", "/metrics", "/metrics/snapshot"];
@@ -37,8 +37,9 @@ impl Capacity {
     pub(super) fn new() -> Self {
         limits::raise_open_files();
         let open_files = limits::open_files();
-        let clients =
-            (open_files / 4 * 3).saturating_sub(RESERVED_CONNECTIONS).clamp(1, CLIENTS_MAX);
+        let clients = (open_files / 4 * 3)
+            .saturating_sub(RESERVED_CONNECTIONS)
+            .clamp(1, Semaphore::MAX_PERMITS);
         tracing::info!(open_files, clients, "connection limit set");
         let reserved = ConnectionLimiter::new(RESERVED_CONNECTIONS);
         Self { clients: ConnectionLimiter::new(clients), reserved, is_full: false }

@@ -38,8 +38,8 @@ use crate::service::master::Master;
 
 /// The largest head of a request.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Interval between HTTP/2 keepalive pings.
-const KEEPALIVE: Duration = Duration::from_secs(10);
+/// Interval between HTTP/2 keepalive pings. Agent sessions have their own, more frequent pings.
+const KEEPALIVE: Duration = Duration::from_secs(120);
 /// Longer than the agent ping timeout, so that a silent agent is not reported as disconnected.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Delay after a failed accept.
@@ -98,7 +98,7 @@ impl Services {
     }
 
     async fn answer(
-        self,
+        &self,
         request: Request<Incoming>,
         active: &ActiveRequest,
         handoff: &Handoff,
@@ -112,7 +112,7 @@ impl Services {
                 active.pin();
                 handoff.move_to_raft().await;
             }
-            return grpc(self.quorum.oneshot(request).await);
+            return grpc(self.quorum.clone().oneshot(request).await);
         }
         let is_agents = path.starts_with("/mesolith.agents.");
         match self.master.get().cloned() {
@@ -155,6 +155,7 @@ fn early(path: &str) -> Response<Body> {
 
 /// Accepts connections until dropped, which also closes them.
 pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Services, raft: Handle) {
+    let (doors, tls) = (Arc::new(doors), tls.map(Arc::new));
     let mut capacity = Capacity::new();
     let mut connections = JoinSet::new();
     loop {
@@ -168,19 +169,23 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                 let slot = capacity.admit(address.ip()).await;
                 let handoff = Handoff::new(raft.clone());
                 connections.spawn(handoff.clone().run(async move {
-                    let served = async {
-                        let accepted = match &tls {
-                            Some(tls) => tls.accept_wrapped(stream, |it| handoff.wrap(it)).await,
-                            None => Ok(Accepted::Left(handoff.wrap(stream))),
-                        };
-                        match accepted {
-                            Ok(stream) => {
-                                select_protocol(stream, address, local, doors, &slot, handoff)
-                                    .await;
-                            }
-                            Err(error) => tracing::debug!(%error, %address, "TLS handshake failed"),
-                        }
-                    };
+                    let served = Box::pin(async {
+                        // Boxed, so that an established connection does not keep the handshake's memory.
+                        let opening = Box::pin(async {
+                            let accepted = match &tls {
+                                Some(tls) => {
+                                    tls.accept_wrapped(stream, |it| handoff.wrap(it)).await
+                                }
+                                None => Ok(Accepted::Left(handoff.wrap(stream))),
+                            };
+                            let stream = accepted.inspect_err(|error| {
+                                tracing::debug!(%error, %address, "TLS handshake failed");
+                            });
+                            select_protocol(stream.ok()?, address, local, &doors, &slot).await
+                        });
+                        let Some(stream) = opening.await else { return };
+                        converse(stream, Peer(address.ip()), doors, &slot, handoff).await;
+                    });
                     tokio::select! {
                         () = served => {}
                         () = slot.connection.evicted() => {}
@@ -196,37 +201,36 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
     }
 }
 
-/// Serves a connection as v0 or as HTTP, depending on its first bytes.
+/// Returns the connection if its first bytes are HTTP, and serves it to its end if they are v0.
 async fn select_protocol(
     stream: Accepted<MovableStream>,
     peer: SocketAddr,
     local: SocketAddr,
-    services: Services,
+    services: &Services,
     slot: &Slot,
-    handoff: Handoff,
-) {
+) -> Option<Box<Replay<Accepted<MovableStream>>>> {
     let origin = Origin { peer, is_tls: matches!(stream, Accepted::Right(_)) };
     match tokio::time::timeout(IDLE_TIMEOUT, libprocess::sniff(stream)).await {
-        Ok(Ok((Protocol::Http, stream))) => {
-            converse(stream, Peer(peer.ip()), services, slot, handoff).await;
-        }
+        Ok(Ok((Protocol::Http, stream))) => return Some(Box::new(stream)),
         Ok(Ok((Protocol::V0, _))) if slot.is_reserved => {}
         // A driver does not replace a closed connection, so it waits for the master to start.
         Ok(Ok((Protocol::V0, stream))) => loop {
             if let Some(open) = services.master.get() {
                 let pin = || slot.connection.start_request();
-                return Box::pin(open.v0.clone().serve(stream, origin, local, pin)).await;
+                Box::pin(open.v0.clone().serve(stream, origin, local, pin)).await;
+                break;
             }
             tokio::time::sleep(ACCEPT_AGAIN).await;
         },
         Ok(Err(_)) | Err(_) => tracing::debug!(%peer, "connection closed before its first request"),
     }
+    None
 }
 
 async fn converse(
-    stream: Replay<Accepted<MovableStream>>,
+    stream: Box<Replay<Accepted<MovableStream>>>,
     peer: Peer,
-    doors: Services,
+    doors: Arc<Services>,
     slot: &Slot,
     handoff: Handoff,
 ) {
@@ -250,7 +254,7 @@ async fn converse(
         request.extensions_mut().insert(peer);
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));
-        async move {
+        Box::pin(async move {
             let response = if is_allowed {
                 doors.answer(request, &active, &handoff).await
             } else {
@@ -262,7 +266,7 @@ async fn converse(
                 error
             };
             Ok::<_, Infallible>(response.map(|body| boxed(body.map_err(hold))))
-        }
+        })
     });
     if let Err(error) = builder.serve_connection(TokioIo::new(stream), answer).await {
         tracing::debug!(error, "connection closed with an error");

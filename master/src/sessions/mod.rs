@@ -1,6 +1,7 @@
 //! Per-client state: open streams, their send queues, and response rendering.
 
 pub(crate) mod confirmed;
+pub(crate) mod liveness;
 pub(crate) mod outbox;
 pub(crate) mod rejection_log;
 pub(crate) mod render_pool;

@@ -63,7 +63,8 @@ struct Scheduler {
 /// An agent's stream.
 #[derive(Debug)]
 struct Agent {
-    outbox: Outbox<ToAgent>,
+    /// Boxed, because the channel allocates 32 slots at a time.
+    outbox: Outbox<Box<ToAgent>>,
     /// Set once the registration is committed.
     agent: Option<AgentId>,
 }
@@ -113,7 +114,7 @@ impl Streams {
     }
 
     /// Opens an agent's stream to the leader of `term`.
-    pub(crate) fn open_agent(&self, term: u64) -> Opened<ToAgent> {
+    pub(crate) fn open_agent(&self, term: u64) -> Opened<Box<ToAgent>> {
         let (outbox, opened) = self.opened(term);
         self.lock().agents.insert(opened.session, Agent { outbox, agent: None });
         opened
@@ -201,7 +202,7 @@ impl Streams {
         let open = self.lock();
         let Some(agent) = open.agents.get(&session) else { return };
         let bytes = prost::Message::encoded_len(&message);
-        let stuck = agent.outbox.push(bytes, message).is_err();
+        let stuck = agent.outbox.push(bytes, Box::new(message)).is_err();
         drop(open);
         if stuck {
             tracing::warn!(%session, "closing agent stream: its send queue is full");
@@ -212,6 +213,11 @@ impl Streams {
     /// Checks whether a [`broadcast`](Self::broadcast) has any recipient.
     pub(crate) fn has_operators(&self) -> bool {
         !self.lock().operators.is_empty()
+    }
+
+    /// Counts the agent streams.
+    pub(crate) fn agents(&self) -> usize {
+        self.lock().agents.len()
     }
 
     /// Counts the operator streams.
