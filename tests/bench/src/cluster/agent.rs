@@ -1,13 +1,18 @@
 //! An emulated agent that reports task states without running anything.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
+use std::time::UNIX_EPOCH;
 
 use protocol::agents::{
     Acknowledge, FromAgent, Hello, Launch, Pong, ToAgent, Update, from_agent, to_agent,
 };
 use protocol::rpc;
-use protocol::v1::{AgentInfo, TaskState, TaskStatus, task_status};
+use protocol::v1::{
+    AgentInfo, ContainerStatus, NetworkInfo, TaskState, TaskStatus, network_info, task_status,
+};
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -21,20 +26,22 @@ const WAITING_MAX: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Agent {
     id: String,
-    say: mpsc::Sender<FromAgent>,
+    say: mpsc::Sender<Box<FromAgent>>,
     directives: Streaming<ToAgent>,
 }
 
 impl Agent {
     /// Connects, and returns once it is welcome.
-    pub(crate) async fn join(address: &str, number: u16, resources: &str) -> Self {
-        let mut client = rpc::agents_client(
-            rpc::channel(address, &rpc::ConnectOptions::default()).expect("an address"),
-        );
+    pub(crate) async fn join(channel: rpc::Channel, number: u32, resources: &str) -> Self {
+        let mut client = rpc::agents_client(channel);
         let (say, messages) = mpsc::channel(WAITING_MAX);
         let hello = from_agent::Message::Hello(hello(number, resources));
-        say.send(FromAgent { message: Some(hello) }).await.expect("there is room");
-        let session = client.session(ReceiverStream::new(messages)).await;
+        say.send(Box::new(FromAgent { message: Some(hello) })).await.expect("there is room");
+        let session = client
+            .session(rpc::session_request(
+                ReceiverStream::new(messages).map(|message: Box<FromAgent>| *message),
+            ))
+            .await;
         let mut directives = session.expect("a session").into_inner();
         let first = directives.message().await.expect("an answer").and_then(|it| it.message);
         let Some(to_agent::Message::Welcome(welcome)) = first else {
@@ -54,26 +61,26 @@ impl Agent {
                     from_agent::Message::Update(begins(&launch, &self.id, count))
                 }
                 Some(to_agent::Message::Acknowledge(heard)) => {
-                    match ends(heard, &self.id, ending) {
+                    match advance(heard, &self.id, ending) {
                         Some(end) => from_agent::Message::Update(end),
                         None => continue,
                     }
                 }
                 _ => continue,
             };
-            if self.say.send(FromAgent { message: Some(answer) }).await.is_err() {
+            if self.say.send(Box::new(FromAgent { message: Some(answer) })).await.is_err() {
                 return;
             }
         }
     }
 }
 
-fn hello(number: u16, resources: &str) -> Hello {
+fn hello(number: u32, resources: &str) -> Hello {
     Hello {
         version: rpc::VERSION,
         info: Some(AgentInfo {
             hostname: format!("agent-{number}"),
-            port: Some(i32::from(number)),
+            port: Some(5051),
             resources: protocol::resource::parse(resources, "*").expect("resources"),
             ..AgentInfo::default()
         }),
@@ -90,16 +97,34 @@ fn begins(launch: &Launch, agent: &str, count: u64) -> Update {
     // version 4, as masters demand
     (uuid[6], uuid[8]) = (0x40, 0x80);
     uuid[COUNT].copy_from_slice(&count.to_be_bytes()[2..]);
-    update((framework.value, task, agent), TaskState::TaskRunning, uuid)
+    update((framework.value, task, agent), TaskState::TaskStarting, uuid)
 }
 
-/// A task whose start has been heard of is over, if it is one of those that end.
-fn ends(heard: Acknowledge, agent: &str, ending: u64) -> Option<Update> {
-    let was_start = heard.uuid.get(STATE) == Some(&(TaskState::TaskRunning as u8));
-    let count = heard.uuid[COUNT].iter().fold(0, |count, byte| count << 8 | u64::from(*byte));
-    let names = (heard.framework_id, heard.task_id, agent);
-    let ends = was_start && count <= ending;
-    ends.then(|| update(names, TaskState::TaskFinished, heard.uuid.to_vec()))
+/// Returns the update that follows an acknowledged one. Only the first `ending` tasks finish.
+fn advance(acknowledged: Acknowledge, agent: &str, ending: u64) -> Option<Update> {
+    let Acknowledge { framework_id, task_id, uuid } = acknowledged;
+    let count = uuid[COUNT].iter().fold(0, |count, byte| count << 8 | u64::from(*byte));
+    let next = match TaskState::try_from(i32::from(uuid[STATE])).ok()? {
+        TaskState::TaskStarting => TaskState::TaskRunning,
+        TaskState::TaskRunning if count <= ending => TaskState::TaskFinished,
+        _ => return None,
+    };
+    Some(update((framework_id, task_id, agent), next, uuid.to_vec()))
+}
+
+fn container_status(task: &str) -> ContainerStatus {
+    let [high, low] =
+        [0, 1].map(|salt| BuildHasherDefault::<DefaultHasher>::default().hash_one((salt, task)));
+    let address = network_info::IpAddress {
+        protocol: Some(network_info::Protocol::IPv4.into()),
+        ip_address: Some(format!("10.0.{}.{}", high % 256, low % 256)),
+    };
+    ContainerStatus {
+        container_id: Some(uuid::Uuid::from_u64_pair(high, low).to_string().as_str().into()),
+        network_infos: vec![NetworkInfo { ip_addresses: vec![address], ..NetworkInfo::default() }],
+        executor_pid: Some(low as u32 >> 12),
+        cgroup_info: None,
+    }
 }
 
 fn update(
@@ -114,7 +139,8 @@ fn update(
         state: state as i32,
         source: Some(task_status::Source::Executor as i32),
         agent_id: Some(agent.into()),
-        timestamp: Some(1.0),
+        timestamp: UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs_f64()),
+        container_status: Some(container_status(&task)),
         uuid: Some(uuid),
         ..TaskStatus::default()
     };

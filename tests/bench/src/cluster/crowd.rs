@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Crowd {
     /// Agents
     #[arg(long, default_value_t = 10_000)]
-    pub(crate) agents: u16,
+    pub(crate) agents: u32,
     /// Tasks that run on each
     #[arg(long, default_value_t = 10)]
     running: u64,
@@ -34,9 +34,9 @@ impl Crowd {
         u64::from(self.agents) * (self.running + self.over)
     }
 
-    /// What masters must be told to remember all tasks that are over, and no more.
+    /// Flags that make masters retain every completed task, however the schedulers divide them.
     pub(crate) fn flags(&self) -> [String; 2] {
-        let each = u64::from(self.agents) * self.over / self.schedulers.schedulers as u64;
+        let each = u64::from(self.agents) * self.over;
         ["--max-completed-tasks-per-framework".to_owned(), each.to_string()]
     }
 

@@ -20,7 +20,7 @@ pub(crate) struct Launches {
     masters: usize,
     /// Agents, each with room for 100 tasks at a time
     #[arg(long, default_value_t = 40)]
-    agents: u16,
+    agents: u32,
     #[command(flatten)]
     schedulers: Schedulers,
     /// Rounds that are measured

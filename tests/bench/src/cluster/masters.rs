@@ -1,4 +1,4 @@
-//! Runs three local masters.
+//! Runs local masters: this program, or the binary that `MESOLITH` names.
 
 use std::io::Read;
 use std::net::TcpListener;
@@ -55,7 +55,10 @@ impl Masters {
     fn spawn(&self, number: usize) -> Child {
         let address = &self.addresses[number];
         let (ip, port) = address.rsplit_once(':').expect("a port");
-        let mut command = Command::new(std::env::current_exe().expect("this program"));
+        let program = std::env::var_os("MESOLITH").map(PathBuf::from);
+        let mut command =
+            Command::new(program.or_else(|| std::env::current_exe().ok()).expect("a program"));
+        command.env("MESOLITH_LOGGING_LEVEL", "error");
         command.args(["master", "--ip", ip, "--port", port]);
         command.args(["--masters", &self.addresses.join(",")]);
         command.arg("--work-dir").arg(self.dir(number));

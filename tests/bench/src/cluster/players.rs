@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use clap::Args;
+use protocol::rpc;
 use tokio::task::JoinSet;
 
 use crate::cluster::agent::Agent;
@@ -11,6 +12,8 @@ use crate::cluster::scheduler::{self, Seen};
 
 /// Agents that join at a time.
 const TOGETHER: usize = 64;
+/// Beyond this many agents, several share a connection, so that the benchmark fits in 20,000 open files.
+const CONNECTIONS_MAX: usize = 12_000;
 
 /// Those who launch.
 #[derive(Debug, Args)]
@@ -36,15 +39,19 @@ impl Schedulers {
 }
 
 /// Agents with these numbers join, with room for so many tasks at a time. So many of each one's tasks end.
-pub(crate) async fn join(leader: &str, numbers: Range<u16>, tasks: u64, ending: u64) {
+pub(crate) async fn join(leader: &str, numbers: Range<u32>, tasks: u64, ending: u64) {
     let mut joining = JoinSet::new();
-    for number in numbers {
+    let connect =
+        || rpc::session_channel(leader, &rpc::ConnectOptions::default()).expect("an address");
+    let sharing = numbers.len().div_ceil(CONNECTIONS_MAX);
+    let channels = std::iter::repeat_with(connect).flat_map(|it| std::iter::repeat_n(it, sharing));
+    for (number, channel) in numbers.zip(channels) {
         if joining.len() == TOGETHER {
             joining.join_next().await.expect("there are some").expect("it joins");
         }
-        let (leader, room) = (leader.to_owned(), scheduler::room(tasks));
+        let room = scheduler::room(tasks);
         joining.spawn(async move {
-            let agent = Agent::join(&leader, number, &room).await;
+            let agent = Agent::join(channel, number, &room).await;
             tokio::spawn(agent.play(ending));
         });
     }

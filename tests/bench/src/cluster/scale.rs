@@ -8,6 +8,9 @@ use clap::Args;
 use crate::cluster::crowd::Crowd;
 use crate::cluster::masters::{Masters, processor_s};
 
+/// Time for snapshots and segment compression to finish before idle CPU is sampled.
+const SETTLE: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Args)]
 pub(crate) struct Scale {
     #[command(flatten)]
@@ -15,6 +18,9 @@ pub(crate) struct Scale {
     /// Seconds for which nothing happens
     #[arg(long, default_value_t = 30.0)]
     idle: f64,
+    /// Stop before launching tasks
+    #[arg(long)]
+    agents_only: bool,
 }
 
 impl Scale {
@@ -32,6 +38,9 @@ impl Scale {
         let joined = memory(process);
         let each = (joined - empty) / agents;
         println!("with them {:.0} MiB: {:.1} KiB for each", mib(joined), each / 1024.0);
+        if self.agents_only {
+            return;
+        }
         let began = Instant::now();
         self.crowd.launch(&leader).await;
         let tasks = self.crowd.tasks() as f64;
@@ -44,6 +53,7 @@ impl Scale {
 
     /// Says how much of one processor it takes to do nothing.
     async fn idle(&self, process: u32) {
+        tokio::time::sleep(SETTLE).await;
         let (before, began) = (processor_s(process), Instant::now());
         tokio::time::sleep(Duration::from_secs_f64(self.idle)).await;
         let share = (processor_s(process) - before) / began.elapsed().as_secs_f64();

@@ -12,8 +12,8 @@ use protocol::v1::offer::{Operation, operation};
 use protocol::v1::scheduler::call::{Accept, Acknowledge, Subscribe, Type};
 use protocol::v1::scheduler::{Call, Event, event};
 use protocol::v1::{
-    CommandInfo, Filters, FrameworkId, FrameworkInfo, Offer, Resource, TaskInfo, TaskState,
-    TaskStatus,
+    CommandInfo, Environment, Filters, FrameworkId, FrameworkInfo, Label, Labels, Offer, Resource,
+    TaskInfo, TaskState, TaskStatus, environment,
 };
 use tokio::sync::{Mutex, mpsc};
 
@@ -112,9 +112,13 @@ pub(crate) async fn play(address: String, name: String, lines: usize, seen: Arc<
                 if status.state() == TaskState::TaskRunning {
                     seen.running(&status.task_id.value);
                 }
-                let counts: fn(&Seen) -> &AtomicU64 =
-                    if status.state().is_terminal() { |it| &it.ended } else { |it| &it.started };
-                let _ = calls.send((acknowledge(id.clone(), status), Some(counts)));
+                let counter: Option<fn(&Seen) -> &AtomicU64> = match status.state() {
+                    TaskState::TaskStarting => None,
+                    TaskState::TaskRunning => Some(|it| &it.started),
+                    TaskState::TaskFinished => Some(|it| &it.ended),
+                    _ => panic!("unexpected update: {status:?}"),
+                };
+                let _ = calls.send((acknowledge(id.clone(), status), counter));
             }
         }
     }
@@ -171,7 +175,8 @@ fn accept_all(
             task_id: id.as_str().into(),
             agent_id: offer.agent_id.clone(),
             resources: vec![Resource::scalar("cpus", CPUS), Resource::scalar("mem", MEM)],
-            command: Some(CommandInfo { value: Some("true".to_owned()), ..CommandInfo::default() }),
+            command: Some(command(name, &id)),
+            labels: Some(labels(name)),
             ..TaskInfo::default()
         }
     });
@@ -192,6 +197,31 @@ fn accept_all(
         accept: Some(accept),
         ..Call::default()
     }
+}
+
+/// A command with a Marathon-like environment, in which only the task id differs between tasks.
+fn command(app: &str, id: &str) -> CommandInfo {
+    let variables = [
+        ("APP_ID", app),
+        ("APP_VERSION", "2026-01-15T10:30:00.000Z"),
+        ("JAVA_OPTS", "-Xms16m -Xmx24m -XX:+UseSerialGC"),
+        ("LOG_LEVEL", "info"),
+        ("MESOS_TASK_ID", id),
+    ];
+    let variables = variables.map(|(name, value)| environment::Variable {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        ..environment::Variable::default()
+    });
+    let environment = Some(Environment { variables: variables.into() });
+    CommandInfo { value: Some("true".to_owned()), environment, ..CommandInfo::default() }
+}
+
+fn labels(app: &str) -> Labels {
+    let labels = [("app", app), ("environment", "production"), ("team", "platform")];
+    let labels =
+        labels.map(|(key, value)| Label { key: key.to_owned(), value: Some(value.to_owned()) });
+    Labels { labels: labels.into() }
 }
 
 fn acknowledge(framework_id: Option<FrameworkId>, status: TaskStatus) -> Call {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use http_body_util::BodyExt;
 use tokio::task::JoinSet;
 
 use crate::cluster::crowd::Crowd;
@@ -14,7 +15,7 @@ use crate::cluster::spread::{spread, sync_ms};
 use crate::cluster::wire::Line;
 
 /// Agents beside the others whose tasks come and go, and for how many each has room.
-const BUSY: (u16, u64) = (40, 100);
+const BUSY: (u32, u64) = (40, 100);
 /// What is asked: a name for it, method and path, the body and the type of the answer.
 const QUESTIONS: [(&str, (&str, &str), &str, &str); 3] = [
     ("/state", ("GET", "/state"), "", "application/json"),
@@ -31,6 +32,9 @@ pub(crate) struct States {
     /// Those who ask again and again
     #[arg(long, default_value_t = 20)]
     pollers: usize,
+    /// Seconds between the requests of one poller
+    #[arg(long, default_value_t = 0.0)]
+    poll_interval: f64,
     /// Rounds of each, in turns
     #[arg(long, default_value_t = 11)]
     rounds: usize,
@@ -45,6 +49,7 @@ impl States {
         let leader = masters.addresses[masters.leader().await].clone();
         self.crowd.join(&leader).await;
         let seen = self.crowd.launch(&leader).await;
+        assert_eq!(count_tasks(&leader).await, self.crowd.tasks(), "tasks in /state");
         println!("{} agents, {} tasks", self.crowd.agents, self.crowd.tasks());
         for question in QUESTIONS {
             let mut line = Line::open(&leader).await.expect("a master");
@@ -54,7 +59,12 @@ impl States {
                 bytes = ask(&mut line, question).await;
                 times.push(began.elapsed().as_secs_f64() * 1000.0);
             }
-            println!("{}: {} ms, {:.0} MB", question.0, spread(times), bytes as f64 / 1e6);
+            let (first, megabytes) = (times[0], bytes as f64 / 1e6);
+            println!(
+                "{}: {} ms, first {first:.0} ms, {megabytes:.0} MB",
+                question.0,
+                spread(times)
+            );
         }
         let (agents, room) = BUSY;
         join(&leader, self.crowd.agents..self.crowd.agents + agents, room, u64::MAX).await;
@@ -71,28 +81,32 @@ impl States {
             let rate = seen.rate(round).await;
             alone.push(rate);
             let until = Instant::now() + round;
-            let polling: JoinSet<_> =
-                (0..self.pollers).map(|_| poll(leader.to_owned(), until)).collect();
+            let polling: JoinSet<_> = (0..self.pollers)
+                .map(|_| {
+                    poll(leader.to_owned(), until, Duration::from_secs_f64(self.poll_interval))
+                })
+                .collect();
             let slowed = seen.rate(round).await;
             beside.push(slowed);
-            ratios.push(slowed / rate);
+            ratios.push(100.0 * slowed / rate);
             times.extend(polling.join_all().await.concat());
         }
         println!("{} pollers of /state: {} ms each", self.pollers, spread(times));
         println!("tasks a second: {} without them, {} with", spread(alone), spread(beside));
-        println!("  that is {} times as many", spread(ratios));
+        println!("  that is {} % as many", spread(ratios));
         println!("ms of one fdatasync meanwhile: {}", spread(syncs));
     }
 }
 
 /// Asks until then, and tells how many milliseconds each answer took.
-async fn poll(leader: String, until: Instant) -> Vec<f64> {
+async fn poll(leader: String, until: Instant, interval: Duration) -> Vec<f64> {
     let mut line = Line::open(&leader).await.expect("a master");
     let mut times = Vec::new();
     while Instant::now() < until {
         let began = Instant::now();
         ask(&mut line, QUESTIONS[0]).await;
         times.push(began.elapsed().as_secs_f64() * 1000.0);
+        tokio::time::sleep_until(until.min(began + interval).into()).await;
     }
     times
 }
@@ -103,4 +117,12 @@ async fn ask(line: &mut Line, question: (&str, (&str, &str), &str, &str)) -> usi
     let headers = [("content-type", "application/json"), ("accept", accept)];
     let answer = line.fetch(target, &headers, body.into()).await;
     answer.filter(|it| it.0 == 200).unwrap_or_else(|| panic!("no answer to {what}")).1
+}
+
+/// Counts the tasks in `/state`. Each has one `statuses` key, and nothing else has.
+async fn count_tasks(leader: &str) -> u64 {
+    let mut line = Line::open(leader).await.expect("a master");
+    let response = line.send(("GET", "/state"), &[], Vec::new()).await.expect("a response");
+    let body = response.into_body().collect().await.expect("a body").to_bytes();
+    str::from_utf8(&body).expect("JSON").matches(r#""statuses":"#).count() as u64
 }
