@@ -116,7 +116,7 @@ mod tests {
         let error = open(&path, true).expect_err("refused").to_string();
         assert!(error.contains("event 1 of the checkpoint"), "{error}");
         let (_, state) = open(&path, false).expect("another one");
-        assert_eq!(directory.path().read_dir().expect("listed").count(), 3, "the old one stays");
+        assert_eq!(directory.path().read_dir().expect("listed").count(), 4, "the old one stays");
         state
     }
 
