@@ -1,9 +1,11 @@
 //! The master flags that affect decisions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::Agent;
 use crate::id::Role;
 use crate::quota::Amounts;
 use crate::resources::{Name, Scalar};
@@ -26,6 +28,10 @@ pub struct Settings {
     pub allocation_interval_ms: u64,
     /// `user: root` is refused when false (semantics 64).
     pub root_submissions: bool,
+    /// The roles besides `*` that frameworks may subscribe to. `None` allows every role.
+    pub roles: Option<BTreeSet<Role>>,
+    /// The lowercase hostnames of the agents that may be offered. `None` allows every agent.
+    pub whitelist: Option<Arc<BTreeSet<String>>>,
     /// What an offer must have at least: any one of these; an empty list takes anything
     /// (semantics 178).
     pub offer_minimums: Vec<Amounts>,
@@ -66,6 +72,13 @@ pub enum Sorter {
 }
 
 impl Settings {
+    /// Returns whether `--whitelist` allows offers of this agent.
+    pub fn is_whitelisted(&self, agent: &Agent) -> bool {
+        self.whitelist
+            .as_ref()
+            .is_none_or(|hosts| hosts.contains(&agent.description.hostname.to_ascii_lowercase()))
+    }
+
     /// Whether chance has a say in who comes first.
     pub fn draws(&self) -> bool {
         [self.role_sorter, self.framework_sorter].contains(&Sorter::Random)
@@ -119,6 +132,8 @@ impl Default for Settings {
             offer_timeout_ms: None,
             allocation_interval_ms: 1000,
             root_submissions: true,
+            roles: None,
+            whitelist: None,
             offer_minimums: vec![
                 [(Name::Cpus, Scalar(10))].into(),
                 [(Name::Mem, Scalar(32_000))].into(),

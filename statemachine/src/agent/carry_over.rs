@@ -1,5 +1,6 @@
 //! Computes a re-registering agent's total resources and checks that they cover the resources in use.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::register::key;
@@ -7,12 +8,12 @@ use super::{Agent, Lingering, Register};
 use crate::allocator::exclusive;
 use crate::draft::Draft;
 use crate::framework::FrameworkStopped;
-use crate::id::AgentId;
+use crate::id::{AgentId, TaskKey};
 use crate::rejection::Rejection;
 use crate::resources::Resources;
 use crate::state::State;
-use crate::status::TaskState;
-use crate::task::Task;
+use crate::status::{Reason, Status, TaskState};
+use crate::task::{ExecutorEnded, Task, TaskUpdated};
 
 /// What an agent's flags say, with the dynamic reservations and volumes among what it had.
 pub(crate) fn convert(mut total: Resources, had: &Resources) -> Result<Resources, Rejection> {
@@ -28,7 +29,43 @@ pub(crate) fn convert(mut total: Resources, had: &Resources) -> Result<Resources
     Ok(total)
 }
 
+/// Terminates these tasks and all executors of an agent, so that its total can shrink below what they used.
+pub(super) fn release(draft: &mut Draft<'_>, agent: AgentId, tasks: Vec<(TaskKey, TaskState)>) {
+    for (key, latest) in tasks {
+        let message = "Task terminated before its agent restarted with fewer resources";
+        let status =
+            Status::by_master(latest, Reason::AGENT_REREGISTERED, message, draft.context().now);
+        draft.record(TaskUpdated { key, status: Arc::new(status), latest });
+    }
+    let executors: Vec<_> = draft.state().executors_on(agent).map(|it| it.key.clone()).collect();
+    for key in executors {
+        draft.record(ExecutorEnded { key, status: -1 });
+    }
+}
+
 impl Register {
+    /// Returns the reported terminal state of every active task, if nothing runs on the agent, as after a reboot.
+    pub(super) fn all_ended(
+        &self,
+        state: &State,
+        agent: &Agent,
+    ) -> Option<Vec<(TaskKey, TaskState)>> {
+        let is_idle = self.executors.is_empty()
+            && self.running.is_empty()
+            && self.tasks.iter().all(|report| report.state.is_terminal());
+        if !is_idle {
+            return None;
+        }
+        let reports = self.tasks.iter();
+        let reported: BTreeMap<_, _> = reports
+            .filter_map(|it| Some((key(state, &it.framework, &it.task)?, it.state)))
+            .collect();
+        let tasks = agent.tasks.iter().filter_map(|key| state.tasks.get(key));
+        let active =
+            tasks.filter(|task| !task.state.is_terminal() && task.state != TaskState::Unreachable);
+        active.map(|task| Some((task.key.clone(), *reported.get(&task.key)?))).collect()
+    }
+
     /// The agent's total with its dynamic reservations and volumes, when its flags may have changed. What
     /// runs on it must still find its place.
     pub(super) fn carry_over(&self, state: &State, agent: &Agent) -> Result<Resources, Rejection> {

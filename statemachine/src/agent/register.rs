@@ -7,7 +7,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::carry_over::convert;
+use super::carry_over::{convert, release};
 use super::depart::{Farewell, end_task};
 use super::oversubscribe::{check_estimate, note_estimate};
 use super::replace::replace;
@@ -204,8 +204,17 @@ impl Register {
             let reason = format!("agent {name} is registered from machine {machine}");
             return Err(Rejection::AgentDismissed(reason.into()));
         }
-        let total = self.carry_over(state, &agent)?;
+        let (total, ended) = match self.carry_over(state, &agent) {
+            Ok(total) => (total, None),
+            Err(rejection) => {
+                let ended = self.all_ended(state, &agent).ok_or(rejection)?;
+                (convert(self.description.resources.clone(), &agent.total)?, Some(ended))
+            }
+        };
         check_size(&total)?;
+        if let Some(ended) = ended {
+            release(draft, id, ended);
+        }
         self.settle_stopped(&agent, draft);
         self.drop_untold(&agent, draft);
         draft.record(AgentReregistered {

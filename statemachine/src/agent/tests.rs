@@ -187,6 +187,22 @@ fn an_agent_with_too_little_for_its_tasks_stays_out_of_reach() {
     assert_eq!(only(&mut world, framework).state, TaskState::Running);
 }
 
+#[test]
+fn a_rebooted_agent_may_shrink_below_what_its_tasks_used() {
+    let (mut world, framework) = running(true);
+    let mut hello = back(&mut world);
+    hello.description.resources = resources("cpus:0.5;mem:4096");
+    hello.tasks[0].state = TaskState::Gone;
+    hello.running.clear();
+    world.sent();
+    world.must(hello);
+    let agent = &world.state.agents[&AGENT];
+    assert!(agent.used.is_empty());
+    assert_eq!(agent.total, resources("cpus:0.5;mem:4096"));
+    assert!(world.state.tasks.is_empty());
+    assert_eq!(told_states(&world.told(framework)).len(), 1);
+}
+
 /// With other attributes it is not what was refused.
 #[test]
 fn refusals_of_an_agent_end_with_its_attributes() {

@@ -114,8 +114,11 @@ impl<'a> CandidateAgent<'a> {
         open: &FreeResources,
         too_little: Obstacle,
     ) -> Result<FreeResources, Obstacle> {
+        if !self.settings.is_whitelisted(self.agent) {
+            return Err(Obstacle::Whitelist);
+        }
         let minimums = client.minimums.unwrap_or(self.minimums());
-        if !is_enough(minimums, open.quantities()) {
+        if !open.meets(minimums) {
             return Err(too_little);
         }
         let capabilities = client.capabilities;
@@ -131,7 +134,7 @@ impl<'a> CandidateAgent<'a> {
         }
         let fit = open.understood(capabilities);
         let lacks_some = matches!(fit, Cow::Owned(_));
-        if fit.is_empty() || lacks_some && !is_enough(minimums, fit.quantities()) {
+        if fit.is_empty() || lacks_some && !fit.meets(minimums) {
             return Err(Obstacle::TooLittle);
         }
         let refusals = self.refusals.filter(|refusals| refusals.may_be_of(framework.id));
@@ -164,9 +167,15 @@ pub(crate) fn could_have(
     framework.wants(&offer.role) && fit.is_ok_and(|fit| *fit.resources() == offer.resources)
 }
 
-/// Whether this is worth an offer, as somebody who has these minimums sees it.
-pub(super) fn is_enough(minimums: &[Amounts], quantities: &Quantities) -> bool {
-    let has =
-        |minimum: &Amounts| minimum.iter().all(|(name, amount)| quantities.get(name) >= *amount);
-    minimums.is_empty() || minimums.iter().any(has)
+/// Returns whether any of the minimums is met. `items` counts ranges and sets, which `quantities` omits.
+pub(super) fn is_enough(
+    minimums: &[Amounts],
+    quantities: &Quantities,
+    items: impl Fn(&Name) -> Scalar,
+) -> bool {
+    let has = |(name, amount): (&Name, &Scalar)| {
+        quantities.get(name) >= *amount
+            || matches!(name, Name::Ports | Name::Other(_)) && items(name) >= *amount
+    };
+    minimums.is_empty() || minimums.iter().any(|minimum| minimum.iter().all(has))
 }

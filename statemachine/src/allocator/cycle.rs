@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::id::AgentId;
 use crate::offer::OfferSpec;
 use crate::quota::{Amounts, Headroom};
-use crate::resources::Quantities;
+use crate::resources::{Quantities, Scalar};
 use crate::state::State;
 
 /// After how many offers a cycle ends, so that the journal's entry stays within a few MB. The next one
@@ -93,9 +93,13 @@ fn lots<'a>(
     let (mut found, mut lots) = (Vec::with_capacity(most), CandidateAgents::new(state, context));
     let mut along = Along::new(&state.agents);
     let mut consider = |id: AgentId, free: Option<&Quantities>| {
-        if !free.is_some_and(|free| is_enough(least, free)) {
+        // Ranges and sets are counted later, so that this check need not load the agent.
+        if !free.is_some_and(|free| is_enough(least, free, |_| Scalar(i64::MAX))) {
             trace.skipped(id, Skip::TooLittle);
-        } else if let Some((_, agent)) = along.next(id).filter(|(_, agent)| agent.is_active()) {
+        } else if let Some((_, agent)) = along
+            .next(id)
+            .filter(|(_, agent)| agent.is_active() && context.settings.is_whitelisted(agent))
+        {
             found.push(lots.next(agent, free));
         } else {
             trace.skipped(id, Skip::Inactive);

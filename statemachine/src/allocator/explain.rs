@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::framework::Framework;
 use crate::id::{AgentId, FrameworkId, OfferId, Role};
 use crate::quota::{Amounts, Bound, Headroom};
-use crate::resources::{Quantities, Resource, Resources};
+use crate::resources::{Quantities, Resource, Resources, amount_of};
 use crate::state::State;
 use crate::time::Time;
 
@@ -253,7 +253,8 @@ impl Asked<'_> {
     }
 
     fn suffices(&self, resources: &Resources) -> bool {
-        is_enough(std::slice::from_ref(&self.question.needs), &Quantities::of(resources))
+        let needs = std::slice::from_ref(&self.question.needs);
+        is_enough(needs, &Quantities::of(resources), |name| amount_of(resources, name))
     }
 }
 

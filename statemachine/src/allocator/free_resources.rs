@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
+use super::candidate::is_enough;
 use super::held::Holding;
 use super::turns::outermost;
 use crate::capability::{Capabilities, framework as capability};
 use crate::id::Role;
-use crate::quota::counts;
-use crate::resources::{Quantities, Resource, Resources};
+use crate::quota::{Amounts, counts};
+use crate::resources::{Quantities, Resource, Resources, amount_of};
 
 /// Some resources of one agent.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +58,17 @@ impl FreeResources {
     /// The sums of all.
     pub(super) fn quantities(&self) -> &Quantities {
         &self.quantities
+    }
+
+    /// Returns whether these resources meet any of the minimums.
+    pub(super) fn meets(&self, minimums: &[Amounts]) -> bool {
+        is_enough(minimums, &self.quantities, |name| amount_of(&self.resources, name))
+    }
+
+    /// Returns whether the unreserved resources alone meet any of the minimums.
+    pub(super) fn unreserved_meets(&self, minimums: &[Amounts]) -> bool {
+        let unreserved = || self.resources.iter().filter(|it| it.reservations.is_empty());
+        is_enough(minimums, &self.unreserved(), |name| amount_of(unreserved(), name))
     }
 
     /// What somebody holds more who is offered it.

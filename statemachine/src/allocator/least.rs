@@ -8,7 +8,7 @@ use super::trace::Obstacle;
 use super::tree::Client;
 use crate::context::Context;
 use crate::id::AgentId;
-use crate::resources::Quantities;
+use crate::resources::{Name, Quantities, amount_of};
 use crate::state::State;
 
 /// Those of `agents` on which less is free than somebody wants at least who could have as much there if nobody else did.
@@ -31,9 +31,10 @@ pub(super) fn lacking(
         let Some(agent) = state.agents.get(id) else { return false };
         let (lot, all) = (lots.next(agent, None), FreeResources::from(agent.total.clone()));
         let free = state.book.free.get(id).unwrap_or(&none);
+        let items = |name: &Name| amount_of(lot.free.resources(), name);
         clients.iter().any(|client| {
             let open = all.open_to(client.role);
-            client.minimums.is_some_and(|minimums| !is_enough(minimums, free))
+            client.minimums.is_some_and(|minimums| !is_enough(minimums, free, items))
                 && lot.fit(client, &open, Obstacle::TooLittle).is_ok()
         })
     };

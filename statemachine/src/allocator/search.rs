@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::candidate::{CandidateAgent, is_enough};
+use super::candidate::CandidateAgent;
 use super::free_resources::FreeResources;
 use super::line::{Lookout, Names};
 use super::trace::{Obstacle, Trace};
@@ -56,14 +56,14 @@ impl<T: Trace> Search<'_, '_, T> {
     /// Who comes first, and what that is. When nothing unreserved is left to speak of, only those under
     /// a reservation are asked.
     pub(super) fn taker(mut self) -> Option<Taker> {
-        if self.trace.is_deaf() && !is_enough(self.least, self.left.quantities()) {
+        if self.trace.is_deaf() && !self.left.meets(self.least) {
             return None;
         }
         self.lookout = self.lookout();
         if self.round == Round::Guarantees {
             return self.due();
         }
-        if is_enough(self.least, &self.left.unreserved()) {
+        if self.left.unreserved_meets(self.least) {
             return self.of(ROOT, self.open());
         }
         let mut roles = separate(self.left.resources()).into_iter();
@@ -90,7 +90,7 @@ impl<T: Trace> Search<'_, '_, T> {
                 .filter(|(name, least)| **least > Scalar(0) && all.get(name) == counted.get(name));
             Names::of(wanted.map(|it| it.0))
         };
-        let possible = minimums.iter().filter(|it| is_enough(std::slice::from_ref(it), all));
+        let possible = minimums.iter().filter(|it| self.left.meets(std::slice::from_ref(it)));
         Lookout::any_of(possible.map(wanted))
     }
 
@@ -163,7 +163,7 @@ impl<T: Trace> Search<'_, '_, T> {
             Some(Bound::Guarantees) => Obstacle::Guarantees,
             None => Obstacle::TooLittle,
         };
-        if self.trace.is_deaf() && !is_enough(self.least, open.quantities()) {
+        if self.trace.is_deaf() && !open.meets(self.least) {
             return None; // it is too little for any of them
         }
         clients.find_map(|index| {

@@ -54,6 +54,8 @@ pub enum Obstacle {
     Limit,
     /// What is free is kept for roles that have less than they are guaranteed (semantics 181).
     Guarantees,
+    /// The agent is not in `--whitelist`.
+    Whitelist,
 }
 
 /// One step, as a list of them keeps it.

@@ -39,6 +39,7 @@ impl Verdict {
             Self::Unfit(Obstacle::Gpus) => "GPUS",
             Self::Unfit(Obstacle::Region) => "REGION",
             Self::Unfit(Obstacle::Constraints) => "CONSTRAINTS",
+            Self::Unfit(Obstacle::Whitelist) => "WHITELIST",
             Self::Unfit(_) => "TOO_SMALL",
             Self::Reserved(_) => "RESERVED",
             Self::Taken(_) | Self::Used(_) => "TAKEN",
@@ -78,6 +79,7 @@ impl Verdict {
             Self::Unfit(Obstacle::Constraints) => {
                 "the framework's offer constraints exclude the agent".into()
             }
+            Self::Unfit(Obstacle::Whitelist) => "the agent is not in --whitelist".into(),
             Self::Unfit(_) => {
                 "the agent has too few resources for this role, even when idle".into()
             }

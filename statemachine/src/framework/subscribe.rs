@@ -111,7 +111,14 @@ pub(super) fn check_description(
                 .into(),
         ));
     }
-    check_roles(&description.roles)
+    check_roles(&description.roles)?;
+    let Some(allowed) = &context.settings.roles else { return Ok(()) };
+    match description.roles.iter().find(|role| &***role != "*" && !allowed.contains(*role)) {
+        Some(role) => Err(Rejection::FrameworkInvalid(
+            format!("role '{role}' is not present in the master's --roles").into(),
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Refuses roles without end: each is kept, shown and sorted with all its ancestors.

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use list::List;
-pub use quantities::Quantities;
+pub use quantities::{Quantities, amount_of};
 pub use ranges::Ranges;
 pub use scalar::Scalar;
 pub use size::AGENT_BYTES_MAX;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Name, Resource, Scalar};
+use super::{Name, Resource, Scalar, Value};
 
 /// Thousandths by name. Sums wrap instead of stopping at a bound, so that taking away what was added
 /// always leads back to where it began, even if an agent claims absurd amounts.
@@ -134,6 +134,19 @@ impl fmt::Display for Quantities {
     }
 }
 
+/// Returns the amount of one resource. Ranges and sets count by their number of items.
+pub fn amount_of<'a>(resources: impl IntoIterator<Item = &'a Resource>, name: &Name) -> Scalar {
+    let thousandths = |resource: &Resource| match &resource.value {
+        Value::Scalar(scalar) => i128::from(scalar.0),
+        Value::Ranges(ranges) => {
+            ranges.iter().map(|(begin, end)| (i128::from(end - begin) + 1) * 1000).sum()
+        }
+        Value::Set(items) => items.len() as i128 * 1000,
+    };
+    let sum: i128 = resources.into_iter().filter(|it| it.name == *name).map(thousandths).sum();
+    Scalar(sum.try_into().unwrap_or(i64::MAX))
+}
+
 fn fraction(part: i64, whole: i64) -> f64 {
     if whole > 0 && part != 0 { part as f64 / whole as f64 } else { 0.0 }
 }
@@ -186,7 +199,7 @@ mod tests {
         let mut sum = Quantities::of(&resources("cpus:1;cpus(a):2;x:1"));
         assert_eq!(sum.get(&Name::Cpus), Scalar(3000));
         let huge = Resource {
-            value: super::super::Value::Scalar(Scalar(i64::MAX)),
+            value: Value::Scalar(Scalar(i64::MAX)),
             ..resources("y:1").iter().next().expect("one").clone()
         };
         sum.add(&huge);

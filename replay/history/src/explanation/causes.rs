@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use statemachine::allocator::{Question, Verdict};
+use statemachine::allocator::{Obstacle, Question, Verdict};
 use statemachine::offer::refusal_ms;
-use statemachine::quota::Bound;
-use statemachine::resources::{Name, Quantities, Scalar};
+use statemachine::quota::{Amounts, Bound};
+use statemachine::resources::{Name, Quantities, Scalar, amount_of};
 use statemachine::{AgentId, Context, Principal, Role, State, Time};
 
 /// Maximum number of quotas that one message lists.
@@ -77,6 +77,7 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
         }
         let message = match verdict {
             Verdict::Refused(until) => return summary + &self.filter(role, agent, *until),
+            Verdict::Unfit(Obstacle::TooLittle) => return summary + &self.shortfall(role, agent),
             Verdict::Bound(Bound::Limit) => self.list(&self.binding_limits(role), "limit"),
             Verdict::Bound(Bound::Guarantees) => {
                 format!("{summary}: {}", self.list(&self.unmet_guarantees(role), "guarantee"))
@@ -85,6 +86,34 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
         };
         self.cached.insert(key, message.clone());
         message
+    }
+
+    /// Returns the question's needs and the offer minimums, each as a list of alternatives.
+    fn requirements(&self, role: &Role) -> [&'a [Amounts]; 2] {
+        let framework = self.state.frameworks.get(&self.question.framework);
+        let minimums = framework.and_then(|it| it.description.minimums.get(role));
+        let minimums = minimums.unwrap_or(&self.context.settings.offer_minimums);
+        [std::slice::from_ref(&self.question.needs), minimums]
+    }
+
+    /// Names the resources that an agent has too little of.
+    fn shortfall(&self, role: &Role, agent: AgentId) -> String {
+        let Some(agent) = self.state.agents.get(&agent) else { return String::new() };
+        let open = || agent.total.iter().filter(|it| it.role().is_none_or(|it| role.is_within(it)));
+        let short = |(name, required): (&Name, &Scalar)| {
+            let present = amount_of(open(), name);
+            (present < *required).then(|| format!("{present} of {required} {name}"))
+        };
+        for (alternatives, kind) in
+            self.requirements(role).into_iter().zip(["needed", "that an offer requires"])
+        {
+            let lists: Vec<Vec<_>> =
+                alternatives.iter().map(|it| it.iter().filter_map(short).collect()).collect();
+            if !lists.is_empty() && !lists.iter().any(Vec::is_empty) {
+                return format!(": it has {} {kind}", lists.concat().join(", "));
+            }
+        }
+        String::new()
     }
 
     fn filter(&mut self, role: &Role, agent: AgentId, until: Time) -> String {
@@ -118,10 +147,7 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
     fn binding_limits(&self, role: &Role) -> Vec<Usage<'a>> {
         let mut limits = self.usages(Bound::Limit);
         limits.retain(|limit| role.is_within(limit.role));
-        let framework = self.state.frameworks.get(&self.question.framework);
-        let minimums = framework.and_then(|it| it.description.minimums.get(role));
-        let minimums = minimums.unwrap_or(&self.context.settings.offer_minimums);
-        for required in [std::slice::from_ref(&self.question.needs), minimums] {
+        for required in self.requirements(role) {
             let binds = |limit: &Usage<'_>| {
                 let mut amounts = required.iter().filter_map(|amounts| amounts.get(limit.name));
                 amounts.any(|amount| limit.quota.0 - limit.consumed.0 < amount.0)

@@ -364,10 +364,15 @@ fn minimums_say_what_is_worth_an_offer() {
         ("cpus:2", Some(""), true),
         ("cpus:1", Some("cpus:2"), false),
         ("", Some("gpus:1|disk:1"), false),
+        ("cpus:0.01;mem:32;ports:1", None, true),
+        ("ports:10;names:2", None, true),
+        ("ports:11|names:3", None, false),
+        ("", Some("cpus:1;ports:10"), true),
+        ("", Some("cpus:1;ports:11"), false),
     ] {
         let mut world = World::new();
         world.settings.offer_minimums = least(everybodys);
-        world.agent("cpus:1;mem:64");
+        world.agent("cpus:1;mem:64;ports:[1-10];names:{a,b}");
         let mut subscribe = world.subscription(None, &["a"]);
         let minimums = &mut subscribe.description.minimums;
         minimums.extend(own.map(|own| ("a".into(), least(own))));
