@@ -1,5 +1,6 @@
 //! Parses `--attributes`, such as `rack:abc;level:10;keys:[1000-1500]`.
 
+use crate::text_file;
 use crate::v1::Attribute;
 use crate::v1::value::Type;
 use crate::value_text::{self, ValueError};
@@ -25,7 +26,10 @@ pub enum AttributeError {
 
 /// Reads attributes, separated by semicolons or newlines. A value may itself contain colons.
 pub fn parse(text: &str) -> Result<Vec<Attribute>, AttributeError> {
-    let entries = text.split([';', '\n']).map(str::trim).filter(|entry| !entry.is_empty());
+    let entries = text_file::lines(text)
+        .flat_map(|line| line.split(';'))
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty());
     entries.map(attribute).collect()
 }
 

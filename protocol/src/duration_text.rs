@@ -1,4 +1,4 @@
-//! Parses and formats Mesos durations, such as `5secs`, `1.5mins` or `1weeks`.
+//! Parses and formats durations, such as `5secs`, `1.5mins`, `10m` or `1h30m`.
 
 use std::time::Duration;
 
@@ -22,26 +22,58 @@ pub struct DurationError {
     problem: &'static str,
 }
 
-/// Reads a duration in Mesos's text form.
+/// Reads `0`, or one or more numbers with units in descending order.
 ///
 /// # Errors
 /// A missing or unknown unit, a negative or non-finite number, and lengths beyond 2^63 ns.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    let refuse = |problem| DurationError { text: text.to_owned(), problem };
-    let split = text
-        .find(|character: char| character.is_ascii_alphabetic())
-        .ok_or_else(|| refuse("has no unit (ns, us, ms, secs, mins, hrs, days, weeks)"))?;
-    let (number, unit) = text.split_at(split);
-    let length = UNITS.iter().find(|(name, _)| *name == unit);
-    let (_, length_ns) = length.ok_or_else(|| {
-        refuse("has an unknown unit (expected ns, us, ms, secs, mins, hrs, days or weeks)")
-    })?;
-    let number: f64 = number.trim().parse().map_err(|_| refuse("does not begin with a number"))?;
-    let nanoseconds = number * *length_ns as f64;
-    if !(0.0..9.2e18).contains(&nanoseconds) {
-        return Err(refuse("is negative or too long"));
+    let invalid = |problem| DurationError { text: text.to_owned(), problem };
+    let mut rest = text.trim();
+    if rest == "0" {
+        return Ok(Duration::ZERO);
     }
-    Ok(Duration::from_nanos(nanoseconds.round() as u64))
+    let (mut nanoseconds, mut previous_unit) = (0.0, u64::MAX);
+    loop {
+        let split = rest.find(char::is_alphabetic);
+        let split = split
+            .ok_or_else(|| invalid("has no unit (ns, us, ms, secs, mins, hrs, days, weeks)"))?;
+        let (number, tail) = rest.split_at(split);
+        rest = tail.trim_start_matches(char::is_alphabetic);
+        let unit = unit_nanoseconds(&tail[..tail.len() - rest.len()]).ok_or_else(|| {
+            invalid("has an unknown unit (expected ns, us, ms, secs, mins, hrs, days or weeks)")
+        })?;
+        let number: f64 =
+            number.trim().parse().map_err(|_| invalid("does not begin with a number"))?;
+        if unit >= previous_unit {
+            return Err(invalid("must list larger units first"));
+        }
+        previous_unit = unit;
+        nanoseconds += number * unit as f64;
+        if number < 0.0 || nanoseconds >= 9.2e18 {
+            return Err(invalid("is negative or too long"));
+        }
+        if rest.is_empty() {
+            return Ok(Duration::from_nanos(nanoseconds.round() as u64));
+        }
+    }
+}
+
+fn unit_nanoseconds(unit: &str) -> Option<u64> {
+    let lowercase = unit.to_lowercase();
+    let canonical = match lowercase.as_str() {
+        // systemd reads a capital M as months.
+        "m" if unit == "M" => return None,
+        "w" | "wk" | "wks" | "week" => "weeks",
+        "d" | "day" => "days",
+        "h" | "hr" | "hour" | "hours" => "hrs",
+        "m" | "min" | "minute" | "minutes" => "mins",
+        "s" | "sec" | "second" | "seconds" => "secs",
+        "msec" | "msecs" | "millis" | "millisecond" | "milliseconds" => "ms",
+        "\u{b5}s" | "\u{3bc}s" | "usec" | "microsecond" | "microseconds" => "us",
+        "nsec" | "nanosecond" | "nanoseconds" => "ns",
+        other => other,
+    };
+    UNITS.iter().find(|(name, _)| *name == canonical).map(|(_, length)| *length)
 }
 
 /// Writes a duration in the largest unit that holds it whole, as Mesos does (`60 s` is `1mins`).
@@ -78,6 +110,15 @@ mod tests {
     }
 
     #[test]
+    fn common_spellings_are_read() {
+        for text in ["90m", "90min", "90 Minutes", "1h30m", " 1 hour 30 mins ", "1.5H", "5400s"] {
+            check(text, Some(5_400_000_000_000));
+        }
+        check("1day", Some(86_400_000_000_000));
+        check("0", Some(0));
+    }
+
+    #[test]
     fn nonsense_is_refused() {
         for text in [
             "",
@@ -89,7 +130,11 @@ mod tests {
             "1e30weeks",
             "5 0secs",
             "1.2.3secs",
-            "5s",
+            "1h30",
+            "1M",
+            "1h-5m",
+            "1m1h",
+            "1,5h",
         ] {
             check(text, None);
         }

@@ -25,6 +25,9 @@ pub mod redact;
 pub mod reloadable;
 pub mod resource;
 pub mod role;
+pub mod size_text;
+pub mod text_file;
+pub mod time_text;
 pub mod tls;
 pub mod value_text;
 

@@ -1,7 +1,6 @@
 //! The agent's command-line flags, which use the Mesos names.
 
 mod access;
-mod bytes;
 mod executors;
 pub mod fetcher;
 mod gc;
@@ -26,7 +25,7 @@ use agent_model::layout::RUN;
 use clap::{ArgAction, Args, ValueEnum};
 use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
-use protocol::{domain, duration_text};
+use protocol::{domain, duration_text, size_text as bytes};
 
 use self::access::AccessFlags;
 use self::executors::ExecutorFlags;
@@ -302,7 +301,7 @@ mod tests {
              --recover reconnect --executor_environment_variables {} --hadoop_home /h --docker_config {} --image_gc_config {} \
              --image_provisioner_backend bind \
              --max_stdout_size 1MB --max_stderr_size 1MB --secret_resolver /r --jwt_secret_key /j \
-             --credential /i --http_credentials /h --acls {} \
+             --firewall_rules {} --credential /i --http_credentials /h --acls {} \
              --effective_capabilities {\"capabilities\":[]} --bounding_capabilities {\"capabilities\":[]} \
              --network_cni_config_dir /n --seccomp_config_dir /s --seccomp_profile_name p --allowed_devices {\"allowed_devices\":[]} \
              --domain {\"fault_domain\":{\"region\":{\"name\":\"eu\"},\"zone\":{\"name\":\"z\"}}}",

@@ -289,6 +289,9 @@ async fn serve_connection(
 async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply {
     let accepts_gzip = gzip::is_accepted(request.headers());
     let path = query::decode(request.uri().path());
+    if api.config.access.operators.firewall_rules.as_ref().is_some_and(|it| it.disables(&path)) {
+        return reply::text(StatusCode::FORBIDDEN, "This endpoint is disabled by --firewall-rules");
+    }
     let path = path.strip_prefix("/slave(1)").unwrap_or(&path).to_owned();
     let query = request::Query::of(&request);
     let is = |prefix: &str| {

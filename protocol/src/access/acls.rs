@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use serde::Deserialize;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
 use super::Action;
@@ -44,7 +45,7 @@ struct Entry {
 struct Entity {
     #[serde(default)]
     r#type: Kind,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "repeated")]
     values: Vec<String>,
 }
 
@@ -124,12 +125,12 @@ impl Acls {
 
     fn read(text: &str) -> Result<Self, AclsError> {
         let mut lists: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
-        let permissive = lists.remove("permissive").map(bool::deserialize).transpose();
+        let permissive = lists.remove("permissive").map(boolean).transpose();
         let permissive = permissive.map_err(AclsError::Json)?.unwrap_or(true);
         let mut entries = BTreeMap::<_, Vec<Entry>>::new();
         for (name, list) in lists {
             let action = Action::find(&name).ok_or(AclsError::Unknown(name))?;
-            let list = Vec::<Map<String, Value>>::deserialize(list).map_err(AclsError::Json)?;
+            let list = repeated::<_, Map<String, Value>>(list).map_err(AclsError::Json)?;
             let read = list.into_iter().enumerate().map(|(index, entry)| {
                 let fault =
                     |fault| AclsError::Entry { action: action.name(), number: index + 1, fault };
@@ -179,6 +180,26 @@ impl Entity {
     }
 }
 
+/// Reads a boolean that may be quoted, as Mesos does.
+fn boolean(value: Value) -> serde_json::Result<bool> {
+    match value {
+        Value::String(text) => serde_json::from_str(&text),
+        other => bool::deserialize(other),
+    }
+}
+
+/// Reads a repeated field that may be a single value or null, as Mesos does.
+pub(super) fn repeated<'de, D: Deserializer<'de>, T: DeserializeOwned>(
+    input: D,
+) -> Result<Vec<T>, D::Error> {
+    let items = match Value::deserialize(input)? {
+        Value::Array(items) => items,
+        Value::Null => Vec::new(),
+        single => vec![single],
+    };
+    items.into_iter().map(|item| T::deserialize(item).map_err(D::Error::custom)).collect()
+}
+
 /// `a/%` means all roles below `a`.
 fn is_within(one: &str, value: &str) -> bool {
     let above = value.strip_suffix('%').filter(|above| above.ends_with('/'));
@@ -194,7 +215,7 @@ impl FromStr for Acls {
             return Self::read(text);
         }
         let path = text.strip_prefix("file://").unwrap_or(text);
-        let read = std::fs::read_to_string(path);
+        let read = crate::text_file::read(path);
         let read = read.map_err(|source| AclsError::Read { path: path.to_owned(), source })?;
         Ok(Self { path: Some(text.to_owned()), ..Self::read(&read)? })
     }
@@ -281,6 +302,13 @@ mod tests {
             entry(r#""type":"ANY""#, r#""values":["eng/%"]"#)
         );
         check(&below, &["foo eng/web", "- eng/web/a"], &["foo eng", "foo eng/", "foo engine"]);
+    }
+
+    #[test]
+    fn quoted_booleans_and_single_values_are_accepted() {
+        let single = entry(r#""values":"foo""#, r#""values":"a""#);
+        let text = format!(r#"{{"permissive":"false","register_frameworks":{single}}}"#);
+        check(&text, &["foo a"], &["foo b", "bar a"]);
     }
 
     fn check_fault(text: &str, fault: &str) {

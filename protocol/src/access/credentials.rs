@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::reloadable::Reloadable;
+use crate::text_file;
 
 /// A principal and its secret. Clones share the secret, so that a reload reaches all of them.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
@@ -103,7 +104,9 @@ impl Credential {
     /// # Errors
     /// It cannot be read, or holds something else.
     pub fn load(path: &Path) -> Result<Self, CredentialsError> {
-        let credential: Self = read(path, r#"one credential: {"principal":"…","secret":"…"}"#)?;
+        let expected = r#"one credential: {"principal":"…","secret":"…"}"#;
+        let credential: Self =
+            read(path, expected, |mut all| all.pop().filter(|_| all.is_empty()))?;
         credential.checked(path)
     }
 
@@ -139,7 +142,7 @@ impl Credentials {
             credentials: Vec<Credential>,
         }
         let expected = r#"credentials: {"credentials":[{"principal":"…","secret":"…"}]}"#;
-        let file: File = read(path, expected)?;
+        let file = read(path, expected, |credentials| Some(File { credentials }))?;
         let mut all = BTreeMap::new();
         for credential in file.credentials {
             let credential = credential.checked(path)?;
@@ -195,13 +198,42 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && std::hint::black_box(differing) == 0
 }
 
-fn read<T: DeserializeOwned>(path: &Path, expected: &'static str) -> Result<T, CredentialsError> {
+/// Reads JSON, or the `principal secret` lines of older Mesos versions.
+fn read<T: DeserializeOwned>(
+    path: &Path,
+    expected: &'static str,
+    from_lines: fn(Vec<Credential>) -> Option<T>,
+) -> Result<T, CredentialsError> {
     // Mesos's flags take URLs, too
     let url = path.to_str().and_then(|path| path.strip_prefix("file://"));
-    let text = std::fs::read(url.map_or(path, Path::new))
+    let text = text_file::read(url.map_or(path, Path::new))
         .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
-    let wrong = |source| CredentialsError::Json { path: path.to_owned(), expected, source };
-    serde_json::from_slice(&text).map_err(wrong)
+    if let Some(value) = plain_text(&text).and_then(from_lines) {
+        return Ok(value);
+    }
+    serde_json::from_str(&text).map_err(|error| CredentialsError::Json {
+        path: path.to_owned(),
+        expected,
+        source: without_value(error),
+    })
+}
+
+fn plain_text(text: &str) -> Option<Vec<Credential>> {
+    let credential = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [principal, secret] if !principal.contains(['{', '[', '"']) => {
+            Some(Credential::new(principal, secret))
+        }
+        _ => None,
+    };
+    text_file::lines(text).map(credential).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
+}
+
+/// Removes the quoted value from a type error, because it may be a secret.
+fn without_value(error: serde_json::Error) -> serde_json::Error {
+    match error.to_string().rsplit_once(", expected ") {
+        Some((_, expected)) => serde::de::Error::custom(format!("expected {expected}")),
+        None => error,
+    }
 }
 
 #[cfg(test)]
@@ -235,12 +267,25 @@ mod tests {
     }
 
     #[test]
+    fn the_plain_text_format_is_read() {
+        let known = load("plain", "\u{feff}ops one\r\n\r\nweb\ttwo\r\n").expect("credentials");
+        assert_eq!(known.entries().collect::<Vec<_>>(), [("ops", "one"), ("web", "two")]);
+    }
+
+    #[test]
+    fn errors_do_not_quote_secrets() {
+        let error = load("numeric", r#"{"credentials":[{"principal":"a","secret":987654321}]}"#);
+        assert!(!format!("{:?}", error.expect_err("not a string")).contains("987654321"));
+    }
+
+    #[test]
     fn files_that_would_let_nobody_in_are_refused() {
         let check = |text: &str, fault: &str| {
             let error = load("faulty", text).expect_err(text).to_string();
             assert!(error.contains(fault), "{text}: {error}");
         };
-        check("ops secret", "expected credentials");
+        check("ops two secrets", "expected credentials");
+        check("", "expected credentials");
         check(r#"{"credentials":[{"principal":"a"}]}"#, "expected credentials");
         check(r#"{"credentials":[{"principal":"a:b","secret":""}]}"#, "contain ':'");
         let one = r#"{"principal":"a","secret":"b"}"#;

@@ -2,7 +2,7 @@
 
 use clap::ArgAction;
 
-use super::Acls;
+use super::{Acls, Firewall};
 
 /// Operator authentication and ACL flags.
 #[derive(Clone, Debug, Default, PartialEq, clap::Args)]
@@ -29,6 +29,15 @@ pub struct OperatorFlags {
         value_name = "JSON|PATH"
     )]
     pub acls: Option<Acls>,
+
+    /// HTTP endpoints that respond with 403: `{"disabled_endpoints":{"paths":["/files/browse"]}}`
+    #[arg(
+        long,
+        help_heading = "Authentication and authorization",
+        env = "MESOLITH_FIREWALL_RULES",
+        value_name = "JSON"
+    )]
+    pub firewall_rules: Option<Firewall>,
 }
 
 impl OperatorFlags {
@@ -39,6 +48,7 @@ impl OperatorFlags {
             ("authenticate_http_readonly", self.authenticate_http_readonly.to_string()),
             ("authenticate_http_readwrite", self.authenticate_http_readwrite.to_string()),
         ];
-        flags.into_iter().chain(acls).collect()
+        let firewall = self.firewall_rules.as_ref().map(|it| ("firewall_rules", it.to_string()));
+        flags.into_iter().chain(acls).chain(firewall).collect()
     }
 }

@@ -3,11 +3,13 @@
 mod acls;
 mod action;
 mod credentials;
+mod firewall;
 mod flags;
 mod rights;
 
 pub use acls::{Acls, AclsError};
 pub use action::Action;
 pub use credentials::{Credential, Credentials, CredentialsError, authorization, user};
+pub use firewall::Firewall;
 pub use flags::OperatorFlags;
 pub use rights::{Rights, runs_as, user_of};

@@ -6,6 +6,7 @@ use crate::json::{self, JsonError};
 use crate::v1::Resource;
 use crate::v1::value::Type;
 use crate::value_text::{self, ValueError};
+use crate::{size_text, text_file};
 
 /// Why a text is not a list of resources.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,9 +38,12 @@ pub enum TextError {
 pub fn parse(text: &str, default_role: &str) -> Result<Vec<Resource>, TextError> {
     let text = text.trim();
     let mut resources = if text.starts_with('[') {
-        json::list_from_slice(text.as_bytes()).map_err(TextError::Json)?
+        json::list_from_slice(text.as_bytes()).map_err(json_error)?
     } else {
-        let entries = text.split([';', '\n']).map(str::trim).filter(|entry| !entry.is_empty());
+        let entries = text_file::lines(text)
+            .flat_map(|line| line.split(';'))
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty());
         entries.map(resource).collect::<Result<Vec<_>, _>>()?
     };
     for resource in &mut resources {
@@ -50,6 +54,22 @@ pub fn parse(text: &str, default_role: &str) -> Result<Vec<Resource>, TextError>
         upgrade(resource);
     }
     Ok(resources)
+}
+
+/// Adds the valid types to an error, because the decoder reports an unknown type as missing.
+fn json_error(error: JsonError) -> TextError {
+    TextError::Json(match error {
+        JsonError::Convert(text)
+            if text
+                .split(", ")
+                .any(|path| path.matches('.').count() == 1 && path.ends_with("].type")) =>
+        {
+            JsonError::Convert(format!(
+                "{text}; the type must be SCALAR, RANGES or SET, in capitals"
+            ))
+        }
+        other => other,
+    })
 }
 
 fn resource(entry: &str) -> Result<Resource, TextError> {
@@ -63,7 +83,8 @@ fn resource(entry: &str) -> Result<Resource, TextError> {
     if name.is_empty() || name.contains(')') {
         return Err(form());
     }
-    let value = value_text::parse(text)
+    let amount = size_text::parse_amount(&name, text).map(|amount| amount.to_string());
+    let value = value_text::parse(amount.as_deref().unwrap_or(text))
         .map_err(|source| TextError::Value { name: name.clone(), source })?;
     if value.r#type() == Type::Text {
         return Err(TextError::Text(name));
@@ -108,6 +129,12 @@ mod tests {
             ]),
         );
         check("", role::DEFAULT, &serde_json::json!([]));
+    }
+
+    #[test]
+    fn sizes_may_have_units_and_lines_may_be_comments() {
+        let expected = parse("mem:4096;disk(a):512", "*").unwrap();
+        assert_eq!(parse("# was: 8\nmem:4GB\r\ndisk(a):0.5g", "*"), Ok(expected));
     }
 
     #[test]

@@ -7,16 +7,16 @@ use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::{CertificateInfo, TlsError};
+use crate::text_file;
 
 /// Reads a certificate chain and its key, and explains how to replace unsupported ones.
 pub(super) fn identity(
     path: &Path,
     key_path: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
-    let key = PrivateKeyDer::from_pem_file(key_path).map_err(|source| TlsError::Read {
-        what: "a private key",
-        path: key_path.to_owned(),
-        source,
+    let key = text_file::read_bytes(key_path).map_err(pem::Error::Io);
+    let key = key.and_then(|text| PrivateKeyDer::from_pem_slice(&text)).map_err(|source| {
+        TlsError::Read { what: "a private key", path: key_path.to_owned(), source }
     })?;
     let chain = certificates(path)?;
     if CertificateInfo::parse(&chain[0]).is_some_and(|info| info.is_version_1) {
@@ -32,7 +32,7 @@ pub(super) fn identity(
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|error| read_error(path, pem::Error::Io(error)))
+    text_file::read_bytes(path).map_err(|error| read_error(path, pem::Error::Io(error)))
 }
 
 /// Reads all certificates in a file, which must contain at least one.

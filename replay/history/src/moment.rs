@@ -1,9 +1,10 @@
-//! Parses and formats points in the journal: an index, an RFC 3339 time, or `now`.
+//! Parses and formats points in the journal: an index, a time, or `now`.
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use protocol::time_text;
 use statemachine::Time;
 
 use crate::past::PastError;
@@ -46,15 +47,10 @@ impl Moment {
         if let Ok(index) = text.parse() {
             return Ok(Self::Index(index));
         }
-        let day = humantime::parse_rfc3339_weak(&format!("{text}T00:00:00Z"));
-        let (time, span_ms) = match (day, humantime::parse_rfc3339_weak(text)) {
-            (Ok(day), _) => (day, DAY_MS),
-            (_, Ok(time)) if text.contains('.') => (time, 1),
-            (_, Ok(time)) => (time, 1000),
-            _ => return Err(NoMoment(text.to_owned())),
-        };
-        let since = time.duration_since(UNIX_EPOCH).map_err(|_| NoMoment(text.to_owned()))?;
-        let begin = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+        let time =
+            time_text::parse(text, SystemTime::now()).map_err(|_| NoMoment(text.to_owned()))?;
+        let begin = u64::try_from(time.since_epoch.as_millis()).unwrap_or(u64::MAX);
+        let span_ms = time.precision.as_millis() as u64;
         Ok(Self::Time(Time(if to_end { begin.saturating_add(span_ms - 1) } else { begin })))
     }
 }
@@ -76,7 +72,7 @@ impl Moment {
     /// When the second or the day begins that this is the end of; the moment itself if it is none.
     pub(crate) fn begin(self) -> Time {
         let Self::Time(Time(at)) = self else { return Time(0) };
-        let spans = [DAY_MS, 1000, 1];
+        let spans = [DAY_MS, 60_000, 1000, 1];
         let end = at.saturating_add(1);
         let span = spans.into_iter().find(|span| end.is_multiple_of(*span)).unwrap_or(1);
         Time(end - span)

@@ -68,6 +68,11 @@ async fn dispatch(
     parts: &mut Parts,
     body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
+    if let Some(firewall) = &master.config.access.operators.firewall_rules
+        && firewall.disables(&route::decode(parts.uri.path()))
+    {
+        return Err(ApiError::Forbidden("This endpoint is disabled by --firewall-rules".into()));
+    }
     let Some(route) = Route::find(parts.uri.path()) else {
         return Err(ApiError::NotFound);
     };
