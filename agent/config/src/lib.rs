@@ -64,6 +64,10 @@ pub struct Config {
     #[arg(long, env = "MESOLITH_HOSTNAME")]
     pub hostname: Option<String>,
 
+    /// Advertise the host's name if --hostname is not set. If false, advertise the IP address
+    #[arg(long, env = "MESOLITH_HOSTNAME_LOOKUP", default_value_t = true, action = ArgAction::Set)]
+    pub hostname_lookup: bool,
+
     /// IP address to advertise instead of --ip
     #[arg(long, env = "MESOLITH_ADVERTISE_IP")]
     pub advertise_ip: Option<IpAddr>,
@@ -117,8 +121,8 @@ pub struct Config {
           num_args = 0..=1, require_equals = true, action = ArgAction::Set)]
     pub strict: bool,
 
-    /// Changes to resources, attributes, domain and port that are allowed on restart. The masters readmit the agent
-    /// once its resources cover all used and reserved resources
+    /// Changes to resources, attributes, domain and port that are allowed on restart; a reboot allows all. The masters
+    /// readmit the agent once its resources cover all used and reserved resources
     #[arg(long, env = "MESOLITH_RECONFIGURATION_POLICY", default_value = "equal")]
     pub reconfiguration_policy: ReconfigurationPolicy,
 
@@ -214,6 +218,7 @@ impl Config {
         let mut flags = vec![
             ("attributes", self.attributes.clone()),
             ("default_role", self.default_role.clone()),
+            ("hostname_lookup", self.hostname_lookup.to_string()),
             ("ip", self.ip.to_string()),
             ("master", self.master.redacted()),
             ("port", self.port.to_string()),

@@ -31,7 +31,7 @@ pub(crate) fn parse(text: &str) -> Result<Masters, String> {
         return Ok(Masters(vec![text.to_owned()]));
     }
     if let Some(path) = text.strip_prefix("file://") {
-        let named = std::fs::read_to_string(path)
+        let named = protocol::text_file::read(path)
             .map_err(|error| format!("cannot read {path}: {error}"))?;
         let named = named.trim();
         if named.starts_with("file://") {
@@ -39,7 +39,8 @@ pub(crate) fn parse(text: &str) -> Result<Masters, String> {
         }
         return parse(named).map_err(|fault| format!("{path}: {fault}"));
     }
-    let addresses: Vec<String> = text.split(',').map(|address| address.trim().to_owned()).collect();
+    let addresses = text.split([',', '\n']).map(|it| it.trim().trim_start_matches("master@"));
+    let addresses: Vec<String> = addresses.map(str::to_owned).collect();
     for address in &addresses {
         let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
         if port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none_or(|port| port == 0) {

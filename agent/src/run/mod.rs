@@ -1,7 +1,9 @@
 //! Starts the agent, recovers its containers and runs it until shutdown.
 
+pub(crate) mod check;
 mod listen;
 mod native_library;
+mod reconfiguration;
 mod work_dir;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -105,6 +107,14 @@ pub enum RunError {
     /// What the agent is to offer makes no sense.
     #[error(transparent)]
     Info(#[from] InfoError),
+    /// The configuration changed without a reboot.
+    #[error("{cause} ({changes}); restore the old values, or pass --reconfiguration-policy=any")]
+    Reconfigured {
+        /// The rule that forbids the change.
+        cause: InfoError,
+        /// The old and new values.
+        changes: String,
+    },
     /// What the agent is to lend out makes no sense.
     #[error(transparent)]
     Oversubscription(#[from] OversubscriptionError),
@@ -150,7 +160,7 @@ fn boxed(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, Res
 async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), RunError> {
     let goodbyes = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     keep_apart();
-    let security = load_security(&config)?;
+    let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (listener, port, address) = listen::port(&config).await?;
     make_directories(&mut config)?;
@@ -223,14 +233,13 @@ fn volume_directories(config: &Config, state: &State) -> Arc<VolumeDirectories> 
     Arc::new(volumes.checkpointed_through(state.last_directive_index))
 }
 
-fn load_security(config: &Config) -> Result<Arc<Security>, RunError> {
-    let sources = SecuritySources {
+fn security_sources(config: &Config) -> SecuritySources {
+    SecuritySources {
         tls: config.tls.clone(),
         credential: config.access.credential.clone(),
         credentials: config.access.http_credentials.clone(),
         acls: config.access.operators.acls.clone(),
-    };
-    Security::load(sources).map(Arc::new)
+    }
 }
 
 /// Raises the open-file limit. Returns the previous one for containers, because some programs
@@ -272,11 +281,7 @@ fn open_checkpoint(config: &Config, info: &v1::AgentInfo) -> Result<(Log, State)
     if state.is_gone {
         return Err(RunError::Gone(config.work_dir.clone()));
     }
-    if let Some(before) = state.taken.as_ref().or(state.info.as_ref())
-        && state.identity.is_some()
-    {
-        info::check_change(before, info, config.reconfiguration_policy)?;
-    }
+    reconfiguration::check(config, &state, info)?;
     Ok((log, state))
 }
 
@@ -288,7 +293,7 @@ async fn unregister_on(mut goodbyes: Signal, inputs: mpsc::Sender<Input>) {
 /// Makes the agent's directories, and has the flags name them as they are.
 fn make_directories(config: &mut Config) -> Result<(), RunError> {
     config.work_dir = make_directory(&config.work_dir)?;
-    work_dir::check_own(&config.work_dir)?;
+    work_dir::check_own(&config.work_dir, &work_dir::configured_paths(config))?;
     config.runtime_dir = Some(make_directory(&config.runtime_dir())?);
     config.fetcher.fetcher_cache_dir = Some(fetcher_cache_dir(config)?);
     Ok(())
@@ -421,6 +426,7 @@ fn take_up(
 ) -> Result<(), RunError> {
     let failed = |source| RunError::Directory { path: runtime_dir.to_owned(), source };
     let boot_id = boot_id(runtime_dir)?;
+    turns.decide(|turn| turn.forget_identity_if_renamed(info))?;
     let (containers, guests, is_same_boot) = {
         let known = turns.known.read();
         let guests: Vec<String> = known.state.guests.keys().cloned().collect();

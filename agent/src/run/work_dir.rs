@@ -2,18 +2,26 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use agent_config::Config;
 use agent_model::layout::{CHECKPOINT, TOP_LEVEL_ENTRIES};
 use agent_model::sandbox_layout::STANDALONE;
 
 use super::RunError;
 
-/// What file systems keep in a directory that is empty otherwise.
-const IGNORED: &str = "lost+found";
+/// Entries of the filesystem, and of a master that shares the directory.
+const IGNORED: [&str; 3] = ["lost+found", "journal", "replicated_log"];
+
+/// Returns the existing paths that flags name, which may be inside the work directory.
+pub(crate) fn configured_paths(config: &Config) -> Vec<PathBuf> {
+    let values = config.flags().into_iter().map(|(_, value)| PathBuf::from(value));
+    let paths = values.filter(|path| path.is_absolute()).chain(config.logs.own_log());
+    paths.filter_map(|path| path.canonicalize().ok()).collect()
+}
 
 /// Refuses a directory without a checkpoint that holds anything else than what an agent keeps in it.
-pub(crate) fn check_own(dir: &Path) -> Result<(), RunError> {
+pub(crate) fn check_own(dir: &Path, configured: &[PathBuf]) -> Result<(), RunError> {
     let failed = |source| RunError::Directory { path: dir.to_owned(), source };
     // No container could start: the way to its sandbox must have no link in it.
     if let Some(path) =
@@ -25,9 +33,17 @@ pub(crate) fn check_own(dir: &Path) -> Result<(), RunError> {
     if dir.join(CHECKPOINT).exists() {
         return Ok(());
     }
+    if dir.join("identity").is_file() {
+        let reason = "it holds a master's journal; give the agent its own --work-dir";
+        return Err(failed(io::Error::other(reason)));
+    }
     for entry in fs::read_dir(dir).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();
-        if name != IGNORED && !TOP_LEVEL_ENTRIES.contains(&name.as_str()) {
+        let is_configured = configured.iter().any(|path| path.starts_with(dir.join(&name)));
+        if !is_configured
+            && !IGNORED.contains(&name.as_str())
+            && !TOP_LEVEL_ENTRIES.contains(&name.as_str())
+        {
             return Err(RunError::Foreign { path: dir.to_owned(), name });
         }
     }
@@ -43,7 +59,9 @@ mod tests {
         for name in names {
             fs::create_dir(dir.path().join(name)).expect("made");
         }
-        let refused = check_own(dir.path()).err().map(|error| error.to_string());
+        let refused = check_own(dir.path(), &[dir.path().join("log/agent.log")])
+            .err()
+            .map(|error| error.to_string());
         let expected = expected.map(|name| {
             let dir = dir.path().display();
             format!("{dir} is neither empty nor an agent work directory: it contains {name}")
@@ -55,13 +73,13 @@ mod tests {
     fn sandboxes_are_behind_no_link() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::os::unix::fs::symlink("/tmp", dir.path().join("slaves")).expect("a link");
-        assert!(check_own(dir.path()).expect_err("refused").to_string().ends_with("/slaves"));
+        assert!(check_own(dir.path(), &[]).expect_err("refused").to_string().ends_with("/slaves"));
     }
 
     #[test]
     fn only_an_agent_is_found_in_its_directory() {
         check(&[], None);
-        check(&["lost+found"], None);
+        check(&["lost+found", "journal", "log"], None);
         check(&["meta", "run", "slaves", "volumes"], None);
         check(&["identity"], Some("identity"));
         check(&["meta", "diary"], Some("diary"));

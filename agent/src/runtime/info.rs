@@ -65,7 +65,8 @@ pub enum InfoError {
 pub(crate) fn describe(config: &Config, ip: IpAddr, port: u16) -> Result<AgentInfo, InfoError> {
     let hostname = match &config.hostname {
         Some(hostname) => hostname.clone(),
-        None => hostname(ip),
+        None if config.hostname_lookup => hostname(ip),
+        None => ip.to_string(),
     };
     Ok(AgentInfo {
         hostname,

@@ -58,6 +58,15 @@ impl Security {
         })
     }
 
+    /// Reads all files and returns every error.
+    pub fn check<E: From<TlsError> + From<CredentialsError>>(sources: &Sources) -> Vec<E> {
+        let own = sources.credential.as_deref().and_then(|path| Credential::load(path).err());
+        let accepted =
+            sources.credentials.as_deref().and_then(|path| Credentials::load(path).err());
+        let tls = Tls::load(&sources.tls).err().map(E::from);
+        own.into_iter().chain(accepted).map(E::from).chain(tls).collect()
+    }
+
     /// Returns this daemon's TLS configuration and credential. Both follow later reloads.
     pub fn connect_options(&self) -> ConnectOptions {
         self.connect.clone()

@@ -15,6 +15,15 @@ use crate::state::event::Event;
 use crate::state::wire::Wire;
 
 impl Transition<'_> {
+    /// Becomes a new agent, with the same reservations and volumes, if the host was renamed during a reboot. The
+    /// masters tie an agent ID to its hostname.
+    pub fn forget_identity_if_renamed(&mut self, info: &v1::AgentInfo) {
+        let before = self.state.taken.as_ref().or(self.state.info.as_ref());
+        if self.state.identity.is_some() && before.is_some_and(|it| it.hostname != info.hostname) {
+            self.record(Event::Unregistered);
+        }
+    }
+
     /// The agent process starts, on this boot of the machine, offering this.
     pub fn start(&mut self, boot_id: &str, info: &v1::AgentInfo) {
         let is_new = self.state.boot_id != boot_id || self.state.info.as_deref() != Some(info);

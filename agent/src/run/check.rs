@@ -1,0 +1,21 @@
+//! Validates an agent's configuration without starting it.
+
+use agent_config::Config;
+use protocol::{attribute, resource};
+use protocol_server::security::Security;
+
+use super::{RunError, security_sources, tokens};
+use crate::runtime::info::InfoError;
+use crate::runtime::oversubscribe::Oversubscription;
+
+/// Returns every problem that can be found without changing the host.
+pub fn check(config: &Config) -> Vec<RunError> {
+    let mut problems = Security::check(&security_sources(config));
+    let resources =
+        resource::parse(&config.resources, &config.default_role).err().map(InfoError::from);
+    let attributes = attribute::parse(&config.attributes).err().map(InfoError::from);
+    problems.extend(resources.into_iter().chain(attributes).map(RunError::from));
+    problems.extend(Oversubscription::new(&config.oversubscription).err().map(RunError::from));
+    problems.extend(tokens(config).err());
+    problems
+}

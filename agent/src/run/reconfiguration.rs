@@ -1,0 +1,63 @@
+//! Decides whether an agent may resume from its checkpoint after its configuration has changed.
+
+use agent_config::Config;
+use agent_core::state::State;
+use protocol::v1::value::{Ranges, Scalar, Set};
+use protocol::v1::{AgentInfo, Attribute, Resource};
+
+use super::{RunError, boot_id};
+use crate::runtime::info::{InfoError, check_change};
+
+/// Applies `--reconfiguration-policy`. It protects running tasks, so every change is allowed after a reboot.
+pub(super) fn check(config: &Config, state: &State, now: &AgentInfo) -> Result<(), RunError> {
+    let registered = state.taken.as_ref().or(state.info.as_ref());
+    let Some(before) = registered.filter(|_| state.identity.is_some()) else { return Ok(()) };
+    let Err(source) = check_change(before, now, config.reconfiguration_policy) else {
+        return Ok(());
+    };
+    let (before, after) = (describe(before), describe(now));
+    let changes =
+        format!("was: {}; now: {}", difference(&before, &after), difference(&after, &before));
+    let kernel_boot = state.boot_id.split('/').next().unwrap_or_default();
+    let has_rebooted = !boot_id(&config.runtime_dir())?.starts_with(kernel_boot);
+    // An earlier start accepted the change, but ended before it registered.
+    let was_accepted = state.info.as_deref() == Some(now);
+    if has_rebooted || was_accepted {
+        tracing::warn!("registering with a changed configuration ({changes})");
+        return Ok(());
+    }
+    Err(match source {
+        InfoError::Changed { .. } => RunError::Reconfigured { cause: source, changes },
+        other => other.into(),
+    })
+}
+
+fn difference(all: &[String], excluded: &[String]) -> String {
+    let rest: Vec<_> = all.iter().filter(|it| !excluded.contains(it)).cloned().collect();
+    if rest.is_empty() { "unset".to_owned() } else { rest.join(" ") }
+}
+
+fn describe(info: &AgentInfo) -> Vec<String> {
+    let resource = |it: &Resource| {
+        let role = it.reservations.last().map(|it| format!("({})", it.role())).unwrap_or_default();
+        format!(
+            "{}{role}:{}",
+            it.name,
+            value(it.scalar.as_ref(), it.ranges.as_ref(), it.set.as_ref())
+        )
+    };
+    let attribute = |it: &Attribute| match &it.text {
+        Some(text) => format!("{}:{}", it.name, text.value),
+        None => format!("{}:{}", it.name, value(it.scalar.as_ref(), it.ranges.as_ref(), None)),
+    };
+    let domain = info.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
+    let mut parts = vec![format!("hostname={}", info.hostname), format!("port={}", info.port())];
+    parts.extend(domain.map(|it| format!("domain={}/{}", it.region.name, it.zone.name)));
+    parts.extend(info.resources.iter().map(resource).chain(info.attributes.iter().map(attribute)));
+    parts
+}
+
+fn value(scalar: Option<&Scalar>, ranges: Option<&Ranges>, set: Option<&Set>) -> String {
+    let scalar = scalar.map(|scalar| scalar.value.to_string());
+    scalar.or(ranges.map(Ranges::to_string)).or(set.map(Set::to_string)).unwrap_or_default()
+}
