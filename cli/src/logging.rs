@@ -68,10 +68,14 @@ impl FromStr for LoggingLevel {
 }
 
 /// To be called once, before anything is logged.
-pub(crate) fn start(level: LoggingLevel, file: Option<&Path>) -> anyhow::Result<()> {
+pub(crate) fn start(
+    level: LoggingLevel,
+    file: Option<&Path>,
+    is_quiet: bool,
+) -> anyhow::Result<()> {
     let is_colourful = file.is_none() && io::stderr().is_terminal();
     let file = file.map(open).transpose()?.map(Arc::new);
-    let writer = move || RedactingWriter(file.clone());
+    let writer = move || RedactingWriter { file: file.clone(), is_quiet };
     let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(is_colourful);
     let (filter, handle) = reload::Layer::new(level.targets());
     tracing_subscriber::registry().with(filter).with(lines).init();
@@ -83,14 +87,20 @@ pub(crate) fn start(level: LoggingLevel, file: Option<&Path>) -> anyhow::Result<
 }
 
 /// Writes to stderr and the log file. The formatter passes each event in a single write.
-struct RedactingWriter(Option<Arc<File>>);
+struct RedactingWriter {
+    file: Option<Arc<File>>,
+    is_quiet: bool,
+}
 
 impl Write for RedactingWriter {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event);
         let text = redact::uri_passwords(&text);
-        let to_file = self.0.as_deref().map_or(Ok(()), |mut file| file.write_all(text.as_bytes()));
-        io::stderr().write_all(text.as_bytes()).and(to_file).map(|()| event.len())
+        let to_file =
+            self.file.as_deref().map_or(Ok(()), |mut file| file.write_all(text.as_bytes()));
+        let to_stderr =
+            if self.is_quiet { Ok(()) } else { io::stderr().write_all(text.as_bytes()) };
+        to_stderr.and(to_file).map(|()| event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

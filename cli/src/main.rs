@@ -4,6 +4,7 @@ mod client;
 mod daemon;
 mod execute;
 mod exit;
+mod flags;
 mod interrupt;
 mod local;
 mod logging;
@@ -13,6 +14,7 @@ mod table;
 mod verbs;
 
 use std::ffi::OsString;
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use agent::ExceptInShims;
@@ -36,9 +38,7 @@ fn main() -> ExitCode {
     {
         build_info::announce(Commit { git_sha, time });
     }
-    let arguments = verbs::parse(words).unwrap_or_else(|error| error.exit());
-    let logged = logging::start(arguments.logging_level(), arguments.log_file().as_deref());
-    match logged.and_then(|()| arguments.verb.run()) {
+    match run(words) {
         Ok(code) => code,
         Err(error) => {
             say::say(&say::chain(&error));
@@ -46,4 +46,28 @@ fn main() -> ExitCode {
             code.into()
         }
     }
+}
+
+fn run(words: Vec<OsString>) -> anyhow::Result<ExitCode> {
+    let words = flags::entry_points::dispatch(words)?;
+    let arguments = verbs::parse(words).unwrap_or_else(|error| error.exit());
+    let (report, startup) = (&arguments.report, arguments.startup());
+    if !report.problems.is_empty() {
+        write!(io::stderr(), "mesolith: {}", report.message())?;
+        return Ok(exit::FAILED.into());
+    }
+    if startup.is_some_and(|flags| flags.check) {
+        for setting in &report.settings {
+            writeln!(io::stdout(), "{}", plain::plain(setting))?;
+        }
+        report.notices.iter().for_each(|notice| say::say(notice));
+        say::say("the configuration is valid");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let is_quiet = startup.is_some_and(|flags| flags.quiet);
+    logging::start(arguments.logging_level(), arguments.log_file().as_deref(), is_quiet)?;
+    for notice in &report.notices {
+        tracing::warn!("{}", plain::plain(notice));
+    }
+    arguments.verb.run()
 }

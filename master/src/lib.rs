@@ -24,5 +24,5 @@ mod wire;
 pub use compat::*;
 pub use config::Config;
 pub use quorum::replica::{CommittedState, Reader, Replica};
-pub use run::{RunError, run, run_on};
+pub use run::{RunError, check, run, run_on};
 pub use views::response::state as get_state;

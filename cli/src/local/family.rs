@@ -52,7 +52,15 @@ impl Family {
     /// Starts a member: this very program, with its log as stdout and stderr.
     pub(super) fn start(&mut self, member: &Member) -> io::Result<Pid> {
         let log = File::options().create(true).append(true).open(&member.log)?;
+        // The host's Mesos configuration must not connect this cluster to a real one.
+        let variables = std::env::vars_os().filter(|(name, _)| {
+            let name = name.to_string_lossy();
+            let is_flag = name.starts_with("MESOS_") && !name.starts_with("MESOS_NATIVE_");
+            !is_flag && !name.starts_with("LIBPROCESS_ADVERTISE_")
+        });
         let child = Command::new(std::env::current_exe()?)
+            .env_clear()
+            .envs(variables)
             .args(&member.arguments)
             .args([PARENT_PID, &std::process::id().to_string()])
             .stdin(Stdio::null())

@@ -10,6 +10,7 @@ use super::agent_change::{AgentAction, Change, Drain};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
 use crate::daemon::{self, Lifeline};
+use crate::flags::StartupFlags;
 
 const EXAMPLES: &str = "\
 An agent restarted with the same --work-dir keeps its id and recovers its running tasks.
@@ -35,6 +36,7 @@ Examples:
 /// Run an agent, or list and manage agents
 #[derive(Debug, Args)]
 #[command(
+    version,
     after_help = EXAMPLES,
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true
@@ -49,6 +51,9 @@ pub(crate) struct Agent {
 
     #[command(flatten)]
     lifeline: Lifeline,
+
+    #[command(flatten)]
+    pub(super) startup: StartupFlags,
 }
 
 /// The daemon's flags; none beside a verb. The environment may have some of them all the same, such as
@@ -111,6 +116,10 @@ impl Agent {
         let config = self.config.0.context("an agent requires --master and --work-dir")?;
         daemon::run(&self.lifeline, |shutdown| agent::run(config, shutdown))
             .context("cannot run the agent")
+    }
+
+    pub(super) fn problems(&self) -> Vec<anyhow::Error> {
+        self.config.0.iter().flat_map(agent::check).map(Into::into).collect()
     }
 
     pub(super) fn log_file(&self) -> Option<PathBuf> {

@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use super::{Masters, block_on};
 use crate::client::Leader;
+use crate::say::say;
 use crate::table::{self, Row, or_dash};
 
 /// How long an agent may take to come back to a new leader.
@@ -63,6 +64,9 @@ enum Verb {
         #[arg(long, value_name = "DURATION", default_value = "0secs",
               value_parser = protocol::duration_text::parse)]
         start_in: Duration,
+        /// Start of the window, such as '2026-11-20 22:00' (UTC) or 2026-11-20T22:00+01:00
+        #[arg(long, value_name = "TIME", conflicts_with = "start_in", value_parser = since_epoch)]
+        start_at: Option<Duration>,
         /// Length of the window [default: unbounded]
         #[arg(long, value_name = "DURATION", value_parser = protocol::duration_text::parse)]
         duration: Option<Duration>,
@@ -133,10 +137,15 @@ impl Maintenance {
 async fn change(leader: &Leader, verb: Verb) -> anyhow::Result<()> {
     let call = match verb {
         Verb::Show => return Ok(()),
-        Verb::Schedule { machines, start_in, duration } => {
+        Verb::Schedule { machines, start_in, start_at, duration } => {
             let machine_ids = resolve(leader, &machines).await?;
-            let window =
-                Window { unavailability: unavailability(start_in, duration)?, machine_ids };
+            warn_about_unknown(leader, &machine_ids).await;
+            let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+            let start = start_at.unwrap_or(now + start_in);
+            if start < now {
+                say("warning: the window starts in the past");
+            }
+            let window = Window { unavailability: unavailability(start, duration)?, machine_ids };
             return reschedule(leader, |schedule| {
                 let mut schedule = without(schedule, &window.machine_ids);
                 schedule.windows.push(window.clone());
@@ -150,6 +159,7 @@ async fn change(leader: &Leader, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Start { machines } => {
             let start = StartMaintenance { machines: resolve(leader, &machines).await? };
+            warn_about_unknown(leader, &start.machines).await;
             let call = of_type(Type::StartMaintenance);
             Call { start_maintenance: Some(start), ..call }
         }
@@ -194,11 +204,25 @@ fn key(id: &MachineId) -> (String, String) {
     (id.hostname().to_lowercase(), id.ip().to_owned())
 }
 
-fn unavailability(
-    start_in: Duration,
-    duration: Option<Duration>,
-) -> anyhow::Result<Unavailability> {
-    let start = SystemTime::now().duration_since(UNIX_EPOCH)? + start_in;
+fn since_epoch(text: &str) -> Result<Duration, String> {
+    protocol::time_text::parse(text, SystemTime::now()).map(|time| time.since_epoch)
+}
+
+/// Warns about machines without an agent, because maintenance of a misspelled machine stops nothing.
+async fn warn_about_unknown(leader: &Leader, machines: &[MachineId]) {
+    let Ok(response) = leader.operate(Type::GetAgents).await else { return };
+    let agents = response.get_agents.unwrap_or_default().agents;
+    let known = agents.iter().filter_map(|it| named(it, &it.agent_info.id.as_ref()?.value));
+    let known: Vec<_> = known.map(|machine| key(&machine)).collect();
+    for (hostname, ip) in machines.iter().map(key).filter(|it| !known.contains(it)) {
+        let similar = known.iter().find(|it| it.0 == hostname || it.1 == ip);
+        let tip =
+            similar.map(|it| format!("; did you mean {}/{}?", it.0, it.1)).unwrap_or_default();
+        say(&format!("warning: no registered agent matches {hostname}/{ip}{tip}"));
+    }
+}
+
+fn unavailability(start: Duration, duration: Option<Duration>) -> anyhow::Result<Unavailability> {
     let nanoseconds =
         |it: Duration| i64::try_from(it.as_nanos()).context("the time is out of range");
     let duration = duration.map(nanoseconds).transpose()?;

@@ -4,7 +4,6 @@ mod agent;
 mod agent_change;
 mod agent_held;
 mod agent_list;
-mod as_mesos;
 mod completions;
 mod events;
 mod execute;
@@ -34,10 +33,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::client::{ClientSecurity, Leader, MasterSource};
+use crate::flags::{self, Report, StartupFlags};
 use crate::logging::LoggingLevel;
+use crate::say;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -63,6 +65,9 @@ pub(crate) struct Arguments {
 
     #[command(subcommand)]
     pub(crate) verb: Verb,
+
+    #[arg(skip)]
+    pub(crate) report: Report,
 }
 
 /// What to do.
@@ -113,6 +118,24 @@ pub(crate) enum Framework {
 }
 
 impl Arguments {
+    /// Returns the startup flags, if the command is a daemon.
+    pub(crate) fn startup(&self) -> Option<&StartupFlags> {
+        match &self.verb {
+            Verb::Master(master) => Some(&master.startup),
+            Verb::Agent(agent) if agent.is_daemon() => Some(&agent.startup),
+            _ => None,
+        }
+    }
+
+    /// Checks the files that a daemon's flags name, and the rules that span several flags.
+    fn problems(&self) -> Vec<anyhow::Error> {
+        match &self.verb {
+            Verb::Master(master) => master.problems(),
+            Verb::Agent(agent) => agent.problems(),
+            _ => Vec::new(),
+        }
+    }
+
     pub(crate) fn logging_level(&self) -> LoggingLevel {
         self.logging_level.unwrap_or(match &self.verb {
             Verb::Master(_) => LoggingLevel::INFO,
@@ -131,12 +154,19 @@ impl Arguments {
     }
 }
 
-/// Reads the command line. An error says all that people are told of it.
+/// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
-    let mut command = as_mesos::accept(Arguments::command());
-    let words = as_mesos::rewrite(words, &command)?;
-    let mut matches = command.try_get_matches_from_mut(words)?;
-    Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    let command = flags::accept_booleans(Arguments::command());
+    let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
+    let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
+        Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    });
+    let has_invalid_flags = !report.problems.is_empty();
+    report.problems.extend(parsed.iter().flat_map(Arguments::problems).map(|it| say::chain(&it)));
+    if has_invalid_flags {
+        return Err(clap::Error::raw(ErrorKind::ValueValidation, report.message()));
+    }
+    Ok(Arguments { report, ..parsed? })
 }
 
 impl Verb {
@@ -380,11 +410,14 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_from_mesos_is_told_what_there_is_instead() {
-        for flag in ["--zk zk://a:1/mesos --quorum 2", "--quorum=2"] {
-            let refused = parse(&format!("mesolith master --work-dir d {flag}")).expect_err(flag);
-            assert!(refused.to_string().contains("name all masters in --masters"), "{refused}");
-        }
+    fn a_quorum_needs_a_way_to_find_its_members() {
+        let problems = |flags: &str| {
+            let line = format!("mesolith master --work-dir d --ip 127.0.0.1 {flags}");
+            parse(&line).expect(flags).report.problems.concat()
+        };
+        assert_eq!(problems("--zk zk://a:1/mesos --quorum 2"), "");
+        assert_eq!(problems("--quorum 1"), "");
+        assert_eq!(problems("--quorum 2"), "--quorum=2 requires --zk, or 3 addresses in --masters");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `mesolith role`: lists roles and sets weights and quotas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
@@ -15,6 +15,8 @@ use serde::Serialize;
 
 use super::{Masters, block_on};
 use crate::client::Leader;
+use crate::flags::near_miss;
+use crate::say::say;
 use crate::table::{self, Row, or_dash};
 
 const EXAMPLES: &str = "\
@@ -80,7 +82,7 @@ fn quantities(text: &str) -> Result<Quantities, String> {
     let quantity = |part: &str| {
         let form = || format!("'{part}' is not of the form name:amount");
         let (name, amount) = part.split_once(':').ok_or_else(form)?;
-        let value = amount.trim().parse().map_err(|_| form())?;
+        let value = protocol::size_text::parse_amount(name, amount).ok_or_else(form)?;
         Ok((name.trim().to_owned(), Scalar { value }))
     };
     parts.map(quantity).collect()
@@ -172,12 +174,31 @@ fn sum(resources: &[Resource]) -> BTreeMap<String, f64> {
 }
 
 impl Set {
+    /// Warns about resources that no agent has, because a misspelled limit limits nothing.
+    async fn warn_about_names(&self, leader: &Leader) {
+        let names = self.guarantee.iter().chain(&self.limit).flat_map(BTreeMap::keys);
+        let mut names: BTreeSet<_> = names.map(String::as_str).collect();
+        names.retain(|name| !matches!(*name, "cpus" | "mem" | "disk" | "gpus"));
+        if names.is_empty() {
+            return;
+        }
+        let Ok(response) = leader.operate(Type::GetAgents).await else { return };
+        for agent in response.get_agents.unwrap_or_default().agents {
+            names.retain(|name| agent.total_resources.iter().all(|it| it.name != *name));
+        }
+        for name in names {
+            let tip = near_miss::resource(name).map(|tip| format!(": {tip}")).unwrap_or_default();
+            say(&format!("warning: no agent has '{name}'{tip}"));
+        }
+    }
+
     async fn carry_out(&self, leader: &Leader) -> anyhow::Result<()> {
         let changes_quota = self.no_quota || self.guarantee.is_some() || self.limit.is_some();
         if self.weight.is_none() && !changes_quota {
             bail!("nothing to change: pass --weight, --guarantee, --limit or --no-quota");
         }
         if changes_quota {
+            self.warn_about_names(leader).await;
             let next = |seen: Response| self.quota(&seen.get_quota.unwrap_or_default());
             leader.replace(Type::GetQuota, next).await?;
         }

@@ -110,7 +110,7 @@ struct Target {
 }
 
 fn megabytes(text: &str) -> Result<f64, String> {
-    let value: f64 = text.parse().map_err(|_| format!("'{text}' is not a number"))?;
+    let value = protocol::size_text::parse_megabytes(text)?;
     if value > 0.0 && value.is_finite() {
         Ok(value)
     } else {

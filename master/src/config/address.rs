@@ -16,6 +16,13 @@ impl Config {
         if self.ip.is_unspecified() && self.advertise_ip.is_none() {
             self.choose_address(&interface_addresses(), lookup);
         }
+        if self.hostname_lookup
+            && self.hostname.is_none()
+            && !self.advertise_ip.unwrap_or(self.ip).is_loopback()
+        {
+            self.hostname =
+                nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+        }
     }
 
     /// Prefers this host's entry in `--masters`, then `--hostname`, then the first of `local`.

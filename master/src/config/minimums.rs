@@ -39,7 +39,7 @@ fn amounts(text: &str) -> Result<Amounts, OfferMinimumsError> {
     let form = || OfferMinimumsError(text.to_owned());
     let amount = |part: &str| {
         let (name, amount) = part.split_once(':').ok_or_else(form)?;
-        let amount: f64 = amount.trim().parse().map_err(|_| form())?;
+        let amount = protocol::size_text::parse_amount(name, amount).ok_or_else(form)?;
         let is_amount = !name.trim().is_empty() && amount > 0.0 && amount.is_finite();
         if is_amount {
             Ok((Name::from(name.trim()), Scalar::from_f64(amount)))
@@ -47,7 +47,7 @@ fn amounts(text: &str) -> Result<Amounts, OfferMinimumsError> {
             Err(form())
         }
     };
-    text.split(';').map(amount).collect()
+    text.trim().trim_end_matches(';').split(';').map(amount).collect()
 }
 
 impl fmt::Display for OfferMinimums {

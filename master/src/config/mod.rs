@@ -15,6 +15,7 @@ use statemachine::cluster::FeatureLevel;
 mod access;
 mod address;
 mod allocation;
+mod allowlists;
 mod history;
 mod minimums;
 mod quorum;
@@ -22,10 +23,12 @@ mod rates;
 mod removal;
 mod retention;
 mod weights;
+mod work_dir;
 mod zookeeper;
 
 pub use access::AccessFlags;
 pub use allocation::AllocationFlags;
+pub use allowlists::{AllowlistFlags, Whitelist};
 pub use history::HistoryFlags;
 pub use minimums::{OfferMinimums, OfferMinimumsError, quantities};
 pub use quorum::QuorumError;
@@ -34,6 +37,7 @@ pub use rates::{RateLimits, RateLimitsError};
 pub use removal::{RemovalRate, RemovalRateError, RemovalShare, RemovalShareError};
 pub use retention::JournalFlags;
 pub use weights::{Weights, WeightsError};
+pub use work_dir::existing_journal;
 pub use zookeeper::ZooKeeperFlags;
 
 /// Master configuration. Every flag can also be set in the environment, as `MESOLITH_<FLAG>`.
@@ -49,6 +53,9 @@ pub struct Config {
     /// Host name advertised to clients and used in redirects. Default: the advertised IP address
     #[arg(long, help_heading = "Network", env = "MESOLITH_HOSTNAME")]
     pub hostname: Option<String>,
+    /// Advertise the system's host name if --hostname is not set
+    #[arg(long, help_heading = "Network", env = "MESOLITH_HOSTNAME_LOOKUP")]
+    pub hostname_lookup: bool,
     /// IP address advertised to clients and peers. Default: --ip, or a detected address of this
     /// host if --ip is a wildcard
     #[arg(long, help_heading = "Network", alias = "advertise_ip", env = "MESOLITH_ADVERTISE_IP")]
@@ -61,7 +68,7 @@ pub struct Config {
         env = "MESOLITH_ADVERTISE_PORT"
     )]
     pub advertise_port: Option<u16>,
-    /// Directory for this master's journal. Must be empty on first start, and not shared
+    /// Directory for this master's journal. If it is shared with Mesos, an agent or logs, the journal is in `journal`
     #[arg(long, alias = "work_dir", env = "MESOLITH_WORK_DIR")]
     pub work_dir: PathBuf,
     /// Also write the log to mesolith-master.log in this directory, and serve it as /master/log
@@ -117,6 +124,9 @@ pub struct Config {
     /// Allocator flags.
     #[command(flatten)]
     pub allocation: AllocationFlags,
+    /// Allowed roles and agents.
+    #[command(flatten)]
+    pub allowlists: AllowlistFlags,
     /// Reject agents that have no --domain
     #[arg(long, help_heading = "Agents", alias = "require_agent_domain", env = "MESOLITH_REQUIRE_AGENT_DOMAIN",
           default_value_t = false, action = clap::ArgAction::Set)]
@@ -216,6 +226,8 @@ impl Config {
             offer_timeout_ms: self.offer_timeout.map(milliseconds),
             allocation_interval_ms: milliseconds(self.allocation_interval),
             root_submissions: self.root_submissions,
+            roles: self.allowlists.roles.clone().map(FromIterator::from_iter),
+            whitelist: self.allowlists.whitelist.as_ref().map(|it| it.hosts.get()),
             weights: self.weights.as_ref().map(Weights::thousandths).unwrap_or_default(),
             agent_memory_ms: milliseconds(self.registry_max_agent_age),
             agents_remembered: self.registry_max_agent_count,
@@ -293,6 +305,7 @@ impl Config {
             ("weights", self.weights.as_ref().map(ToString::to_string)),
         ];
         flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        flags.extend(self.allowlists.flags());
         flags.extend(self.history.flags());
         flags.extend(self.access.flags());
         flags.extend(self.tls.shown());

@@ -1,4 +1,4 @@
-//! Validates `--masters`.
+//! Validates `--masters` and `--quorum`.
 
 use super::Config;
 
@@ -17,6 +17,9 @@ pub enum QuorumError {
          no fault tolerance"
     )]
     Count(usize),
+    /// `--quorum` does not match the known masters.
+    #[error("--quorum={0} requires --zk, or {count} addresses in --masters", count = 2 * .0 - 1)]
+    Majority(u8),
     /// This master is not in the list.
     #[error(
         "--masters does not name this master ({known} not in {list}); set --ip, --advertise-ip \
@@ -31,9 +34,21 @@ pub enum QuorumError {
 }
 
 impl Config {
+    /// Returns where to find the initial members and how many there are, unless `--masters` lists them.
+    pub(crate) fn rendezvous(&self) -> Option<(&zookeeper::Url, usize)> {
+        let quorum = self.zookeeper.quorum.filter(|_| self.masters.is_empty())?;
+        Some((self.zookeeper.zk.as_ref()?, usize::from(2 * quorum - 1)))
+    }
+
     /// The founding masters in the order of their numbers in the quorum: sorted, so that each
     /// master numbers them alike, however its own list is ordered.
     pub fn founders(&self) -> Result<Vec<String>, QuorumError> {
+        if let Some(quorum) = self.zookeeper.quorum
+            && self.rendezvous().is_none()
+            && usize::from(quorum) != self.masters.len() / 2 + 1
+        {
+            return Err(QuorumError::Majority(quorum));
+        }
         if self.masters.is_empty() {
             return Ok(vec![self.address()]);
         }

@@ -5,8 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use protocol::json;
+use protocol::json::{self, JsonMessage};
 use protocol::v1::{RateLimit, RateLimits as Wire};
+use serde_json::Value;
 
 /// How many calls may come in how much time, and how many of more may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,9 @@ impl FromStr for RateLimits {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let wire: Wire = json::from_slice(text.as_bytes())
             .map_err(|error| RateLimitsError::Json(error.to_string()))?;
+        let tree: Value = serde_json::from_str(text).unwrap_or_default();
+        check_keys::<Wire>(&tree)?;
+        check_keys::<RateLimit>(&tree["limits"])?;
         let mut named = BTreeMap::new();
         for RateLimit { principal, qps, capacity } in &wire.limits {
             let rate = rate(*qps, *capacity, principal)?;
@@ -71,6 +75,16 @@ impl fmt::Display for RateLimits {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.text)
     }
+}
+
+/// Rejects unknown keys, because a misspelled `qps` would remove a limit.
+fn check_keys<M: JsonMessage>(value: &Value) -> Result<(), RateLimitsError> {
+    let objects = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    let mut keys = objects.iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);
+    keys.find(|key| M::index(key).is_none()).map_or(Ok(()), |key| {
+        let expected = M::FIELDS.join(", ");
+        Err(RateLimitsError::Json(format!("unknown key '{key}'; expected {expected}")))
+    })
 }
 
 fn rate(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use journal::Retention;
-use protocol::duration_text;
+use protocol::{duration_text, size_text};
 
 /// The flags that configure the journal.
 #[derive(Clone, Debug, clap::Args)]
@@ -15,12 +15,13 @@ pub struct JournalFlags {
           env = "MESOLITH_JOURNAL_MAX_AGE",
           value_parser = duration_text::parse)]
     pub journal_max_age: Option<Duration>,
-    /// Prune the oldest history segments while their total size exceeds this many bytes. No limit by default.
+    /// Prune the oldest history segments while their total size exceeds this, such as 10GB. No limit by default.
     #[arg(
         long,
         help_heading = "Journal",
         alias = "journal_max_bytes",
-        env = "MESOLITH_JOURNAL_MAX_BYTES"
+        env = "MESOLITH_JOURNAL_MAX_BYTES",
+        value_parser = size_text::parse_bytes
     )]
     pub journal_max_bytes: Option<u64>,
     /// Prune the oldest history when free disk space is below --journal-min-free-bytes. On by default, except in
@@ -39,7 +40,8 @@ pub struct JournalFlags {
         long,
         help_heading = "Journal",
         alias = "journal_min_free_bytes",
-        env = "MESOLITH_JOURNAL_MIN_FREE_BYTES"
+        env = "MESOLITH_JOURNAL_MIN_FREE_BYTES",
+        value_parser = size_text::parse_bytes
     )]
     pub journal_min_free_bytes: Option<u64>,
     /// Copy segments and snapshots to this directory before pruning them. Read it with `mesolith replay --archive`.
@@ -53,12 +55,12 @@ pub struct JournalFlags {
     /// Close a history segment after this many bytes of committed entries.
     #[arg(long, help_heading = "Journal", alias = "journal_segment_bytes",
           env = "MESOLITH_JOURNAL_SEGMENT_BYTES",
-          default_value_t = 16 << 20, value_parser = at_least_one())]
+          default_value_t = 16 << 20, value_parser = positive_size)]
     pub journal_segment_bytes: u64,
     /// Take a snapshot after this many bytes of entries, or four times the size of the last snapshot if that is more.
     #[arg(long, help_heading = "Journal", alias = "journal_snapshot_bytes",
           env = "MESOLITH_JOURNAL_SNAPSHOT_BYTES",
-          default_value_t = 16 << 20, value_parser = at_least_one())]
+          default_value_t = 16 << 20, value_parser = positive_size)]
     pub journal_snapshot_bytes: u64,
     /// Take a snapshot after this many entries at the latest.
     #[arg(long, help_heading = "Journal", alias = "journal_snapshot_entries",
@@ -76,6 +78,12 @@ pub struct JournalFlags {
           env = "MESOLITH_RAFT_ELECTION_TIMEOUT",
           value_name = "DURATION", default_value = "1500ms", value_parser = duration_text::parse)]
     pub raft_election_timeout: Duration,
+}
+
+fn positive_size(text: &str) -> Result<u64, String> {
+    Some(size_text::parse_bytes(text)?)
+        .filter(|size| *size > 0)
+        .ok_or_else(|| "must be at least 1 byte".to_owned())
 }
 
 fn at_least_one() -> RangedU64ValueParser {

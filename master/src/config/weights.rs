@@ -34,7 +34,12 @@ impl FromStr for Weights {
     type Err = WeightsError;
 
     fn from_str(text: &str) -> Result<Self, WeightsError> {
-        text.split(',').map(entry).collect::<Result<_, _>>().map(Self)
+        text.trim()
+            .trim_end_matches(',')
+            .split([',', '\n'])
+            .map(entry)
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 }
 

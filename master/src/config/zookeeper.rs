@@ -1,14 +1,15 @@
-//! Flags for publishing the leader in ZooKeeper.
+//! Flags for publishing the leader and finding the other masters in ZooKeeper.
 
 use std::time::Duration;
 
 use protocol::duration_text;
+use protocol::reloadable::Reloadable;
 
 /// Where the leader is published for `zk://` clients.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ZooKeeperFlags {
     /// Publish the leader in ZooKeeper for clients that use zk:// URLs, such as zk://host1:2181,host2:2181/mesos, with
-    /// an optional user:password@ before the hosts. Only for discovery: the quorum is defined by --masters
+    /// an optional user:password@ before the hosts. With --quorum, new masters also find one another there
     #[arg(
         long,
         help_heading = "ZooKeeper",
@@ -21,6 +22,13 @@ pub struct ZooKeeperFlags {
     #[arg(long, help_heading = "ZooKeeper", alias = "zk_session_timeout", env = "MESOLITH_ZK_SESSION_TIMEOUT",
           value_name = "DURATION", default_value = "10secs", value_parser = duration_text::parse)]
     pub zk_session_timeout: Duration,
+    /// Size of a majority: 1, 2 or 3. With --zk and without --masters, the first 1, 3 or 5 masters form the quorum
+    #[arg(long, help_heading = "Quorum", env = "MESOLITH_QUORUM", value_name = "COUNT",
+          value_parser = clap::value_parser!(u8).range(1..=3))]
+    pub quorum: Option<u8>,
+    /// The initial members, once they have been found in ZooKeeper.
+    #[arg(skip)]
+    pub(crate) discovered: Reloadable<Vec<String>>,
 }
 
 impl ZooKeeperFlags {
@@ -28,6 +36,8 @@ impl ZooKeeperFlags {
     pub(super) fn flags(&self) -> Vec<(&'static str, String)> {
         let Some(url) = &self.zk else { return Vec::new() };
         let timeout = duration_text::format(self.zk_session_timeout);
-        vec![("zk", url.to_string()), ("zk_session_timeout", timeout)]
+        let mut flags = vec![("zk", url.to_string()), ("zk_session_timeout", timeout)];
+        flags.extend(self.quorum.map(|quorum| ("quorum", quorum.to_string())));
+        flags
     }
 }

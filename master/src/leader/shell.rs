@@ -15,6 +15,7 @@ use tokio::time::MissedTickBehavior;
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
 use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
+use crate::config::Whitelist;
 use crate::config::clock::Clock;
 use crate::quorum::features::FeatureGate;
 use crate::quorum::leadership::LeadershipWatch;
@@ -47,6 +48,7 @@ pub(crate) struct Shell {
     pub(crate) journal: Journal,
     pub(crate) committed: Reader,
     pub(crate) settings: Arc<Settings>,
+    pub(crate) whitelist: Option<Whitelist>,
     pub(crate) features: FeatureGate,
     pub(crate) stand: LeadershipWatch,
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
@@ -126,6 +128,7 @@ impl Shell {
             outgoing: self.outgoing.clone(),
             done,
         };
+        reign.core.follow_whitelist(self.whitelist.as_ref());
         reign
             .turn(std::iter::once(lead).chain(raised.map(|level| raise(level, term_start))))
             .await?;
@@ -149,6 +152,7 @@ impl Shell {
                     upgrade.set(features.next_level(&journal, level));
                 }
                 _ = tick.tick(), if !reign.core.is_full() => {
+                    reign.core.follow_whitelist(self.whitelist.as_ref());
                     let due = deferred.take_due(reign.core.state(), reign.clock.now());
                     if !due.is_empty() || reign.core.is_due(reign.clock.now()) {
                         reign.turn(due.into_iter().map(internal)).await?;

@@ -53,6 +53,18 @@ pub enum FormError {
         /// Its quorum.
         cluster_id: String,
     },
+    /// ZooKeeper records a quorum without this master, or of another size.
+    #[error(
+        "ZooKeeper records the quorum {members}, which does not match this master's address or --quorum; start \
+         this master with --join and run `mesolith quorum add`, or, if that cluster no longer exists, delete \
+         the znode {path}"
+    )]
+    OtherMembers {
+        /// The recorded addresses.
+        members: String,
+        /// The znode that holds them.
+        path: String,
+    },
     /// A founder writes another journal format.
     #[error("{address} uses journal format {theirs}, but this master uses format {FORMAT}")]
     Format {
@@ -128,7 +140,7 @@ pub(crate) async fn found(
     (config, way): (&Config, &ConnectOptions),
     identity: &mut Identity,
 ) -> Result<NodeAssignment, FormError> {
-    let founders = config.founders()?;
+    let founders = initial_members(config).await?;
     let own = config.address();
     let mut reminder = tokio::time::interval(REMIND);
     reminder.tick().await;
@@ -146,10 +158,25 @@ pub(crate) async fn found(
             return agree(&own, answers.into_iter().flatten().collect());
         }
         tokio::select! {
-            _ = reminder.tick() => tracing::info!(?missing, "waiting for the other masters in --masters"),
+            _ = reminder.tick() => tracing::info!(?missing, "waiting for the other masters"),
             () = tokio::time::sleep(ASK_AGAIN) => {}
         }
     }
+}
+
+/// Returns the addresses in `--masters`, or those that the masters agree on in ZooKeeper.
+async fn initial_members(config: &Config) -> Result<Vec<String>, FormError> {
+    let Some((url, count)) = config.rendezvous() else { return Ok(config.founders()?) };
+    let (own, timeout) = (config.address(), config.zookeeper.zk_session_timeout);
+    let members = Box::pin(zookeeper::agree_on_members(url, timeout, &own, count)).await;
+    if members.len() != count || !members.contains(&own) {
+        return Err(FormError::OtherMembers {
+            members: members.join(","),
+            path: zookeeper::members_path(url),
+        });
+    }
+    config.zookeeper.discovered.set(members.clone().into());
+    Ok(members)
 }
 
 /// What a founder says.

@@ -12,15 +12,26 @@ pub(super) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         let flags = &master.config.zookeeper;
         let Some(url) = &flags.zk else { return };
-        if master.config.masters.is_empty() && !master.config.join {
+        if master.config.masters.is_empty() && !master.config.join && flags.quorum.is_none() {
             tracing::warn!(
-                "--zk does not form a quorum; to run several masters, list them all in --masters"
+                "--zk alone does not form a quorum; to run several masters, add --quorum or --masters"
             );
         }
         let leading_term = || match master.stand.now() {
             LeaderStatus::Leading(term) => Some(term),
             _ => None,
         };
-        zookeeper::publish(url, flags.zk_session_timeout, leading_term, || master.info()).await;
+        let members = || async {
+            leading_term()?;
+            let members = master.journal.members().await.ok()?;
+            Some(members.into_iter().map(|member| member.address).collect())
+        };
+        let timeout = flags.zk_session_timeout;
+        let record = async {
+            if flags.quorum.is_some() {
+                Box::pin(zookeeper::record_members(url, timeout, members)).await;
+            }
+        };
+        tokio::join!(zookeeper::publish(url, timeout, leading_term, || master.info()), record);
     }))
 }

@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::auth::rate_limit::Admission;
 use crate::auth::{Access, AccessError};
 use crate::config::clock;
-use crate::config::{Config, QuorumError};
+use crate::config::{Config, QuorumError, existing_journal};
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap::{self, FormError};
@@ -123,17 +123,20 @@ async fn run_master(
         config.port = address.port();
     }
     config.resolve_addresses();
+    if config.work_dir.join("replicated_log").is_dir()
+        && existing_journal(&config.work_dir).is_none()
+    {
+        tracing::warn!(
+            "--work-dir holds a Mesos registry, which is neither read nor changed; see `mesolith migrate`"
+        );
+    }
+    config.work_dir = config.journal_dir();
     if !config.join {
         config.founders()?;
     }
     config.journal.check_timing().map_err(RunError::Journal)?;
     let (config, threads) = (Arc::new(config), RaftRuntime::start().map_err(RunError::Threads)?);
-    let security = Arc::new(Security::load::<RunError>(Sources {
-        tls: config.tls.clone(),
-        credential: config.access.credential.clone(),
-        credentials: config.access.credentials.clone(),
-        acls: config.access.operators.acls.clone(),
-    })?);
+    let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
     let access = Access::new(&config.access, Arc::clone(&security))?;
     let reloads = security.watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
@@ -150,11 +153,13 @@ async fn run_master(
             features: FeatureGate::new(config.max_feature_level, way.clone()),
         },
     );
-    tracing::info!(address = %config.address(), "master listening");
+    let bound = SocketAddr::new(config.ip, config.port);
+    tracing::info!(address = %config.address(), %bound, "master listening");
     let served = tokio::spawn(serve(listener, way.tls.clone(), doors.clone(), threads.handle()));
     let ran = tokio::select! {
         () = stop.cancelled() => Ok(()),
         () = reloads => Ok(()),
+        () = config.allowlists.watch() => Ok(()),
         () = quorum_auth.run() => Ok(()),
         failed = work((&config, &threads), (&way, access), identity, (place, seen), &doors) => failed,
     };
@@ -163,6 +168,26 @@ async fn run_master(
     let _ = served.await;
     doors.close().await;
     ran
+}
+
+/// Validates a configuration without changing anything, and returns every problem.
+pub fn check(config: &Config) -> Vec<RunError> {
+    let mut config = config.clone();
+    config.resolve_addresses();
+    let mut problems = Security::check(&security_sources(&config));
+    problems.extend(Access::new(&config.access, Arc::default()).err().map(RunError::from));
+    problems.extend(config.founders().err().filter(|_| !config.join).map(RunError::from));
+    problems.extend(config.journal.check_timing().err().map(RunError::Journal));
+    problems
+}
+
+fn security_sources(config: &Config) -> Sources {
+    Sources {
+        tls: config.tls.clone(),
+        credential: config.access.credential.clone(),
+        credentials: config.access.credentials.clone(),
+        acls: config.access.operators.acls.clone(),
+    }
 }
 
 fn listen(config: &Config) -> Result<TcpListener, RunError> {
@@ -219,6 +244,7 @@ fn start(
         journal: journal.clone(),
         committed: committed.clone(),
         settings: Arc::new(config.settings()),
+        whitelist: config.allowlists.whitelist.clone(),
         features: doors.features.clone(),
         stand: stand.clone(),
         requests,

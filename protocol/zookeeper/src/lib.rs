@@ -6,11 +6,13 @@
 mod detect;
 mod ensemble;
 mod entry;
+mod members;
 mod publish;
 mod url;
 
 pub use detect::{Detector, LookupError, lookup};
 pub use ensemble::{Auth, Ensemble};
+pub use members::{agree_on_members, members_path, record_members};
 pub use publish::publish;
 pub use url::{SCHEME, Url, UrlError};
 

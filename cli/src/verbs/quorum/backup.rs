@@ -104,7 +104,9 @@ impl Backup {
 
 impl FirstMaster {
     pub(super) fn recover(&self, json: bool) -> anyhow::Result<ExitCode> {
-        let recovery = journal::recover(&self.work_dir, self.address.as_str());
+        let dir = master::config::existing_journal(&self.work_dir);
+        let recovery =
+            journal::recover(dir.as_ref().unwrap_or(&self.work_dir), self.address.as_str());
         self.report(&recovery.context("cannot recover the quorum")?, json)
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use protocol::access::{Action, Credential, authorization};
+use protocol::reloadable::Reloadable;
 use protocol::rpc::ConnectOptions;
 use tokio::sync::watch;
 use tonic::Status;
@@ -43,12 +44,16 @@ impl QuorumAuth {
         let policy = match &options.credential {
             Some(credential) => Self::SharedCredential(credential.clone()),
             None if access.requires_any() => {
-                if config.join || config.masters.len() > 1 {
+                if config.join || config.masters.len() > 1 || config.zookeeper.quorum > Some(1) {
                     tracing::warn!(
                         "--credential is not set: verifying other masters by calling back their addresses"
                     );
                 }
-                let peers = PeerVerifier::new(access.clone(), config.masters.clone(), place);
+                let initial = match config.rendezvous() {
+                    Some(_) => config.zookeeper.discovered.clone(),
+                    None => Reloadable::new(config.masters.clone()),
+                };
+                let peers = PeerVerifier::new(access.clone(), initial, place);
                 options.credential = Some(peers.credential.clone());
                 Self::Callback(Arc::new(peers))
             }

@@ -13,6 +13,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::access::Credential;
 use protocol::quorum::IdentifyRequest;
+use protocol::reloadable::Reloadable;
 use protocol::rpc;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -52,8 +53,8 @@ pub(crate) struct PeerVerifier {
     /// The credential sent to peers. Its secret is `token.proof`.
     pub(super) credential: Credential,
     token: String,
-    /// `--masters`, used until the journal names the members.
-    configured: Vec<String>,
+    /// The initial masters, used until the journal names the members.
+    configured: Reloadable<Vec<String>>,
     place: watch::Receiver<JoinState>,
     verified: watch::Sender<VerifiedPeers>,
     probe_now: Notify,
@@ -62,7 +63,7 @@ pub(crate) struct PeerVerifier {
 impl PeerVerifier {
     pub(super) fn new(
         access: Access,
-        configured: Vec<String>,
+        configured: Reloadable<Vec<String>>,
         place: watch::Receiver<JoinState>,
     ) -> Self {
         let token = Hash::from_bytes(rand::random()).to_string();
@@ -124,7 +125,7 @@ impl PeerVerifier {
     /// membership change.
     async fn probe_all(&self) {
         let members = Some(self.members()).filter(|members| !members.is_empty());
-        let mut found = members.unwrap_or_else(|| self.configured.clone());
+        let mut found = members.unwrap_or_else(|| self.configured.get().to_vec());
         let (mut addresses, mut probes) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
             for address in found {

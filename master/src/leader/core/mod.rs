@@ -21,6 +21,7 @@ use statemachine::{
 
 use super::allocation::Demand;
 use super::notices;
+use crate::config::Whitelist;
 use crate::telemetry::counters::Meter;
 
 /// Batches that may wait for their commit at a time. When so many do, the next one grows instead.
@@ -124,6 +125,14 @@ impl<T> Core<T> {
     /// The same, telling `meter` how long allocations take. No decision depends on that.
     pub(crate) fn measured(self, meter: Arc<Meter>) -> Self {
         Self { meter, ..self }
+    }
+
+    /// Applies the current content of `--whitelist` to later decisions.
+    pub(crate) fn follow_whitelist(&mut self, whitelist: Option<&Whitelist>) {
+        let hosts = whitelist.map(|whitelist| whitelist.hosts.get());
+        if hosts != self.settings.whitelist {
+            Arc::make_mut(&mut self.settings).whitelist = hosts;
+        }
     }
 
     /// The working state, ahead of the journal.

@@ -1,0 +1,112 @@
+use std::fs;
+
+use clap::CommandFactory;
+
+use super::*;
+use crate::verbs::Arguments;
+
+fn run(line: &str, variables: &str) -> (String, Report) {
+    let words = ["mesolith"].into_iter().chain(line.split_whitespace()).map(OsString::from);
+    let pairs = variables.split_whitespace().filter_map(|pair| pair.split_once('='));
+    let variables = pairs.map(|(name, value)| (name.to_owned(), value.into())).collect();
+    let (_, words, report) =
+        resolve(accept_booleans(Arguments::command()), words.collect(), &variables);
+    let words: Vec<_> = words[2..].iter().map(|word| word.to_string_lossy()).collect();
+    (words.join(" "), report)
+}
+
+fn accepted(line: &str, variables: &str) -> String {
+    let (words, report) = run(line, variables);
+    assert!(report.problems.is_empty(), "{}", report.message());
+    words
+}
+
+fn origins(messages: &[String]) -> Vec<&str> {
+    let mut origins: Vec<_> = messages.iter().filter_map(|it| it.split(':').next()).collect();
+    origins.sort_unstable();
+    origins
+}
+
+#[test]
+fn the_table_lists_only_flags_that_are_not_implemented() {
+    let root = Arguments::command();
+    for daemon in DAEMONS {
+        let settings = Settings::new(&root, root.find_subcommand(daemon).expect("a daemon"));
+        for name in mesos_only::names(settings.is_master()) {
+            assert!(settings.flag(name).is_none(), "{daemon} --{name}");
+        }
+    }
+}
+
+#[test]
+fn sources_have_a_precedence() {
+    let variables = "MESOS_PORT=x MESOLITH_PORT=2 MESOS_CLUSTER=a MESOLITH_CLUSTER=b \
+                     MESOS_work_dir=d MESOS_SLAVE_PING_TIMEOUT=1m MESOS_HOSTNAME= MESOS_WEIGHTS=";
+    let expected = "--agent-ping-timeout=1m --cluster=b --port=3 --work-dir=d";
+    assert_eq!(accepted("master --port 3", variables), expected);
+}
+
+#[test]
+fn either_flag_turns_framework_authentication_on() {
+    for flags in [
+        "--authenticate --no-authenticate_http_frameworks",
+        "--authenticate_frameworks=0 --authenticate_http_frameworks",
+    ] {
+        let words = accepted(&format!("master --work_dir=d {flags}"), "");
+        assert_eq!(words, "--authenticate-http-frameworks=true --work-dir=d");
+    }
+}
+
+#[test]
+fn all_problems_are_reported_together_without_passwords() {
+    let line =
+        r#"master --prot 1 --registry_strict --rate_limits={"limits":[{"principal":"a","QPS":5}]}"#;
+    let variables =
+        "MESOS_ACLS= MESOS_ZK=zk://u:hunter2@h LIBPROCESS_SSL_ENABLED=1 LIBPROCESS_SSL_CIPHERS=x";
+    let (_, report) = run(line, variables);
+    let expected = "--prot --rate_limits --registry_strict --work-dir LIBPROCESS_SSL_CIPHERS MESOS_ACLS MESOS_ZK";
+    assert_eq!(origins(&report.problems).join(" "), expected);
+    let message = report.message();
+    assert!(message.contains("did you mean --port?") && message.contains("'QPS'"), "{message}");
+    assert!(!message.contains("hunter2"), "{message}");
+}
+
+#[test]
+fn slips_and_ignored_flags_get_notices() {
+    let line = "agent --master m:1 --work_dir d --no-systemd_enable_support --resources=cpu:1;memory:2;fpgas:1";
+    let (_, report) = run(line, "MESOLITH_X=1 MESOS_ATRIBUTES=a:b MESOS_SANDBOX=/s MESOS_QUORUM=1");
+    let expected = "--no-systemd_enable_support --resources --resources MESOLITH_X MESOS_ATRIBUTES";
+    assert_eq!(origins(&report.notices).join(" "), expected);
+    assert!(report.problems.is_empty(), "{}", report.message());
+}
+
+#[test]
+fn the_package_layout_is_read() {
+    let etc = tempfile::tempdir().expect("a temporary directory");
+    for (name, content) in [
+        ("mesos/zk", "\u{feff}zk://z:1/m\r\n"),
+        ("mesos-slave/work_dir", "# generated\n/w\n"),
+        ("mesos-slave/work_dir.rpmnew", "/other"),
+        ("mesos-slave/?no-switch_user", ""),
+        ("mesos-slave/attributes/rack", "r1\r\n"),
+        ("mesos-slave/attributes/zone", "z"),
+    ] {
+        let path = etc.path().join(name);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+        fs::write(path, content).expect("a file");
+    }
+    assert_eq!(
+        accepted(&format!("agent --etc-dir {}", etc.path().display()), "LOGS=/l PORT=1"),
+        "--attributes=rack:r1;zone:z --log-dir=/l --master=zk://z:1/m --switch-user=false --work-dir=/w"
+    );
+}
+
+#[test]
+fn client_commands_accept_mesos_syntax() {
+    assert_eq!(
+        accepted("execute --name a_b --ssl_ca_file=c_d ls --e_f", ""),
+        "--name a_b --ssl-ca-file=c_d ls --e_f"
+    );
+    assert_eq!(accepted("reserve --wait 30s S0", ""), "--wait=30s S0");
+    assert_eq!(accepted("reserve --wait S0", ""), "--wait S0");
+}
