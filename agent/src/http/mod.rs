@@ -19,7 +19,7 @@ mod views;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -40,6 +40,7 @@ use nix::sys::socket::sockopt::TcpUserTimeout;
 use protocol::access::Action;
 use protocol::redact;
 use protocol::tls::{self, Accepted, Tls};
+use protocol_server::http::request_log::RequestLog;
 use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query};
 use protocol_server::limits::{self, Connection, ConnectionLimiter};
 use protocol_server::logging;
@@ -160,7 +161,7 @@ pub(crate) async fn serve(
                                 tracing::debug!(%error, "cannot set up connection");
                             }
                         }
-                        Either::Right(stream) => serve_connection(stream, api, slot, true).await,
+                        Either::Right(stream) => serve_connection(stream, api, slot, None).await,
                     }
                 });
             }
@@ -196,7 +197,7 @@ async fn serve_tcp(
             () = slot.evicted() => {}
         }
     } else {
-        serve_connection(stream, api, slot, false).await;
+        serve_connection(stream, api, slot, Some(peer.ip())).await;
     }
     Ok(())
 }
@@ -235,11 +236,12 @@ async fn accept(
     }
 }
 
+/// Serves HTTP. Connections to the executor socket have no `peer`.
 async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     api: Arc<Api>,
     slot: Connection,
-    is_socket: bool,
+    peer: Option<IpAddr>,
 ) {
     let service = service_fn(|mut request: Request<Incoming>| {
         keep_last_headers(request.headers_mut());
@@ -249,7 +251,10 @@ async fn serve_connection(
             request.extensions_mut().insert(running.expect_body());
         }
         async move {
-            let mut reply = route(&api, request, is_socket).await;
+            // Log followers and command checks poll these handlers.
+            let log = RequestLog::start(&request, peer).with_frequent(&["/api/v1", "/files"]);
+            let mut reply = route(&api, request, peer.is_none()).await;
+            log.finish(reply.status(), None);
             if reply.extensions().get::<executor::Subscribed>().is_some() {
                 running.protect();
             }
@@ -363,6 +368,7 @@ async fn read(
             reply::view(&masked(classic::containers(api, asker, query).await?), query)
         }
         () if is("/metrics/snapshot") => reply::view(&metrics::snapshot(api), query),
+        () if is("/metrics/prometheus") => reply::metrics(metrics::all(api).exposition()),
         () if is("/metrics") => metrics::prometheus(api),
         () if is("/system/stats.json") => {
             reply::view(&serde_json::json!(host::statistics()), query)

@@ -10,7 +10,8 @@ use tokio::sync::Semaphore;
 
 const RESERVED_CONNECTIONS: usize = 64;
 /// Paths that a reserved connection may request, besides the quorum service.
-const RESERVED_PATHS: [&str; 4] = ["/health", "/ready", "/metrics", "/metrics/snapshot"];
+const RESERVED_PATHS: [&str; 5] =
+    ["/health", "/ready", "/metrics", "/metrics/prometheus", "/metrics/snapshot"];
 
 #[derive(Debug)]
 pub(super) struct Capacity {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use protocol_server::metrics::Metrics;
+use protocol_server::metrics::{Durations, Metrics};
 
 /// How many of the latest times are looked at.
 const SAMPLES_MAX: usize = 1000;
@@ -20,6 +20,7 @@ pub(crate) struct Timer(Mutex<Samples>);
 #[derive(Debug, Default)]
 struct Samples {
     count: u64,
+    histogram: Durations,
     /// In milliseconds, the newest last.
     latest: VecDeque<f64>,
 }
@@ -29,6 +30,7 @@ impl Timer {
     pub(crate) fn record(&self, took: Duration) {
         let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         samples.count += 1;
+        samples.histogram.record(took);
         if samples.latest.len() >= SAMPLES_MAX {
             samples.latest.pop_front();
         }
@@ -40,6 +42,7 @@ impl Timer {
         let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut sorted: Vec<f64> = samples.latest.iter().copied().collect();
         let (last, count) = (sorted.last().copied(), samples.count);
+        metrics.histogram(name, &samples.histogram);
         drop(samples);
         sorted.sort_by(f64::total_cmp);
         let (Some(last), Some(min), Some(max)) = (last, sorted.first(), sorted.last()) else {

@@ -4,5 +4,6 @@ pub(crate) mod backup;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod held;
+pub(crate) mod kill_task;
 pub(crate) mod prometheus;
 pub(crate) mod ready;

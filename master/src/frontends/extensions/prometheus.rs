@@ -1,4 +1,4 @@
-//! `/metrics`: all metrics in the Prometheus text format.
+//! `/metrics` and `/metrics/prometheus`: all metrics in the Prometheus text format.
 
 use std::sync::Arc;
 
@@ -21,9 +21,12 @@ pub(crate) async fn answer(
 ) -> Result<Response<Body>, ApiError> {
     let rights = caller::rights(master, parts);
     rights.check(Action::GetEndpoints, Some("/metrics")).map_err(ApiError::Forbidden)?;
-    let write = |master: &Master, _: &State, rights: &Rights| {
-        Some(metrics::snapshot(master, rights).prometheus().into())
+    let is_conventional = parts.uri.path().trim_end_matches('/').ends_with("/prometheus");
+    let write = move |master: &Master, _: &State, rights: &Rights| {
+        let all = metrics::snapshot(master, rights);
+        Some(if is_conventional { all.exposition() } else { all.prometheus() }.into())
     };
-    let (_, text) = read::view(master, rights, "metrics for Prometheus", write).await?;
+    let key = if is_conventional { "/metrics/prometheus" } else { "/metrics" };
+    let (_, text) = read::view(master, rights, key, write).await?;
     Ok(whole("text/plain; version=0.0.4; charset=utf-8", text.unwrap_or_default()))
 }

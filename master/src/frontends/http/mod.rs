@@ -16,6 +16,7 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, Request, Response};
 use hyper::body::{Body as _, Incoming};
+use protocol_server::http::request_log::RequestLog;
 
 use body::{ApiError, BodyError, collect};
 pub(crate) use body::{Body, boxed};
@@ -28,6 +29,7 @@ use crate::frontends::classic::files;
 use crate::frontends::extensions::events;
 use crate::frontends::extensions::explain;
 use crate::frontends::extensions::held;
+use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
 use crate::frontends::v1::operator;
@@ -36,12 +38,17 @@ use crate::service::master::Master;
 
 /// Answers one HTTP request.
 pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> Response<Body> {
+    let log = RequestLog::start(&request, request.extensions().get::<Peer>().map(|peer| peer.0));
     let (mut parts, incoming) = request.into_parts();
     protocol_server::http::keep_last_headers(&mut parts.headers);
     let is_head = parts.method == Method::HEAD;
     let body = match collect(incoming, &parts.headers).await {
         Ok(body) => body,
-        Err(error) => return error.into_response(),
+        Err(error) => {
+            let response = error.into_response();
+            log.finish(response.status(), None);
+            return response;
+        }
     };
     master.counters.count("http_requests");
     let _answering = master.counters.requests.enter();
@@ -52,6 +59,7 @@ pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> R
     if is_head {
         behead(&mut answered);
     }
+    log.finish(answered.status(), parts.extensions.get::<Proven>().map(|proven| &*proven.0));
     answered
 }
 
@@ -87,6 +95,7 @@ async fn dispatch(
         // schedulers call most often: they do not pay for the room that others need
         Route::Operator => Box::pin(operator::answer(master, parts, body)).await,
         Route::Held => Box::pin(held::answer(master, parts, &body)).await,
+        Route::KillTask => Box::pin(kill_task::answer(master, parts, &body)).await,
         Route::Explain => explain::answer(master, parts).await,
         Route::Prometheus => prometheus::answer(master, parts).await,
         Route::Ready => Box::pin(ready::answer(master)).await,

@@ -13,6 +13,7 @@ pub(crate) enum Route {
     Prometheus,
     Explain,
     Held,
+    KillTask,
     Events,
     Ready,
     Backup,
@@ -67,6 +68,7 @@ const ROUTES: &[(&str, Route)] = &[
     ("metrics", Route::Prometheus),
     ("explain", Route::Explain),
     ("held-agents", Route::Held),
+    ("kill-task", Route::KillTask),
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
@@ -127,7 +129,7 @@ impl Route {
             Self::Ready | Self::Backup => return None,
             Self::Prometheus | Self::Explain | Self::Events | Self::Files(_) => Realm::ReadOnly,
             Self::Held if method == Method::GET => Realm::ReadOnly,
-            Self::Operator | Self::Held => Realm::ReadWrite,
+            Self::Operator | Self::Held | Self::KillTask => Realm::ReadWrite,
             Self::Classic(endpoint) => match endpoint {
                 Endpoint::Health | Endpoint::Version | Endpoint::Redirect => return None,
                 Endpoint::State

@@ -10,6 +10,7 @@ mod query;
 pub(crate) mod quota;
 pub(crate) mod resources;
 mod subscribe;
+pub(crate) mod tasks;
 mod validate;
 pub(crate) mod weights;
 

@@ -2,6 +2,7 @@
 
 pub mod gzip;
 pub mod query;
+pub mod request_log;
 
 use std::time::Duration;
 

@@ -1,9 +1,13 @@
 //! A set of metrics, exposed with Mesos's flat names or in the Prometheus text format.
 
+pub(crate) mod exposition;
 pub mod host;
+mod naming;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+
+pub use exposition::Durations;
 
 /// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +30,10 @@ struct Metric {
 
 /// Metrics by their flat name.
 #[derive(Debug, Default)]
-pub struct Metrics(BTreeMap<String, Metric>);
+pub struct Metrics {
+    values: BTreeMap<String, Metric>,
+    histograms: Vec<(String, Durations)>,
+}
 
 /// A name with parts that vary: `before/label/label/after`.
 #[derive(Clone, Copy, Debug)]
@@ -52,12 +59,12 @@ impl Metrics {
 
     /// Removes the metrics that name a framework or role.
     pub fn keep_unlabelled(&mut self) {
-        self.0.retain(|_, metric| metric.labels.is_empty());
+        self.values.retain(|_, metric| metric.labels.is_empty());
     }
 
     /// Sets all gauges to zero.
     pub fn clear_gauges(&mut self) {
-        let gauges = self.0.values_mut().filter(|metric| metric.kind == Kind::Gauge);
+        let gauges = self.values.values_mut().filter(|metric| metric.kind == Kind::Gauge);
         gauges.for_each(|metric| metric.value = 0.0);
     }
 
@@ -73,18 +80,18 @@ impl Metrics {
             family: format!("{}/{}", name.before, name.after),
             labels: labels.collect(),
         };
-        self.0.insert(parts.join("/"), metric);
+        self.values.insert(parts.join("/"), metric);
     }
 
     /// Returns flat names and values.
     pub fn values(&self) -> impl Iterator<Item = (&str, f64)> {
-        self.0.iter().map(|(name, metric)| (name.as_str(), metric.value))
+        self.values.iter().map(|(name, metric)| (name.as_str(), metric.value))
     }
 
     /// Renders the Prometheus text format.
     pub fn prometheus(&self) -> String {
         let mut families: BTreeMap<String, Vec<&Metric>> = BTreeMap::new();
-        for metric in self.0.values() {
+        for metric in self.values.values() {
             families.entry(exposed(&metric.family)).or_default().push(metric);
         }
         let mut text = String::new();
@@ -102,7 +109,7 @@ impl Metrics {
 
     fn plain(&mut self, kind: Kind, name: String, value: f64) {
         let metric = Metric { kind, value, family: name.clone(), labels: Vec::new() };
-        self.0.insert(name, metric);
+        self.values.insert(name, metric);
     }
 }
 
