@@ -21,6 +21,7 @@ mod testing;
 pub use self::checkpoint::log::CheckpointError;
 pub use self::compat::*;
 pub use self::run::check::check;
+pub use self::run::mesos::MesosAgent;
 pub use self::run::{RunError, run};
 pub use self::runtime::info::InfoError;
 pub use self::runtime::oversubscribe::OversubscriptionError;

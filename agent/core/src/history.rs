@@ -1,10 +1,11 @@
-//! A bounded in-memory history of completed tasks, executors and frameworks, used only by views.
+//! A bounded history of completed tasks, executors and frameworks, used only by views.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use agent_model::keys::{ExecutorKey, TaskKey};
 use prost::Message;
 use protocol::v1;
+use serde::{Deserialize, Serialize};
 
 use crate::state::apply::PrunedEntries;
 use crate::state::wire::Wire;
@@ -29,7 +30,7 @@ pub struct History {
 }
 
 /// An executor that is over, with its last tasks.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EndedExecutor {
     pub key: ExecutorKey,
     pub executor: Executor,
@@ -57,6 +58,30 @@ impl History {
             let id = framework.id.as_ref().map_or("", |id| &id.value);
             self.tasks.retain(|key, _| key.framework_id != id);
             push(&mut self.frameworks, framework, FRAMEWORKS);
+        }
+    }
+
+    /// Adds older entries, given newest first, up to the limits.
+    pub fn prepend(
+        &mut self,
+        frameworks: impl Iterator<Item = v1::FrameworkInfo>,
+        executors: impl Iterator<Item = EndedExecutor>,
+    ) {
+        for older in frameworks {
+            if self.frameworks.len() < FRAMEWORKS
+                && self.frameworks.iter().all(|it| it.id != older.id)
+            {
+                self.frameworks.push_front(older);
+            }
+        }
+        for older in executors {
+            let id = &older.executor.container_id;
+            match self.executors.iter().position(|it| it.executor.container_id == *id) {
+                // The older entry also has the tasks that completed before a compaction.
+                Some(index) => self.executors[index] = older,
+                None if self.executors.len() < EXECUTORS => self.executors.push_front(older),
+                None => break,
+            }
         }
     }
 

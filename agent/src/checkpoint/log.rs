@@ -9,6 +9,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use agent_core::history::History;
 use agent_core::state::State;
 use agent_core::state::apply::apply;
 use agent_core::state::event::Event;
@@ -137,6 +138,8 @@ pub(crate) struct Log {
     is_short: bool,
     /// Whether it was just begun in the place of one that could not be read.
     pub(crate) is_salvaged: bool,
+    /// The completed tasks and executors found while the log was opened.
+    pub(crate) replayed: History,
 }
 
 /// What the log takes, in bytes.
@@ -195,7 +198,8 @@ impl Log {
         if found != FORMAT {
             return Err(CheckpointError::Format { path: path.to_owned(), found });
         }
-        let (mut state, next, count, size) = load(&database, &open)?;
+        let mut replayed = History::default();
+        let (mut state, next, count, size) = load(&database, &mut replayed, &open)?;
         let size = Arc::new(size);
         let files = Files::new(path, database, storage, next, Arc::clone(&size));
         let mut files = files.map_err(|error| open(error.into()))?;
@@ -230,6 +234,7 @@ impl Log {
             owed_bytes: state.tasks.len() as u64 * OWED_BYTES,
             is_short: false,
             is_salvaged: false,
+            replayed,
         };
         Ok((log, state))
     }
@@ -342,6 +347,7 @@ impl Log {
 /// Folds the whole file: the state, the key of the next event, and how many there are.
 fn load(
     database: &Database,
+    history: &mut History,
     failed: &impl Fn(redb::Error) -> CheckpointError,
 ) -> Result<(State, u64, u64, Size), CheckpointError> {
     let transaction = database.begin_read().map_err(|error| failed(error.into()))?;
@@ -354,7 +360,10 @@ fn load(
         let event = rmp_serde::from_slice(value.value())
             .map_err(|source| CheckpointError::Decode { index, source })?;
         size.add(&event, value.value().len());
-        apply(&mut state, &event);
+        history.keep(apply(&mut state, &event));
+        if matches!(event, Event::Unregistered) {
+            *history = History::default();
+        }
         next = index + 1;
         count += 1;
     }

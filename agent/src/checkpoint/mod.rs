@@ -17,3 +17,13 @@ mod storage;
 mod tests;
 mod verify;
 mod watermark;
+
+use std::path::Path;
+
+use agent_core::state::State;
+use agent_core::state::event::Event;
+
+/// Creates a checkpoint with an initial state, atomically.
+pub(crate) fn create(path: &Path, state: State) -> Result<(), log::CheckpointError> {
+    files::make(path, &[Event::Compacted(Box::new(state))])
+}

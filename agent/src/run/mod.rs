@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 mod listen;
+pub(crate) mod mesos;
 mod native_library;
 mod reconfiguration;
 mod work_dir;
@@ -56,6 +57,7 @@ use crate::http::{self, Access, Api};
 use crate::runtime::effects::Effects;
 use crate::runtime::event_loop::{EventLoop, INPUT_LIMIT, SharedData};
 use crate::runtime::gc;
+use crate::runtime::history_file;
 use crate::runtime::info::{self, InfoError};
 use crate::runtime::oversubscribe::{Oversubscription, OversubscriptionError};
 use crate::runtime::session::Session;
@@ -168,7 +170,10 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
     let oversubscription = Oversubscription::new(&config.oversubscription)?;
     let tokens = tokens(&config)?;
     let access = Access::new(&config, tokens.clone(), Arc::clone(&security));
-    let (log, state) = open_checkpoint(&config, &info)?;
+    mesos::import(&config.work_dir, &info)?;
+    let (mut log, state) = open_checkpoint(&config, &info)?;
+    let history =
+        history_file::restore(&config.work_dir, &state, std::mem::take(&mut log.replayed));
     let (inputs, received) = mpsc::channel(INPUT_LIMIT);
     let cgroups = cgroups(&config);
     let _held = hold(&config, cgroups.as_deref().ok())?;
@@ -178,7 +183,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
     let isolation = Isolation::choose(&config, &cgroups, raise_open_files(), Arc::clone(&volumes))?;
     let containerizer = Arc::new(containerizer(&config, address, isolation)?);
     let mut turns = EventLoop {
-        known: SharedData::new(state),
+        known: SharedData::with_history(state, history),
         settings: Settings {
             tokens: tokens.clone(),
             speaks_tls: tls.is_some(),
@@ -200,6 +205,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
         .recovered_in(began.elapsed())
         .guarded_by(access);
     let collected = gc::run(&config, turns.known.clone(), api.sandboxes());
+    let saved = history_file::run(config.work_dir.clone(), turns.known.clone());
     let lent = oversubscription.run(turns.known.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
     let goodbyes = unregister_on(goodbyes, inputs.clone());
@@ -219,6 +225,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
         () = session.run() => Ok(()),
         () = collected => Ok(()),
         () = pruned => Ok(()),
+        () = saved => Ok(()),
         () = lent => Ok(()),
         () = stop.cancelled() => Ok(()),
     };

@@ -30,7 +30,7 @@ pub(crate) fn check_own(dir: &Path, configured: &[PathBuf]) -> Result<(), RunErr
         let source = io::Error::other("expected a directory or a mount point, found a symlink");
         return Err(RunError::Directory { path, source });
     }
-    if dir.join(CHECKPOINT).exists() {
+    if dir.join(CHECKPOINT).exists() || super::mesos::is_work_dir(dir) {
         return Ok(());
     }
     if dir.join("identity").is_file() {

@@ -35,8 +35,8 @@ pub(crate) struct AgentData {
 pub(crate) struct SharedData(Arc<RwLock<AgentData>>);
 
 impl SharedData {
-    pub(crate) fn new(state: State) -> Self {
-        Self(Arc::new(RwLock::new(AgentData { state, ..AgentData::default() })))
+    pub(crate) fn with_history(state: State, history: History) -> Self {
+        Self(Arc::new(RwLock::new(AgentData { state, history, ..AgentData::default() })))
     }
 
     /// A look at everything. Not to be held across a wait.

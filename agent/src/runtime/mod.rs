@@ -7,6 +7,7 @@ pub(crate) mod effects;
 pub(crate) mod event_loop;
 mod failure_log;
 pub(crate) mod gc;
+pub(crate) mod history_file;
 pub(crate) mod info;
 pub(crate) mod oversubscribe;
 pub(crate) mod session;

@@ -2,6 +2,7 @@
 
 pub(crate) mod agent_directories;
 pub(crate) mod confined_path;
+pub mod root_volumes;
 pub(crate) mod sandbox;
 pub mod secret_resolver;
 pub mod volume_directories;

@@ -10,6 +10,8 @@ use std::time::Duration;
 use agent_config::Config;
 use agent_model::volume::{DiskSource, Volume};
 
+use super::root_volumes;
+
 /// How long the way to a disk is looked for.
 pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
@@ -29,13 +31,20 @@ impl DiskPath for DiskSource {
 
 /// Resolves the host path of a persistent volume.
 pub trait VolumePath: Sized {
-    /// Its directory: `volumes/roles/<role>/<id>` on its disk.
+    /// Its directory: `volumes/roles/<role>/<id>` on its disk, or the root of a MOUNT disk imported from Mesos.
     fn directory(&self, work_dir: &Path) -> PathBuf;
 }
 
 impl VolumePath for Volume {
     fn directory(&self, work_dir: &Path) -> PathBuf {
-        self.disk.volumes(work_dir).join(self.place())
+        let mut path = self.disk.volumes(work_dir);
+        // If the list is unreadable, opening the volume fails and reports why.
+        if root_volumes::contains(work_dir, self).unwrap_or(false) {
+            path.pop();
+        } else {
+            path.push(self.place());
+        }
+        path
     }
 }
 

@@ -17,6 +17,7 @@ use nix::mount::{MntFlags, umount2};
 use nix::unistd::geteuid;
 use uuid::Uuid;
 
+use crate::storage::root_volumes;
 use crate::storage::volume_paths::DiskPath;
 
 /// Among the volumes of a disk: what is to be deleted, and what tells this disk apart from others.
@@ -32,6 +33,9 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn open(disk: &DiskSource, work_dir: &Path) -> io::Result<Self> {
+        if let Some(volume) = root_volumes::occupant(work_dir, disk)? {
+            return Err(io::Error::other(format!("volume {} occupies the whole disk", volume.id)));
+        }
         let path = disk.volumes(work_dir);
         if let (DiskSource::Whole(_), Some(root)) = (disk, path.parent()) {
             take_root(root)?;

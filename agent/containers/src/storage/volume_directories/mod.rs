@@ -25,6 +25,7 @@ use tokio::sync::Semaphore;
 
 use self::disk::Disk;
 pub use self::disk::clear_trash;
+use super::root_volumes;
 use super::volume_paths::{DiskPath, VolumePath};
 
 /// The file, in the work directory.
@@ -296,6 +297,10 @@ impl VolumeDirectories {
 
     /// Makes a volume, if it is not there, and opens it.
     fn settle(&self, volume: &Volume, since: u64, there: &mut There) -> io::Result<File> {
+        if since == 0 && root_volumes::contains(&self.work_dir, volume)? {
+            there.insert(volume.clone(), TrackedVolume { since, disk: None });
+            return root_volumes::open(&volume.directory(&self.work_dir));
+        }
         let disk = self.open(&volume.disk)?;
         let directory = disk.place(volume);
         let known = there.get(volume).filter(|known| [0, known.since].contains(&since));
@@ -330,6 +335,10 @@ impl VolumeDirectories {
     /// Whether nothing is left of a volume. One whose disk is not there has to wait for that.
     fn discard(&self, volume: &Volume, known: &TrackedVolume) -> bool {
         let discard = || {
+            if root_volumes::contains(&self.work_dir, volume)? {
+                let root = volume.directory(&self.work_dir);
+                return root_volumes::destroy(&self.work_dir, volume, &root);
+            }
             let disk = self.open(&volume.disk)?;
             if known.disk.as_ref().is_some_and(|id| *id != disk.id) {
                 return Err(io::Error::other("the volume's disk is not mounted"));
