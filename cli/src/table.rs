@@ -36,7 +36,8 @@ pub(crate) fn print_report(report: &(impl Serialize + Display), json: bool) -> i
     if json { print_object(report) } else { writeln!(io::stdout(), "{}", plain::lines(report)) }
 }
 
-fn render<R: Row>(rows: &[R]) -> String {
+/// Formats rows as a table with headings.
+pub(crate) fn render<R: Row>(rows: &[R]) -> String {
     let mut lines = vec![R::HEADINGS.iter().map(ToString::to_string).collect::<Vec<_>>()];
     lines.extend(rows.iter().map(|row| {
         let mut cells = row.cells();

@@ -4,11 +4,13 @@ mod address;
 mod backup;
 mod containers;
 mod decisions;
+mod endpoints;
 mod events;
 mod explain;
 mod held;
 mod http;
 mod leader;
+mod names;
 mod operator;
 mod sandbox;
 mod scheduler;
@@ -24,4 +26,6 @@ pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use sandbox::{OutputError, Sandbox};
 pub(crate) use scheduler::Subscription;
 pub(crate) use source::MasterSource;
-pub(crate) use trust::{ClientSecurity, credential, principal, trust};
+pub(crate) use trust::{
+    ClientSecurity, OtherCluster, credential, principal, set_credential, trust,
+};

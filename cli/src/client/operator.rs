@@ -37,6 +37,9 @@ pub(crate) enum OperatorError {
     /// The master refuses.
     #[error("the master rejected {call} with status {status}: {text}")]
     Refused { call: &'static str, status: u16, text: String },
+    /// Several agents run on the named host.
+    #[error("several agents have this hostname: use one of {0}")]
+    Ambiguous(String),
     /// Others are faster.
     #[error("gave up after {REPLACEMENTS_MAX} conflicts with concurrent updates")]
     Contended,
@@ -62,7 +65,16 @@ pub(crate) fn is_undecided(error: &anyhow::Error) -> bool {
 impl Leader {
     /// Makes an operator call that only reads, and needs no arguments.
     pub(crate) async fn operate(&self, kind: Type) -> Result<Response, OperatorError> {
-        Ok(self.read(kind).await?.1)
+        self.operate_at(PATH, kind).await
+    }
+
+    /// Sends a read-only call to another path of the operator API.
+    pub(crate) async fn operate_at(
+        &self,
+        path: &str,
+        kind: Type,
+    ) -> Result<Response, OperatorError> {
+        Ok(self.read(path, kind).await?.1)
     }
 
     /// Makes an operator call that changes something, and is answered without words.
@@ -78,7 +90,7 @@ impl Leader {
         next: impl Fn(Response) -> Call,
     ) -> Result<(), OperatorError> {
         for _ in 0..REPLACEMENTS_MAX {
-            let (headers, seen) = self.read(kind).await?;
+            let (headers, seen) = self.read(PATH, kind).await?;
             let tag = headers.get(ETAG).and_then(|tag| tag.to_str().ok());
             let seen_by_then = tag.map(|tag| (IF_MATCH.as_str(), tag));
             match self.change_with(&next(seen), &new_key(), seen_by_then.as_slice()).await {
@@ -108,26 +120,31 @@ impl Leader {
         }
     }
 
-    /// The id of an agent that is named by it, or by its end, such as S0.
+    /// Resolves an agent's id, its suffix such as S0, or its hostname.
     pub(crate) async fn agent_id(&self, name: &str) -> Result<String, OperatorError> {
-        if name.strip_prefix('S').is_none_or(|number| number.parse::<u32>().is_err()) {
+        if name.rsplit_once("-S").is_some_and(|(_, number)| number.parse::<u32>().is_ok()) {
             return Ok(name.to_owned());
         }
         let listed = self.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
         let infos =
             listed.agents.into_iter().map(|it| it.agent_info).chain(listed.recovered_agents);
         let suffix = format!("-{name}");
+        let is_suffix = name.strip_prefix('S').is_some_and(|number| number.parse::<u32>().is_ok());
         let ids: BTreeSet<_> = infos
+            .filter(|info| is_suffix || info.hostname.eq_ignore_ascii_case(name))
             .filter_map(|info| Some(info.id?.value))
-            .filter(|id| id.ends_with(&suffix))
+            .filter(|id| !is_suffix || id.ends_with(&suffix))
             .collect();
+        if !is_suffix && ids.len() > 1 {
+            return Err(OperatorError::Ambiguous(Vec::from_iter(ids).join(", ")));
+        }
         // Unreachable agents are not listed. The master resolves their short ids, and rejects an ambiguous one.
         Ok(ids.first().filter(|_| ids.len() == 1).map_or(name, String::as_str).to_owned())
     }
 
-    async fn read(&self, kind: Type) -> Result<(HeaderMap, Response), OperatorError> {
+    async fn read(&self, path: &str, kind: Type) -> Result<(HeaderMap, Response), OperatorError> {
         let request = Call { r#type: Some(kind.into()), ..Call::default() };
-        let answered = self.post(PATH, &HEADERS, &json::to_vec(&request)).await?;
+        let answered = self.post(path, &HEADERS, &json::to_vec(&request)).await?;
         let (headers, body) = success(&request, answered).await?;
         let call = kind.as_str_name();
         let response = json::from_slice(&body);

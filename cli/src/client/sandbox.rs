@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal};
 use http::StatusCode;
 use protocol::files::FILE;
 use protocol::pb::{self, ProtobufError};
+use protocol::v1::ContainerId;
 use protocol::v1::agent::{Call, Response, call};
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
@@ -68,14 +69,26 @@ pub(crate) enum OutputError {
 }
 
 impl Sandbox {
+    /// Locates a task's output: its executor's, unless the task has a nested container.
+    pub(crate) fn of_task(
+        agent: Address,
+        ids: (&str, &str),
+        container: Option<&ContainerId>,
+    ) -> Self {
+        match container.and_then(|own| Some((own.parent.as_ref()?, own))) {
+            Some((parent, own)) => Self::nested(agent, ids, (&parent.value, &own.value)),
+            None => Self::new(agent, ids.0, ids.1),
+        }
+    }
+
     /// The sandbox of the newest container of an executor; a command task's executor has the task's id.
-    pub(crate) fn new(agent: Address, framework_id: &str, executor_id: &str) -> Self {
+    fn new(agent: Address, framework_id: &str, executor_id: &str) -> Self {
         let directory = format!("/framework/{framework_id}/executor/{executor_id}/latest");
         Self::at(agent, directory)
     }
 
     /// The sandbox of a task's container in that of its executor.
-    pub(crate) fn nested(
+    fn nested(
         agent: Address,
         (framework_id, executor_id): (&str, &str),
         (parent, own): (&str, &str),
@@ -98,6 +111,12 @@ impl Sandbox {
     pub(crate) fn protect_terminal(&mut self) {
         self.stdout.0.escapes = io::stdout().is_terminal();
         self.stderr.0.escapes = io::stderr().is_terminal();
+    }
+
+    /// Skips all but the last `lines` lines of each stream.
+    pub(crate) async fn seek_tail(&mut self, lines: u64) -> Result<(), OutputError> {
+        self.files.seek_tail("stdout", lines, &mut self.stdout.0).await?;
+        self.files.seek_tail("stderr", lines, &mut self.stderr.0).await
     }
 
     /// Copies what is new. It may be given up at any point: the next call goes on from there.
@@ -144,6 +163,36 @@ impl Files {
                 }
             }
         }
+    }
+
+    /// Reads backwards, through rotated files, to the start of the last `lines` lines.
+    async fn seek_tail(
+        &self,
+        name: &str,
+        mut lines: u64,
+        copied: &mut Copied,
+    ) -> Result<(), OutputError> {
+        let (mut path, mut age, mut is_last_byte) = (name.to_owned(), 0, true);
+        while let Some(Piece { file, size: mut end, .. }) = self.read(&path, 0).await? {
+            while end > 0 {
+                let start = end.saturating_sub(PIECE_BYTES);
+                let data = self.read(&path, start).await?.map(|it| it.data).unwrap_or_default();
+                for (index, byte) in data.iter().take((end - start) as usize).enumerate().rev() {
+                    // The last byte ends a line even without a newline.
+                    if std::mem::take(&mut is_last_byte) || *byte == b'\n' {
+                        if lines == 0 {
+                            (copied.file, copied.bytes) = (Some(file), start + index as u64 + 1);
+                            return Ok(());
+                        }
+                        lines -= 1;
+                    }
+                }
+                end = start;
+            }
+            age += 1;
+            path = format!("{name}.{age}");
+        }
+        Ok(())
     }
 
     /// A piece of one file, empty at its end; none while there is no such file.

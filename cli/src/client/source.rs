@@ -19,7 +19,9 @@ impl FromStr for MasterSource {
         if text.starts_with(zookeeper::SCHEME) {
             return Ok(Self::ZooKeeper(text.parse()?));
         }
-        Ok(Self::Addresses(text.split(',').map(str::parse).collect::<Result<_, _>>()?))
+        let parse =
+            |it: &str| it.trim().trim_start_matches("http://").trim_end_matches('/').parse();
+        Ok(Self::Addresses(text.split(',').map(parse).collect::<Result<_, _>>()?))
     }
 }
 

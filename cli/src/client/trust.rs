@@ -1,7 +1,7 @@
 //! Process-wide TLS and authentication settings of client commands.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::error::ErrorKind;
@@ -18,6 +18,34 @@ use crate::say::chain;
 
 static TRUST: OnceLock<Trust> = OnceLock::new();
 static CREDENTIAL: OnceLock<Credential> = OnceLock::new();
+
+tokio::task_local! {
+    static OTHER_CLUSTER: &'static OtherCluster;
+}
+
+/// Settings for a second cluster, which must not receive the process-wide credential.
+pub(crate) struct OtherCluster {
+    trust: Option<Trust>,
+    credential: Option<Credential>,
+}
+
+impl OtherCluster {
+    /// Loads the files. Like the process-wide settings, the result lives until exit.
+    pub(crate) fn load(
+        ca_file: Option<&Path>,
+        certificate: Option<(&Path, &Path)>,
+        credential: Option<&Path>,
+    ) -> anyhow::Result<&'static Self> {
+        let trust = ca_file.map(|file| Trust::load(Some(file), certificate)).transpose()?;
+        let credential = credential.map(Credential::load).transpose()?;
+        Ok(Box::leak(Box::new(Self { trust, credential })))
+    }
+
+    /// Runs requests with these settings.
+    pub(crate) async fn scope<T>(&'static self, requests: impl Future<Output = T>) -> T {
+        OTHER_CLUSTER.scope(self, requests).await
+    }
+}
 
 /// TLS and authentication flags. The environment variables are shared with the daemons.
 #[derive(Debug, Args)]
@@ -103,12 +131,19 @@ impl Args for ClientSecurity {
 
 /// Returns the TLS configuration, if TLS is enabled.
 pub(crate) fn trust() -> Option<&'static Trust> {
-    TRUST.get()
+    OTHER_CLUSTER.try_with(|&other| other.trust.as_ref()).unwrap_or(TRUST.get())
 }
 
 /// Returns the configured credential.
 pub(crate) fn credential() -> Option<&'static Credential> {
-    CREDENTIAL.get()
+    OTHER_CLUSTER.try_with(|&other| other.credential.as_ref()).unwrap_or(CREDENTIAL.get())
+}
+
+/// Sets the credential from `--principal` and `--secret`.
+pub(crate) fn set_credential(principal: &str, secret: &str) -> anyhow::Result<()> {
+    let credential =
+        serde_json::from_value(serde_json::json!({"principal": principal, "secret": secret}))?;
+    CREDENTIAL.set(credential).map_err(|_| anyhow::anyhow!("--secret conflicts with --credential"))
 }
 
 /// Returns the principal to record in reservations and volumes.

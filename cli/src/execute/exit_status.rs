@@ -27,12 +27,13 @@ const SIGNALS: [(&str, u8); 14] = [
 pub(crate) fn code(state: TaskState, message: &str) -> u8 {
     match state {
         TaskState::TaskFinished => 0,
-        TaskState::TaskFailed => failed(message).unwrap_or(exit::NOT_RUN),
+        TaskState::TaskFailed => reported(message).unwrap_or(exit::NOT_RUN),
         _ => exit::NOT_RUN,
     }
 }
 
-fn failed(message: &str) -> Option<u8> {
+/// Extracts the exit code from a status message.
+pub(crate) fn reported(message: &str) -> Option<u8> {
     if let Some((_, status)) = message.split_once("exited with status ") {
         let digits = status.split(|c: char| !c.is_ascii_digit()).next()?;
         return digits.parse().ok();

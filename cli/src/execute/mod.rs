@@ -1,9 +1,14 @@
-//! A minimal v1 framework that runs one command as a task.
+//! A minimal v1 framework that runs one command, task or task group.
 
+mod container;
 pub(crate) mod exit_status;
 mod framework;
+mod input;
+mod job;
 mod offers;
+mod package;
 mod runner;
+mod waiting;
 mod work;
 
 pub(crate) use runner::run;

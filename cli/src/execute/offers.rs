@@ -1,86 +1,129 @@
 //! Selects a task's resources from an offer.
 
-use protocol::v1::{Offer, Resource, value};
+use protocol::v1::Resource;
+use protocol::v1::value::{Range, Ranges, Scalar, Set};
 
 /// Scalars have three decimals; all arithmetic is on thousandths.
 const THOUSANDTHS: f64 = 1000.0;
 
-/// What is needed, taken from the offer's resources in their order; none when the offer is too small.
-pub(super) fn take(offer: &Offer, needed: &[(&str, f64)]) -> Option<Vec<Resource>> {
+/// Removes the needed resources from the pool, in its order, or names the first that it lacks.
+pub(super) fn take(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Resource>, String> {
     let mut taken = Vec::new();
-    for (name, amount) in needed {
-        let mut missing = thousandths(*amount);
-        for resource in offer.resources.iter().filter(|resource| usable(resource, name)) {
-            let here = resource.scalar.map_or(0, |scalar| thousandths(scalar.value));
-            let part = missing.min(here);
-            if part > 0 {
-                missing -= part;
-                taken.push(part_of(resource, part));
+    for wanted in needed {
+        if let Some(id) = volume_id(wanted) {
+            let found = pool.iter().find(|it| volume_id(it) == Some(id));
+            let mut volume = found.ok_or_else(|| format!("volume {id}"))?.clone();
+            if let Some(mount) = wanted.disk.as_ref().and_then(|disk| disk.volume.clone()) {
+                volume.disk.get_or_insert_default().volume = Some(mount);
             }
+            taken.push(volume);
+            continue;
         }
-        if missing > 0 {
-            return None;
+        let mut missing = wanted.clone();
+        let candidates = pool.iter_mut().filter(|it| is_usable(it, wanted));
+        taken
+            .extend(candidates.map(|it| split_common(it, &mut missing)).filter(|it| !is_empty(it)));
+        if !is_empty(&missing) {
+            return Err(wanted.name.clone());
         }
     }
-    Some(taken)
+    Ok(taken)
 }
 
-/// Volumes, shared and revocable resources are not for commands that did not ask for them.
-fn usable(resource: &Resource, name: &str) -> bool {
-    resource.name == name
-        && resource.disk.is_none()
-        && resource.shared.is_none()
-        && resource.revocable.is_none()
+pub(super) fn volume_id(resource: &Resource) -> Option<&str> {
+    Some(&resource.disk.as_ref()?.persistence.as_ref()?.id)
 }
 
-fn part_of(resource: &Resource, part: i64) -> Resource {
-    let scalar = value::Scalar { value: part as f64 / THOUSANDTHS };
-    Resource { scalar: Some(scalar), ..resource.clone() }
+/// Special disks and revocable resources are used only on request.
+fn is_usable(offered: &Resource, wanted: &Resource) -> bool {
+    let [has, wants] = [offered, wanted].map(|it| it.reservations.last().map(|last| &last.role));
+    offered.name == wanted.name
+        && offered.r#type == wanted.r#type
+        && offered.disk == wanted.disk
+        && offered.revocable == wanted.revocable
+        && (wants.is_none() || has == wants)
 }
 
-fn thousandths(amount: f64) -> i64 {
-    (amount * THOUSANDTHS).round() as i64
+/// Removes the common part of two resources from both, and returns it.
+fn split_common(offered: &mut Resource, missing: &mut Resource) -> Resource {
+    let mut common = Resource { scalar: None, ranges: None, set: None, ..offered.clone() };
+    if let (Some(left), Some(right)) = (&mut offered.scalar, &mut missing.scalar) {
+        let value = rounded(left.value.min(right.value));
+        (left.value, right.value) = (rounded(left.value - value), rounded(right.value - value));
+        common.scalar = Some(Scalar { value });
+    } else if let (Some(left), Some(right)) = (&mut offered.ranges, &mut missing.ranges) {
+        let range = subtract(&left.range, &subtract(&left.range, &right.range));
+        (left.range, right.range) = (subtract(&left.range, &range), subtract(&right.range, &range));
+        common.ranges = Some(Ranges { range });
+    } else if let (Some(left), Some(right)) = (&mut offered.set, &mut missing.set) {
+        let item: Vec<_> = left.item.extract_if(.., |it| right.item.contains(it)).collect();
+        right.item.retain(|it| !item.contains(it));
+        common.set = Some(Set { item });
+    }
+    common
+}
+
+fn subtract(ranges: &[Range], holes: &[Range]) -> Vec<Range> {
+    holes.iter().fold(ranges.to_vec(), |ranges, hole| {
+        let sides = |Range { begin, end }| {
+            let below = (begin < hole.begin).then(|| Range { begin, end: end.min(hole.begin - 1) });
+            let above = (end > hole.end).then(|| Range { begin: begin.max(hole.end + 1), end });
+            below.into_iter().chain(above)
+        };
+        ranges.into_iter().flat_map(sides).collect()
+    })
+}
+
+fn is_empty(resource: &Resource) -> bool {
+    resource.scalar.is_none_or(|it| rounded(it.value) <= 0.0)
+        && resource.ranges.as_ref().is_none_or(|it| it.range.is_empty())
+        && resource.set.as_ref().is_none_or(|it| it.item.is_empty())
+}
+
+fn rounded(amount: f64) -> f64 {
+    (amount * THOUSANDTHS).round() / THOUSANDTHS
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn offer(scalars: &[(&str, f64)]) -> Offer {
-        let resource = |(name, value): &(&str, f64)| Resource {
-            name: (*name).into(),
-            scalar: Some(value::Scalar { value: *value }),
-            ..Resource::default()
-        };
-        Offer { resources: scalars.iter().map(resource).collect(), ..Offer::default() }
+    fn parse(text: &str) -> Vec<Resource> {
+        let mut all = protocol::resource::parse(text, "*").expect(text);
+        all.iter_mut().for_each(protocol::resource::upgrade);
+        all
     }
 
-    fn check(offered: &[(&str, f64)], needed: &[(&str, f64)], expected: Option<&[(&str, f64)]>) {
-        let taken = take(&offer(offered), needed);
-        let expected = expected.map(|expected| offer(expected).resources);
-        assert_eq!(taken, expected, "{offered:?} {needed:?}");
+    fn check(offered: &str, needed: &str, expected: Result<&str, &str>) {
+        let taken = take(&mut parse(offered), &parse(needed));
+        assert_eq!(taken, expected.map(parse).map_err(String::from), "{offered} {needed}");
     }
 
     #[test]
     fn no_more_is_taken_than_is_needed() {
-        let expected: &[_] = &[("cpus", 0.1), ("mem", 32.0)];
-        check(&[("cpus", 2.0), ("mem", 64.0)], &[("cpus", 0.1), ("mem", 32.0)], Some(expected));
+        check("cpus:2;mem:64", "cpus:0.1;mem:32", Ok("cpus:0.1;mem:32"));
+        check("ports:[1-9];tags:{a,b}", "ports:[3-4,9-9];tags:{b}", Ok("ports:[3-4,9-9];tags:{b}"));
+        check("cpus:1", "cpus:1;disk:0", Ok("cpus:1"));
     }
 
     #[test]
     fn resources_of_one_name_add_up() {
-        let expected: &[_] = &[("cpus", 0.1), ("cpus", 0.2)];
-        check(&[("cpus", 0.1), ("cpus", 0.2)], &[("cpus", 0.3)], Some(expected));
+        check("cpus(a):0.1;cpus:0.2", "cpus:0.3", Ok("cpus(a):0.1;cpus:0.2"));
+        check("ports(a):[1-2];ports:[3-9]", "ports:[2-3]", Ok("ports(a):[2-2];ports:[3-3]"));
     }
 
     #[test]
     fn an_offer_that_is_too_small_gives_nothing() {
-        check(&[("cpus", 2.0), ("mem", 31.999)], &[("cpus", 0.1), ("mem", 32.0)], None);
-        check(&[], &[("cpus", 0.1)], None);
+        check("cpus:2;mem:31.999", "cpus:0.1;mem:32", Err("mem"));
+        check("", "cpus:0.1", Err("cpus"));
+        check("cpus:2", "cpus(a):1", Err("cpus"));
+        check("ports:[1-4,6-9]", "ports:[4-6]", Err("ports"));
     }
 
     #[test]
-    fn nothing_is_asked_for_what_is_not_needed() {
-        check(&[("cpus", 1.0)], &[("cpus", 1.0), ("disk", 0.0)], Some(&[("cpus", 1.0)]));
+    fn a_port_is_taken_once() {
+        let (mut pool, port) = (parse("ports:[1-9]"), parse("ports:[5-5]"));
+        assert_eq!(take(&mut pool, &port), Ok(port.clone()));
+        assert_eq!(take(&mut pool, &port), Err("ports".into()));
     }
 }

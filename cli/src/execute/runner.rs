@@ -1,20 +1,21 @@
-//! Drives one task from subscription to termination, across leader changes.
+//! Drives a job from subscription to termination, across leader changes.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use protocol::v1::scheduler::{Call, Event, event};
 use protocol::v1::task_status::Reason;
-use protocol::v1::{
-    FrameworkId, FrameworkInfo, Offer, OfferId, TaskId, TaskInfo, TaskState, TaskStatus,
-};
-use tokio::time::{sleep, timeout};
+use protocol::v1::{FrameworkInfo, Offer, OfferId, TaskId, TaskState, TaskStatus};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::job::{EXECUTOR_ID, Job};
+use super::waiting::WaitReporter;
 use super::work::Work;
-use super::{exit_status, framework, offers};
+use super::{exit_status, framework};
 use crate::client::{
-    Address, EventStream, Leader, OutputError, Sandbox, StreamError, Subscription,
+    Address, EventStream, Leader, OutputError, Sandbox, StreamError, Subscription, set_credential,
 };
 use crate::exit;
 use crate::interrupt::Interrupts;
@@ -26,6 +27,8 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(60);
 const OUTPUT_PAUSE: Duration = Duration::from_millis(50);
 /// How long an interruption waits for what the task has written since the last look. Its agent may be gone.
 const LAST_OUTPUT_PATIENCE: Duration = Duration::from_secs(3);
+/// Interval between KILL calls, which a failover can lose.
+const KILL_RETRY: Duration = Duration::from_secs(10);
 
 /// How far the task is.
 enum Phase {
@@ -39,18 +42,23 @@ enum Phase {
 
 struct Runner<'a> {
     work: &'a Work,
-    command: &'a [String],
+    leader: Leader,
+    job: Job,
     info: FrameworkInfo,
-    task_id: TaskId,
     phase: Phase,
-    sandbox: Option<Sandbox>,
-    has_complained: bool,
+    /// The output of each task, by id.
+    sandboxes: BTreeMap<String, Sandbox>,
+    /// Terminal updates, in order of arrival.
+    outcomes: Vec<TaskStatus>,
+    reporter: WaitReporter,
+    offer_deadline: Option<Instant>,
+    kill_deadline: Option<Instant>,
 }
 
 /// Why one subscription is over.
 enum End {
-    /// The task has ended.
-    Task(TaskState, String),
+    /// All tasks have terminated, or the offer timeout has expired.
+    Done,
     /// The stream is broken; another subscription goes on.
     Stream(StreamError),
 }
@@ -61,24 +69,32 @@ pub(crate) async fn run(
     work: &Work,
     command: &[String],
 ) -> anyhow::Result<ExitCode> {
-    let mut runner = Runner {
+    let flags = &work.framework;
+    if let (Some(principal), Some(secret)) = (&flags.principal, &flags.secret) {
+        set_credential(principal, secret)?;
+    }
+    let job = work.job(command)?;
+    let mut runner = Box::new(Runner {
         work,
-        command,
-        info: framework::info(work),
-        task_id: TaskId { value: format!("{}-{}", work.name, uuid::Uuid::new_v4()) },
+        leader,
+        info: flags.info(work.name(), &job),
+        reporter: WaitReporter::new(job.quantities()),
+        job,
         phase: Phase::Waiting,
-        sandbox: None,
-        has_complained: false,
-    };
-    runner.run(leader).await
+        sandboxes: BTreeMap::new(),
+        outcomes: Vec::new(),
+        offer_deadline: from_now(flags.offer_timeout),
+        kill_deadline: None,
+    });
+    Box::pin(runner.run()).await
 }
 
 impl Runner<'_> {
-    async fn run(&mut self, mut leader: Leader) -> anyhow::Result<ExitCode> {
+    async fn run(&mut self) -> anyhow::Result<ExitCode> {
         let mut interrupts = Interrupts::new()?;
         loop {
             let (subscription, mut events) = tokio::select! {
-                subscribed = leader.subscribe(&self.info) => subscribed?,
+                subscribed = self.leader.subscribe(&self.info) => subscribed?,
                 signal = interrupts.next() => return Ok((exit::SIGNALLED + signal).into()),
             };
             let signal = tokio::select! {
@@ -86,7 +102,7 @@ impl Runner<'_> {
                     if let Some(code) = code? {
                         return Ok(code.into());
                     }
-                    leader = leader.patient(LEADER_PATIENCE);
+                    self.leader = self.leader.clone().patient(LEADER_PATIENCE);
                     continue;
                 }
                 signal = interrupts.next() => signal,
@@ -108,11 +124,11 @@ impl Runner<'_> {
         events: &mut EventStream,
     ) -> anyhow::Result<Option<u8>> {
         match self.follow(subscription, events).await? {
-            End::Task(state, message) => {
+            End::Done => {
                 let copied = self.copy_rest().await;
                 self.say_farewell(subscription).await;
                 copied?;
-                Ok(Some(self.conclude(state, &message)))
+                Ok(Some(self.conclude()))
             }
             End::Stream(error) => {
                 tracing::warn!(%error, "lost the connection to the leader; resubscribing");
@@ -127,9 +143,23 @@ impl Runner<'_> {
         events: &mut EventStream,
     ) -> anyhow::Result<End> {
         loop {
+            let is_waiting = matches!(self.phase, Phase::Waiting);
             let event = tokio::select! {
                 event = events.next() => event,
-                () = sleep(OUTPUT_PAUSE), if self.sandbox.is_some() => {
+                () = sleep_until(self.reporter.due), if is_waiting => {
+                    self.diagnose().await;
+                    continue;
+                }
+                () = expiry(self.offer_deadline), if is_waiting => {
+                    self.diagnose().await;
+                    return Ok(End::Done);
+                }
+                () = expiry(self.kill_deadline) => {
+                    self.call_per_task(subscription, framework::kill).await;
+                    self.kill_deadline = from_now(Some(KILL_RETRY));
+                    continue;
+                }
+                () = sleep(OUTPUT_PAUSE), if !self.sandboxes.is_empty() => {
                     if let Some(error) = self.copy().await? {
                         tracing::debug!(error = &error as &dyn std::error::Error, "cannot read output; retrying");
                     }
@@ -155,8 +185,7 @@ impl Runner<'_> {
         if let Some(subscribed) = event.subscribed {
             self.info.id = Some(subscribed.framework_id);
             if !matches!(self.phase, Phase::Waiting) {
-                let question = framework::reconcile(&self.task_id);
-                self.call(subscription, question).await;
+                self.call_per_task(subscription, framework::reconcile).await;
             }
         } else if let Some(offers) = event.offers {
             self.consider(subscription, offers.offers).await;
@@ -171,38 +200,31 @@ impl Runner<'_> {
     /// Launches on the first offer that is large enough, and gives the others back.
     async fn consider(&mut self, subscription: &Subscription, offers: Vec<Offer>) {
         let mut unwanted: Vec<OfferId> = Vec::new();
+        let mut shortage = None;
         for offer in offers {
-            let fit = offers::take(&offer, &self.work.scalars());
-            let (Phase::Waiting, Some(resources)) = (&self.phase, fit) else {
+            let fit = self.job.place(&offer, &self.info);
+            let fit = fit.map_err(|resource| shortage = Some((offer.hostname.clone(), resource)));
+            let (Phase::Waiting, Ok(operation)) = (&self.phase, fit) else {
                 unwanted.push(offer.id);
                 continue;
             };
             let agent = agent_address(&offer);
-            let task = TaskInfo {
-                name: self.work.name.clone(),
-                task_id: self.task_id.clone(),
-                agent_id: offer.agent_id.clone(),
-                resources,
-                command: Some(self.work.command_info(self.command)),
-                container: self.work.container.as_deref().cloned(),
-                ..TaskInfo::default()
-            };
             self.phase = Phase::Asked(agent.clone());
-            if self.call(subscription, framework::launch(&offer, task)).await {
+            if self.call(subscription, framework::launch(&offer, operation)).await {
                 self.phase = Phase::Launched(agent);
                 self.call(subscription, framework::suppress()).await;
             }
         }
         if !unwanted.is_empty() {
-            if matches!(self.phase, Phase::Waiting) {
-                self.complain();
+            if let (Phase::Waiting, Some((hostname, resource))) = (&self.phase, shortage) {
+                self.reporter.declined(&hostname, &resource);
             }
             self.call(subscription, framework::decline(unwanted)).await;
         }
     }
 
     async fn update(&mut self, subscription: &Subscription, status: TaskStatus) -> Option<End> {
-        if status.task_id != self.task_id {
+        if self.job.tasks.iter().all(|task| task.task_id != status.task_id) {
             return None;
         }
         if let Some(acknowledgement) = framework::acknowledge(&status) {
@@ -217,34 +239,52 @@ impl Runner<'_> {
             self.watch(agent.clone(), &status);
             self.phase = Phase::Launched(agent);
         }
-        let state = status.state();
-        let ended = state.is_terminal();
-        ended.then(|| End::Task(state, status.message.unwrap_or_default()))
+        if status.state() == TaskState::TaskRunning && self.kill_deadline.is_none() {
+            self.kill_deadline = from_now(self.work.framework.kill_after);
+        }
+        if status.state().is_terminal() && self.active_tasks().any(|id| *id == status.task_id) {
+            self.outcomes.push(status);
+        }
+        self.active_tasks().next().is_none().then_some(End::Done)
+    }
+
+    fn active_tasks(&self) -> impl Iterator<Item = &TaskId> {
+        let ids = self.job.tasks.iter().map(|task| &task.task_id);
+        ids.filter(|id| self.outcomes.iter().all(|outcome| outcome.task_id != **id))
     }
 
     /// Whether a new leader has never heard of a launch whose answer we never got.
     fn never_began(&self, status: &TaskStatus) -> bool {
-        let unheard = matches!(self.phase, Phase::Asked(_));
+        let unheard = matches!(self.phase, Phase::Asked(_) | Phase::Waiting);
         unheard && status.reason() == Reason::Reconciliation && status.state().is_terminal()
     }
 
     /// Looks at the task's output from now on.
     fn watch(&mut self, agent: Address, status: &TaskStatus) {
-        let (Some(FrameworkId { value: framework_id }), None) = (&self.info.id, &self.sandbox)
-        else {
-            return;
+        let Some(framework_id) = &self.info.id else { return };
+        let task_id = &status.task_id.value;
+        let container = status.container_status.as_ref().and_then(|it| it.container_id.as_ref());
+        let executor_id = match (&self.job.executor, container) {
+            (None, _) => status.executor_id.as_ref().map_or(task_id, |id| &id.value).as_str(),
+            (Some(_), Some(container)) if container.parent.is_some() => EXECUTOR_ID,
+            (Some(_), _) => return,
         };
-        let executor_id = status.executor_id.as_ref().map_or(&self.task_id.value, |id| &id.value);
-        self.sandbox = Some(Sandbox::new(agent, framework_id, executor_id));
+        let sandbox = || Sandbox::of_task(agent, (&framework_id.value, executor_id), container);
+        self.sandboxes.entry(task_id.clone()).or_insert_with(sandbox);
     }
 
     /// Tells why the agent shows nothing, as one that is restarting does. Output that cannot be written ends us.
     async fn copy(&mut self) -> anyhow::Result<Option<OutputError>> {
-        let Some(sandbox) = &mut self.sandbox else { return Ok(None) };
-        match sandbox.copy().await {
-            Err(OutputError::Write(error)) => Err(error).context("cannot write the task's output"),
-            copied => Ok(copied.err()),
+        let mut failure = None;
+        for sandbox in self.sandboxes.values_mut() {
+            match sandbox.copy().await {
+                Err(OutputError::Write(error)) => {
+                    return Err(error).context("cannot write the task's output");
+                }
+                copied => failure = failure.or(copied.err()),
+            }
         }
+        Ok(failure)
     }
 
     /// The same for the last time.
@@ -273,25 +313,43 @@ impl Runner<'_> {
         }
     }
 
-    fn complain(&mut self) {
-        if !self.has_complained {
-            self.has_complained = true;
-            let needed: Vec<String> =
-                self.work.scalars().map(|(name, amount)| format!("{name} {amount}")).into();
-            say(&format!("waiting for an offer with {}", needed.join(", ")));
+    async fn call_per_task(&self, subscription: &Subscription, call: fn(&TaskId) -> Call) {
+        for task_id in self.active_tasks() {
+            self.call(subscription, call(task_id)).await;
         }
     }
 
-    fn conclude(&self, state: TaskState, message: &str) -> u8 {
+    async fn diagnose(&mut self) {
+        let framework_id = self.info.id.as_ref().map_or("", |id| &id.value);
+        self.reporter.diagnose(&self.leader, framework_id).await;
+    }
+
+    /// Returns the exit code. In a group, a failure takes precedence over the kills that it causes.
+    fn conclude(&self) -> u8 {
+        let rank = |it: &&TaskStatus| {
+            (it.state() == TaskState::TaskFinished, it.state() == TaskState::TaskKilled)
+        };
+        let Some(status) = self.outcomes.iter().min_by_key(rank) else {
+            say("no suitable offer arrived within --offer-timeout");
+            return exit::NOT_RUN;
+        };
+        let (id, state, message) = (&status.task_id.value, status.state(), status.message());
         let code = exit_status::code(state, message);
         if code == exit::NOT_RUN {
-            say(&format!(
-                "task {} ended with {}: {message}",
-                self.task_id.value,
-                state.as_str_name()
-            ));
+            say(&format!("task {id} ended with {}: {message}", state.as_str_name()));
         }
         code
+    }
+}
+
+fn from_now(delay: Option<Duration>) -> Option<Instant> {
+    Instant::now().checked_add(delay?)
+}
+
+async fn expiry(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 

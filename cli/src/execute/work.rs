@@ -1,79 +1,146 @@
 //! Flags that describe the task of `mesolith execute`.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
-use protocol::json;
+use protocol::resource;
 use protocol::v1::container_info::Type;
 use protocol::v1::environment::Variable;
-use protocol::v1::{CommandInfo, ContainerInfo, Environment, command_info::Uri};
+use protocol::v1::{
+    CommandInfo, ContainerInfo, Environment, Resource, TaskInfo, command_info::Uri,
+};
+
+use super::container::{self, ContainerFlags};
+use super::framework::FrameworkFlags;
+use super::input;
+use super::job::Job;
+use super::package::PackageFlags;
+
+/// Flags that a task file replaces.
+const TASK_FLAGS: [&str; 9] =
+    ["command", "shell", "resources", "cpus", "mem", "disk", "env", "uri", "package"];
 
 /// Resources and settings of the task.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Work {
-    /// CPUs to allocate
-    #[arg(long, value_name = "NUMBER", default_value_t = 0.1, value_parser = amount)]
-    pub(super) cpus: f64,
+    /// Command with the defaults of mesos-execute: 1 CPU, 128 MB, and --name as the task id
+    #[arg(long)]
+    command: Option<String>,
 
-    /// Memory to allocate, in MB
-    #[arg(long, value_name = "MB", default_value_t = 32.0, value_parser = amount)]
-    pub(super) mem: f64,
+    /// Whether a shell runs the command [default: true for a single argument]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    shell: Option<bool>,
 
-    /// Disk space to allocate, in MB
-    #[arg(long, value_name = "MB", default_value_t = 0.0, value_parser = amount)]
-    pub(super) disk: f64,
+    /// Launch this `TaskInfo`
+    #[arg(long, value_name = "JSON", value_parser = Job::parse_task, conflicts_with_all = TASK_FLAGS)]
+    task: Option<Box<Job>>,
 
-    /// Set an environment variable (repeatable)
-    #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
-    pub(super) env: Vec<Variable>,
+    /// Launch this `TaskGroupInfo` with the default executor
+    #[arg(long, alias = "task_group", value_name = "JSON", value_parser = Job::parse_group)]
+    #[arg(conflicts_with_all = TASK_FLAGS, conflicts_with = "task")]
+    task_group: Option<Box<Job>>,
+
+    /// CPUs to allocate [default: 0.1]
+    #[arg(long, value_name = "NUMBER", value_parser = amount)]
+    cpus: Option<f64>,
+
+    /// Memory to allocate, in MB [default: 32]
+    #[arg(long, value_name = "MB", value_parser = amount)]
+    mem: Option<f64>,
+
+    /// Disk space to allocate, in MB [default: 0]
+    #[arg(long, value_name = "MB", value_parser = amount)]
+    disk: Option<f64>,
+
+    /// Any resources to allocate, such as `gpus:1;ports:[31000-31001]`, or a JSON array
+    #[arg(long, value_parser = resources)]
+    resources: Option<Box<[Resource]>>,
+
+    /// Set an environment variable (repeatable), or several from a JSON object
+    #[arg(long, value_name = "NAME=VALUE", value_parser = variables)]
+    env: Vec<Environment>,
 
     /// Fetch a file into the sandbox, extracting archives (repeatable)
     #[arg(long, value_name = "URI")]
-    pub(super) uri: Vec<String>,
+    uri: Vec<String>,
 
-    /// `ContainerInfo` as JSON: image, volumes, networks, TTY
-    #[arg(long, value_name = "JSON", value_parser = container)]
-    pub(super) container: Option<Box<ContainerInfo>>,
+    /// Task name, also the prefix of the task id [default: execute]
+    #[arg(long, value_parser = name)]
+    name: Option<String>,
 
-    /// Role to allocate resources from
-    #[arg(long, default_value = "*")]
-    pub(super) role: String,
+    #[command(flatten)]
+    pub(super) framework: FrameworkFlags,
 
-    /// Task name, also the prefix of the task id
-    #[arg(long, default_value = "execute", value_parser = name)]
-    pub(super) name: String,
+    #[command(flatten)]
+    container: ContainerFlags,
 
-    /// User to run the task as [default: the current user]
-    #[arg(long)]
-    pub(super) user: Option<String>,
-}
-
-impl Default for Work {
-    fn default() -> Self {
-        Self {
-            cpus: 0.1,
-            mem: 32.0,
-            disk: 0.0,
-            env: Vec::new(),
-            uri: Vec::new(),
-            container: None,
-            role: "*".into(),
-            name: "execute".into(),
-            user: None,
-        }
-    }
+    #[command(flatten)]
+    package: PackageFlags,
 }
 
 impl Work {
-    /// The scalars that it needs.
-    pub(super) fn scalars(&self) -> [(&'static str, f64); 3] {
-        [("cpus", self.cpus), ("mem", self.mem), ("disk", self.disk)]
+    pub(super) fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or("execute")
     }
 
-    pub(super) fn command_info(&self, command: &[String]) -> CommandInfo {
-        let mut info = command_info(command, &self.env, self.user.as_ref());
-        info.uris =
-            self.uri.iter().map(|uri| Uri { value: uri.clone(), ..Uri::default() }).collect();
-        if !info.shell() && self.container.as_ref().is_some_and(|it| it.r#type() == Type::Docker) {
-            // Docker would have it before the arguments, among which it is already.
+    /// Builds the job. Without positional `words`, the defaults are those of `mesos-execute`.
+    pub(super) fn job(&self, words: &[String]) -> anyhow::Result<Job> {
+        let container = self.container.info().map_err(anyhow::Error::msg)?;
+        container.iter().try_for_each(container::validate).map_err(anyhow::Error::msg)?;
+        if let Some(mut job) = self.task.clone().or(self.task_group.clone()) {
+            match &mut job.executor {
+                Some(executor) => executor.container = container,
+                None => anyhow::ensure!(
+                    container.is_none(),
+                    "--task conflicts with the container flags"
+                ),
+            }
+            return Ok(*job);
+        }
+        let mut command = self.command_info(words, container.as_ref());
+        let uris = self.uri.iter().cloned().chain(self.package.upload(&self.framework.user())?);
+        command.uris = uris.map(|value| Uri { value, ..Uri::default() }).collect();
+        let id = self.name.clone().filter(|_| words.is_empty());
+        let task = TaskInfo {
+            name: self.name().to_owned(),
+            task_id: id
+                .unwrap_or_else(|| format!("{}-{}", self.name(), uuid::Uuid::new_v4()))
+                .into(),
+            resources: self.resources(if words.is_empty() { (1.0, 128.0) } else { (0.1, 32.0) }),
+            command: Some(command),
+            container,
+            ..TaskInfo::default()
+        };
+        Ok(Job { tasks: vec![task], executor: None })
+    }
+
+    fn resources(&self, (cpus, mem): (f64, f64)) -> Vec<Resource> {
+        let mut all = self.resources.clone().unwrap_or_default().into_vec();
+        for (name, flag, default) in
+            [("cpus", self.cpus, cpus), ("mem", self.mem, mem), ("disk", self.disk, 0.0)]
+        {
+            if flag.is_some() || all.iter().all(|it| it.name != name) {
+                all.retain(|it| it.name != name || it.disk.is_some());
+                all.push(Resource::scalar(name, flag.unwrap_or(default)));
+            }
+        }
+        all
+    }
+
+    fn command_info(&self, words: &[String], container: Option<&ContainerInfo>) -> CommandInfo {
+        let words = if words.is_empty() { self.command.as_slice() } else { words };
+        let env: Vec<_> = self.env.iter().flat_map(|it| it.variables.clone()).collect();
+        let mut info = command_info(words, &env, self.framework.user.as_ref());
+        match self.shell {
+            Some(false) => (info.shell, info.arguments) = (Some(false), words.to_vec()),
+            Some(true) if words.len() > 1 => {
+                (info.shell, info.value, info.arguments) =
+                    (Some(true), Some(words.join(" ")), Vec::new());
+            }
+            _ => {}
+        }
+        if !info.shell() && container.is_some_and(|it| it.r#type() == Type::Docker) {
+            // Docker would prepend it to the arguments, which already contain it.
             info.value = None;
         }
         info
@@ -113,8 +180,26 @@ pub(crate) fn variable(text: &str) -> Result<Variable, String> {
     }
 }
 
-fn container(text: &str) -> Result<Box<ContainerInfo>, String> {
-    json::from_slice(text.as_bytes()).map(Box::new).map_err(|error| error.to_string())
+fn variables(text: &str) -> Result<Environment, String> {
+    if !["{", "/", "file://"].iter().any(|start| text.starts_with(start)) {
+        return Ok(Environment { variables: vec![variable(text)?] });
+    }
+    let map: BTreeMap<String, String> =
+        serde_json::from_value(input::value(text)?).map_err(|it| it.to_string())?;
+    let all = map.into_iter().map(|(name, value)| Variable {
+        name,
+        value: Some(value),
+        ..Variable::default()
+    });
+    Ok(Environment { variables: all.collect() })
+}
+
+fn resources(text: &str) -> Result<Box<[Resource]>, String> {
+    let text =
+        if text.starts_with("file://") { input::value(text)?.to_string() } else { text.to_owned() };
+    let mut all = resource::parse(&text, "*").map_err(|error| error.to_string())?;
+    all.iter_mut().for_each(resource::upgrade);
+    Ok(all.into())
 }
 
 /// The rules that Mesos has for ids (semantics 138), since an id is made of it.
@@ -135,17 +220,16 @@ mod tests {
     #[test]
     fn docker_is_told_each_word_once() {
         let container = ContainerInfo { r#type: Type::Docker.into(), ..ContainerInfo::default() };
-        let work = Work { container: Some(container.into()), ..Work::default() };
-        let info = work.command_info(&["ls".into(), "/".into()]);
+        let info = Work::default().command_info(&["ls".into(), "/".into()], Some(&container));
         assert_eq!((info.value, info.arguments), (None, vec!["ls".into(), "/".into()]));
     }
 
     #[test]
     fn one_word_is_for_the_shell_and_several_are_not() {
-        let shell = Work::default().command_info(&["echo $HOME".into()]);
+        let shell = Work::default().command_info(&["echo $HOME".into()], None);
         assert_eq!((shell.shell, shell.arguments.len()), (Some(true), 0));
         assert_eq!(shell.value.as_deref(), Some("echo $HOME"));
-        let exec = Work::default().command_info(&["/bin/echo".into(), "$HOME".into()]);
+        let exec = Work::default().command_info(&["/bin/echo".into(), "$HOME".into()], None);
         assert_eq!((exec.shell, exec.value.as_deref()), (Some(false), Some("/bin/echo")));
         assert_eq!(exec.arguments, ["/bin/echo", "$HOME"]);
     }
@@ -162,7 +246,7 @@ mod tests {
             assert!(name(text).is_err(), "{text}");
         }
         for text in ["{", r#"{"type":"NONE"}"#] {
-            assert!(container(text).is_err(), "{text}");
+            assert!(input::message::<ContainerInfo>(text).is_err(), "{text}");
         }
         assert_eq!(variable("A=b=c").map(|variable| variable.value), Ok(Some("b=c".into())));
     }

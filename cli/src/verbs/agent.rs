@@ -6,9 +6,10 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 
-use super::agent_change::{AgentAction, Change, Drain};
+use super::agent_change::{AgentAction, Change, Drain, Gone};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
+use super::agent_show::AgentShow;
 use crate::daemon::{self, Lifeline};
 use crate::flags::StartupFlags;
 
@@ -88,6 +89,7 @@ impl FromArgMatches for Daemon {
 #[derive(Debug, Subcommand)]
 enum Verb {
     List(AgentList),
+    Show(AgentShow),
     /// Stop offering an agent's resources and kill its tasks gracefully
     #[command(after_help = DRAINING)]
     Drain(Drain),
@@ -98,19 +100,20 @@ enum Verb {
     Held(AgentHeld),
     GiveUp(AgentGiveUp),
     /// Mark an agent permanently gone: its tasks become terminal and it cannot reregister
-    Gone(Change),
+    Gone(Gone),
 }
 
 impl Agent {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self.verb {
             Some(Verb::List(list)) => return list.run(),
+            Some(Verb::Show(show)) => return show.run(),
             Some(Verb::Held(held)) => return held.run(),
             Some(Verb::GiveUp(give_up)) => return give_up.run(),
             Some(Verb::Drain(drain)) => return drain.run(),
             Some(Verb::Deactivate(change)) => return change.run(AgentAction::Deactivate),
             Some(Verb::Reactivate(change)) => return change.run(AgentAction::Reactivate),
-            Some(Verb::Gone(change)) => return change.run(AgentAction::Gone),
+            Some(Verb::Gone(gone)) => return gone.run(),
             None => {}
         }
         let config = self.config.0.context("an agent requires --master and --work-dir")?;

@@ -1,10 +1,10 @@
 //! `mesolith agent drain`, `deactivate`, `reactivate` and `gone`.
 
-use std::io::Write;
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use protocol::google;
 use protocol::v1::DrainState;
@@ -15,8 +15,10 @@ use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::master::{Call, call};
 use serde::Serialize;
 
+use super::agent_show::active_tasks;
 use super::{Masters, about, block_on};
 use crate::client::{Leader, OperatorError};
+use crate::say::say;
 
 /// How often a drain that is waited for is looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,13 +29,23 @@ pub(crate) struct Change {
     #[command(flatten)]
     masters: Masters,
 
-    /// Agent id from `mesolith agent list`, or its suffix, such as S0
+    /// Agent id, its suffix such as S0, or a hostname
     #[arg(value_name = "ID")]
     agent_id: String,
 
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Gone {
+    #[command(flatten)]
+    change: Change,
+
+    /// Skip the confirmation that is required when stdin is a terminal
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// What becomes of the agent.
@@ -104,8 +116,24 @@ impl Change {
         } else {
             format!("agent {} is {}", outcome.agent_id, state.to_lowercase())
         };
-        writeln!(std::io::stdout(), "{text}").context("cannot print the result")?;
+        writeln!(io::stdout(), "{text}").context("cannot print the result")?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Gone {
+    pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
+        if !self.yes && io::stdin().is_terminal() {
+            let (leader, id) = (self.change.leader()?, &self.change.agent_id);
+            let count = block_on(active_tasks(&leader, id))?.len();
+            say(&format!(
+                "agent {id} has {count} active task(s). Remove it and its tasks permanently? [y/N]"
+            ));
+            let mut reply = String::new();
+            io::stdin().read_line(&mut reply)?;
+            ensure!(matches!(reply.trim(), "y" | "Y" | "yes"), "cancelled");
+        }
+        self.change.run(AgentAction::Gone)
     }
 }
 

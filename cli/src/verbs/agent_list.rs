@@ -94,7 +94,7 @@ fn row(agent: Agent) -> AgentRow {
 }
 
 /// Whether it is offered, and why not.
-fn state(agent: &Agent) -> &'static str {
+pub(super) fn state(agent: &Agent) -> &'static str {
     match agent.drain_info.as_ref().map(DrainInfo::state) {
         Some(DrainState::Drained) => "DRAINED",
         Some(_) => "DRAINING",

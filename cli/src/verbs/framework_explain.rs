@@ -28,7 +28,7 @@ pub(crate) struct FrameworkExplain {
     #[command(flatten)]
     masters: Masters,
 
-    /// Framework id
+    /// Framework id or name
     framework: String,
 
     /// Only this role
@@ -75,8 +75,9 @@ impl Row for WhyRow {
 impl FrameworkExplain {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.masters.leader();
+        let id = block_on(leader.framework_id(&self.framework))?;
         let asked = [
-            ("framework_id", Some(&self.framework)),
+            ("framework_id", Some(&id)),
             ("role", self.role.as_ref()),
             ("agent_id", self.agent.as_ref()),
             ("needs", self.needs.as_ref()),

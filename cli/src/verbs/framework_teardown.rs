@@ -26,7 +26,7 @@ pub(crate) struct FrameworkTeardown {
     #[command(flatten)]
     masters: Masters,
 
-    /// Framework id from `mesolith framework list`
+    /// Framework id or name from `mesolith framework list`
     #[arg(value_name = "ID")]
     framework_id: String,
 
@@ -44,13 +44,13 @@ struct Outcome<'a> {
 
 impl FrameworkTeardown {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let id = self.framework_id.as_str();
+        let leader = self.masters.leader();
+        let id = &*block_on(leader.framework_id(&self.framework_id))?;
         let call = Call {
             r#type: Some(Type::Teardown.into()),
             teardown: Some(Teardown { framework_id: id.into() }),
             ..Call::default()
         };
-        let leader = self.masters.leader();
         block_on(async { Ok(leader.change(&call).await?) })
             .with_context(|| format!("cannot tear down framework {id}"))?;
         let text = if self.json {

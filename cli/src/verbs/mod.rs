@@ -4,7 +4,9 @@ mod agent;
 mod agent_change;
 mod agent_held;
 mod agent_list;
+mod agent_show;
 mod completions;
+mod details;
 mod events;
 mod execute;
 mod framework_explain;
@@ -13,19 +15,24 @@ mod framework_teardown;
 mod holdings;
 mod local;
 mod maintenance;
+mod man;
 mod master;
+mod migrate;
 mod outcome;
 mod quorum;
 mod reference;
 mod replay;
 mod reserve;
 mod role;
+mod status;
 mod task_attach;
 mod task_console;
 mod task_exec;
 mod task_find;
+mod task_kill;
 mod task_list;
 mod task_log;
+mod task_show;
 mod volume;
 mod wanted;
 
@@ -46,7 +53,8 @@ Examples:
   mesolith local -- 'echo hello from $(hostname)'   # run one task on a temporary cluster
   mesolith local --masters 3 --agents 2             # run a cluster until Ctrl-C
   mesolith execute --cpus 0.5 'sleep 5; date'       # run a task on it
-  mesolith task list
+  mesolith status
+  mesolith task show ID                             # why did it fail?
   mesolith events --follow                          # stream the cluster's events
   mesolith replay log DIR                           # read a master's journal
 
@@ -74,8 +82,9 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     Local(local::Local),
-    Execute(execute::Execute),
-    /// List tasks, read their logs and run commands in their containers
+    Status(status::Status),
+    Execute(Box<execute::Execute>),
+    /// List, inspect and kill tasks, read their logs and run commands in their containers
     #[command(subcommand)]
     Task(Task),
     Master(Box<master::Master>),
@@ -94,7 +103,9 @@ pub(crate) enum Verb {
     Backup(quorum::Backup),
     Events(events::Events),
     Replay(replay::Replay),
+    Migrate(migrate::Migrate),
     Completions(completions::Completions),
+    Man(man::Man),
     /// Print the reference of all commands and flags as Markdown
     #[command(hide = true)]
     Reference,
@@ -104,6 +115,8 @@ pub(crate) enum Verb {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     List(task_list::TaskList),
+    Show(task_show::TaskShow),
+    Kill(task_kill::TaskKill),
     Log(task_log::TaskLog),
     Exec(task_exec::TaskExec),
     Attach(task_attach::TaskAttach),
@@ -174,8 +187,11 @@ impl Verb {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Local(verb) => verb.run(),
+            Self::Status(verb) => verb.run(),
             Self::Execute(verb) => verb.run(),
             Self::Task(Task::List(verb)) => verb.run(),
+            Self::Task(Task::Show(verb)) => verb.run(),
+            Self::Task(Task::Kill(verb)) => verb.run(),
             Self::Task(Task::Log(verb)) => verb.run(),
             Self::Task(Task::Exec(verb)) => verb.run(),
             Self::Task(Task::Attach(verb)) => verb.run(),
@@ -195,6 +211,8 @@ impl Verb {
             Self::Events(verb) => verb.run(),
             Self::Replay(verb) => Ok(verb.run()),
             Self::Completions(verb) => verb.run(),
+            Self::Man(verb) => verb.run(),
+            Self::Migrate(verb) => verb.run(),
             Self::Reference => reference::run(),
         }
     }

@@ -15,11 +15,11 @@ pub(super) struct TaskSelector {
     #[command(flatten)]
     masters: Masters,
 
-    /// Framework id, if several frameworks use this task id
-    #[arg(long, value_name = "ID")]
+    /// Framework id or name, if several frameworks use this task id
+    #[arg(long)]
     framework: Option<String>,
 
-    /// Task id, or a unique prefix of an active task's id
+    /// Task id, or a unique id prefix or name; active tasks take precedence
     #[arg(value_name = "TASK")]
     pub(super) task: String,
 }
@@ -32,6 +32,12 @@ impl TaskSelector {
     /// The task, and whether it has ended. The next time the same one is found.
     pub(super) async fn find(&mut self, leader: &Leader) -> anyhow::Result<(Task, bool)> {
         let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+        let mut all = tasks.tasks.iter().chain(&tasks.completed_tasks);
+        if let Some(name) = &mut self.framework
+            && !all.any(|task| task.framework_id.value == *name)
+        {
+            *name = leader.framework_id(name).await?;
+        }
         let live = tasks.tasks.into_iter().chain(tasks.unreachable_tasks);
         let ended = tasks.completed_tasks.into_iter().map(|task| (task, true));
         let all = live.map(|task| (task, false)).chain(ended);
@@ -49,9 +55,11 @@ impl TaskSelector {
 /// The task that is meant, among those that there are.
 fn choose(wanted: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool)> {
     let id = |task: &Task| task.task_id.value.clone();
-    let begins = |(task, ended): &&(Task, bool)| !ended && id(task).starts_with(wanted);
+    let is_match = |(task, _): &&(Task, bool)| id(task).starts_with(wanted) || task.name == wanted;
+    let (completed, active): (Vec<_>, Vec<_>) = all.iter().filter(is_match).partition(|it| it.1);
+    let matches = if active.is_empty() { completed } else { active };
     let is_there = all.iter().any(|(task, _)| id(task) == wanted);
-    let name = match all.iter().filter(begins).collect::<Vec<_>>()[..] {
+    let name = match matches[..] {
         [(only, _)] if !is_there && !wanted.is_empty() => id(only),
         _ => wanted.to_owned(),
     };
@@ -113,6 +121,7 @@ mod tests {
         check("w", &["web/F"], &["work/F"], Ok(("web", false)));
         check("web", &["web/F"], &["web/F"], Ok(("web", false)));
         check("web", &["web/G"], &["web/F"], Ok(("web", false)));
+        check("ol", &["web/F"], &["old/F"], Ok(("old", true)));
         check("old", &["older/F"], &["old/F"], Ok(("old", true)));
         let unknown = "unknown task 'web' in this cluster; did you mean web-1 or web-2?";
         check("web", &["web-1/F", "web-2/F"], &[], Err(unknown));

@@ -24,7 +24,7 @@ Its stdout goes to stdout, its stderr to stderr.
 
 Examples:
   mesolith task log my-task
-  mesolith task log --follow my-task";
+  mesolith task log --tail 20 --follow my-task";
 
 /// Print a task's stdout and stderr
 #[derive(Debug, Args)]
@@ -37,6 +37,10 @@ pub(crate) struct TaskLog {
     #[arg(long, short)]
     follow: bool,
 
+    /// Print only the last LINES lines of each stream
+    #[arg(long, short = 'n', value_name = "LINES")]
+    tail: Option<u64>,
+
     /// Do not escape control characters on a terminal; pipes and files always get the raw bytes
     #[arg(long)]
     raw: bool,
@@ -48,14 +52,8 @@ fn sandbox(agent: Address, task: &Task) -> Sandbox {
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
     let names = (task.framework_id.value.as_str(), executor.as_str());
     let containers = task.statuses.iter().filter_map(|status| status.container_status.as_ref());
-    let nested = containers.filter_map(|status| status.container_id.as_ref()).find_map(|id| {
-        let parent = id.parent.as_ref()?;
-        Some((parent.value.as_str(), id.value.as_str()))
-    });
-    match nested {
-        Some(nested) => Sandbox::nested(agent, names, nested),
-        None => Sandbox::new(agent, names.0, names.1),
-    }
+    let mut ids = containers.filter_map(|status| status.container_id.as_ref());
+    Sandbox::of_task(agent, names, ids.find(|id| id.parent.is_some()))
 }
 
 impl TaskLog {
@@ -70,6 +68,9 @@ impl TaskLog {
         let (task, ended) = self.selector.find(&leader).await?;
         let agent = address(&leader, &task.agent_id.value).await?;
         let mut sandbox = sandbox(agent, &task);
+        if let Some(lines) = self.tail {
+            sandbox.seek_tail(lines).await?;
+        }
         if !self.raw {
             sandbox.protect_terminal();
         }

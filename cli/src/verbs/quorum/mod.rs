@@ -4,6 +4,8 @@ mod backup;
 mod change;
 mod show;
 
+pub(super) use show::best;
+
 use std::process::ExitCode;
 use std::time::Duration;
 

@@ -85,7 +85,7 @@ pub(super) async fn led(mut status: QuorumStatus) -> anyhow::Result<QuorumStatus
 }
 
 /// The leader's view, if one of the masters leads to it, else the first that was given.
-pub(super) async fn best(masters: &[Address]) -> anyhow::Result<QuorumStatus> {
+pub(in crate::verbs) async fn best(masters: &[Address]) -> anyhow::Result<QuorumStatus> {
     let mut second_best = None;
     let mut error = anyhow::anyhow!("no master address was given");
     for master in masters {
@@ -128,8 +128,11 @@ pub(super) fn print(status: &QuorumStatus, json: bool) -> anyhow::Result<()> {
     if json {
         return Ok(writeln!(stdout, "{}", serde_json::to_string(&row)?)?);
     }
+    if row.cluster_id.is_empty() && row.members.is_empty() {
+        return Ok(writeln!(stdout, "this master has not formed or joined a quorum yet")?);
+    }
     let leader = row.leader.map_or_else(|| "none".into(), |node| format!("node {node}"));
-    let (cluster, term, first) = (&row.cluster_id, row.term, row.first_index);
+    let (cluster, term, first) = (table::or_dash(&row.cluster_id), row.term, row.first_index);
     writeln!(
         stdout,
         "cluster {cluster}, term {term}, leader {leader}, journal from {first} to {}",

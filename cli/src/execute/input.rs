@@ -1,0 +1,49 @@
+//! Parses the JSON flags of `execute`, given inline or as a file. Unknown keys are errors.
+
+use protocol::json::{self, JsonMessage};
+use serde::Serialize;
+use serde_json::Value;
+
+/// Reads inline JSON, or the file at `PATH` or `file://PATH`.
+pub(super) fn value(text: &str) -> Result<Value, String> {
+    let text = if text.trim_start().starts_with(['{', '[']) {
+        text.to_owned()
+    } else {
+        let path = text.strip_prefix("file://").unwrap_or(text);
+        std::fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?
+    };
+    serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())
+}
+
+/// Reads one message.
+pub(super) fn message<M: JsonMessage + Serialize>(text: &str) -> Result<Box<M>, String> {
+    convert(&value(text)?).map(Box::new)
+}
+
+/// Converts JSON to a message, and fails if that would drop any of it.
+pub(super) fn convert<M: JsonMessage + Serialize>(given: &Value) -> Result<M, String> {
+    let message: M = json::from_slice(given.to_string().as_bytes()).map_err(|it| it.to_string())?;
+    let kept = serde_json::to_value(&message).map_err(|error| error.to_string())?;
+    match first_dropped(given, &kept) {
+        Some(path) => Err(format!("unknown key or value at '{}'", path.trim_start_matches('.'))),
+        None => Ok(message),
+    }
+}
+
+fn first_dropped(given: &Value, kept: &Value) -> Option<String> {
+    match given {
+        Value::Null => None,
+        Value::Array(items) if items.is_empty() => None,
+        Value::Object(fields) if fields.is_empty() => None,
+        _ if kept.is_null() => Some(String::new()),
+        Value::Array(items) if kept.is_array() => {
+            items.iter().enumerate().find_map(|(index, item)| {
+                first_dropped(item, &kept[index]).map(|rest| format!("[{index}]{rest}"))
+            })
+        }
+        Value::Object(fields) => fields.iter().find_map(|(key, field)| {
+            first_dropped(field, &kept[key]).map(|rest| format!(".{key}{rest}"))
+        }),
+        _ => None,
+    }
+}

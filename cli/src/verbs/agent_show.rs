@@ -1,0 +1,131 @@
+//! `mesolith agent show`: one agent's attributes, resources and tasks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use protocol::v1::master::call::Type;
+use protocol::v1::{Attribute, Resource, Task};
+use serde::Serialize;
+
+use super::task_list::TaskRow;
+use super::{Masters, agent_list, block_on, details, holdings};
+use crate::client::Leader;
+use crate::table;
+
+/// Show an agent's attributes, resources, reservations and tasks
+#[derive(Debug, Args)]
+pub(crate) struct AgentShow {
+    #[command(flatten)]
+    masters: Masters,
+
+    /// Agent id, its suffix such as S0, or a hostname
+    agent: String,
+
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct Report {
+    agent_id: String,
+    hostname: String,
+    port: i32,
+    state: &'static str,
+    version: String,
+    registered: Option<String>,
+    domain: Option<String>,
+    attributes: BTreeMap<String, String>,
+    total: String,
+    used: String,
+    offered: String,
+    reserved: BTreeMap<String, String>,
+    volumes: Vec<String>,
+    tasks: Vec<TaskRow>,
+}
+
+impl AgentShow {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let report =
+            block_on(self.report()).with_context(|| format!("cannot show agent {}", self.agent))?;
+        table::print_report(&report, self.json)?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn report(&self) -> anyhow::Result<Report> {
+        let leader = self.masters.leader();
+        let agent_id = leader.agent_id(&self.agent).await?;
+        let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default().agents;
+        let agent = agents
+            .iter()
+            .find(|it| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id))
+            .context("no such agent is registered")?;
+        let (info, tasks) = (&agent.agent_info, active_tasks(&leader, &agent_id).await?);
+        let mut reserved = BTreeMap::<_, Vec<_>>::new();
+        for resource in &agent.total_resources {
+            if let Some(reservation) = holdings::reservation(resource) {
+                reserved.entry(reservation.role().to_owned()).or_default().push(resource);
+            }
+        }
+        let disks = agent.total_resources.iter().filter_map(|it| it.disk.clone());
+        let domain = info.domain.as_ref().and_then(|it| it.fault_domain.as_ref());
+        Ok(Report {
+            agent_id,
+            hostname: info.hostname.clone(),
+            port: info.port(),
+            state: agent_list::state(agent),
+            version: agent.version.clone(),
+            registered: agent.registered_time.map(|it| details::time(it.nanoseconds as f64 / 1e9)),
+            domain: domain.map(|it| format!("{}/{}", it.region.name, it.zone.name)),
+            attributes: info.attributes.iter().cloned().map(attribute).collect(),
+            total: holdings::shown(&agent.total_resources),
+            used: holdings::shown(&agent.allocated_resources),
+            offered: holdings::shown(&agent.offered_resources),
+            reserved: reserved
+                .into_iter()
+                .map(|(role, all)| (role, holdings::shown(all)))
+                .collect(),
+            volumes: disks.filter_map(|disk| Some(disk.persistence?.id)).collect(),
+            tasks: tasks.iter().map(|task| TaskRow::new(task, Some(&info.hostname))).collect(),
+        })
+    }
+}
+
+/// Returns the non-terminal tasks on an agent.
+pub(super) async fn active_tasks(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<Task>> {
+    let all = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+    let all = all.tasks.into_iter().chain(all.unreachable_tasks);
+    Ok(all.filter(|it| it.agent_id.value == agent_id && !it.state().is_terminal()).collect())
+}
+
+fn attribute(Attribute { name, scalar, ranges, set, text, .. }: Attribute) -> (String, String) {
+    let unnamed = holdings::shown([&Resource { scalar, ranges, set, ..Resource::default() }]);
+    (name, text.map_or_else(|| unnamed.trim_start_matches(':').to_owned(), |text| text.value))
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        details::fields(
+            out,
+            &[
+                ("Agent", &self.agent_id),
+                ("Host", &self.hostname),
+                ("Port", &self.port.to_string()),
+                ("State", self.state),
+                ("Version", &self.version),
+                ("Registered", self.registered.as_deref().unwrap_or_default()),
+                ("Domain", self.domain.as_deref().unwrap_or_default()),
+                ("Attributes", &details::pairs(&self.attributes)),
+                ("Total", &self.total),
+                ("Used", &self.used),
+                ("Offered", &self.offered),
+                ("Reserved", &details::pairs(&self.reserved)),
+                ("Volumes", &self.volumes.join(", ")),
+            ],
+        )?;
+        details::section(out, &self.tasks)
+    }
+}

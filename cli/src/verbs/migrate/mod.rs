@@ -1,0 +1,122 @@
+//! `mesolith migrate`: imports a Mesos master's settings, or previews an agent's import.
+
+mod plan;
+mod settings;
+mod work_dir;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+
+use self::plan::Plan;
+use self::settings::Settings;
+use super::{Masters, block_on};
+use crate::client::{Leader, MasterSource, OtherCluster};
+use crate::say::say;
+use crate::table;
+
+const EXAMPLES: &str = "\
+Mesos is only read, and the command can be repeated. An agent imports its id, reservations and
+volumes when it starts on a drained Mesos work directory. Running tasks are not carried over.
+
+Examples:
+  mesolith migrate --from zk://zk1:2181/mesos --master new1:5050 --dry-run
+  mesolith migrate --from old1:5050 --master new1:5050
+  mesolith migrate --work-dir /var/lib/mesos --dry-run";
+
+/// Import quotas, weights and maintenance schedules from a running Mesos master
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Migrate {
+    #[command(flatten)]
+    masters: Masters,
+
+    /// Comma-separated addresses of the Mesos masters, or their zk:// URL
+    #[arg(long, value_name = "HOST:PORT,...", required_unless_present = "work_dir")]
+    from: Vec<MasterSource>,
+
+    /// Credential file for Mesos; its principal must be allowed to view all roles
+    #[arg(long, value_name = "PATH")]
+    from_credential: Option<PathBuf>,
+
+    /// Use TLS for Mesos, and verify it against the CA certificates in this PEM file
+    #[arg(long, value_name = "PATH")]
+    from_ssl_ca_file: Option<PathBuf>,
+
+    /// PEM client certificate for Mesos
+    #[arg(long, value_name = "PATH", requires_all = ["from_ssl_ca_file", "from_ssl_key_file"])]
+    from_ssl_cert_file: Option<PathBuf>,
+
+    /// PEM private key of that certificate
+    #[arg(long, value_name = "PATH", requires = "from_ssl_cert_file")]
+    from_ssl_key_file: Option<PathBuf>,
+
+    /// Show what an agent would import from this Mesos work directory, and what blocks it
+    #[arg(
+        long,
+        alias = "work_dir",
+        value_name = "DIR",
+        conflicts_with = "from",
+        requires = "dry_run"
+    )]
+    work_dir: Option<PathBuf>,
+
+    /// Print the plan and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Replace settings that already have a different value in Mesolith
+    #[arg(long)]
+    overwrite: bool,
+
+    /// Print one JSON array instead of a table
+    #[arg(long)]
+    json: bool,
+}
+
+impl Migrate {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match &self.work_dir {
+            Some(directory) => work_dir::preview(directory, self.json)
+                .with_context(|| format!("cannot take over {}", directory.display()))?,
+            None => block_on(Box::pin(self.import()))?,
+        }
+        if self.dry_run {
+            say("dry run: nothing was changed");
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn import(&self) -> anyhow::Result<()> {
+        let certificate = self.from_ssl_cert_file.as_deref().zip(self.from_ssl_key_file.as_deref());
+        let access = OtherCluster::load(
+            self.from_ssl_ca_file.as_deref(),
+            certificate,
+            self.from_credential.as_deref(),
+        )?;
+        let (mesos, leader) = (Leader::new(self.from.clone()), self.masters.leader());
+        let source = access.scope(Settings::read(&mesos)).await;
+        let source = source.context("cannot read from Mesos (see --from and --from-credential)")?;
+        let target = Settings::read(&leader).await.context("cannot read from Mesolith")?;
+        ensure!(source.leader_id != target.leader_id, "--from and --master name the same cluster");
+        // Only Mesolith has this endpoint. Swapped flags must not change the Mesos cluster.
+        let (address, response) = leader.get("/ready").await?;
+        ensure!(response.status().is_success(), "--master {address} is not a Mesolith master");
+
+        let agents = settings::machines_with_agents(&leader).await?;
+        let plan = Plan::new(&source, &target, &agents);
+        table::print(&plan.steps, self.json)?;
+        ensure!(
+            self.overwrite || !plan.replaces(),
+            "nothing was changed: pass --overwrite to apply the steps marked 'replace'"
+        );
+        if self.dry_run {
+            return Ok(());
+        }
+        plan.apply(&leader).await.context("the import is incomplete, and can be repeated")?;
+        say("import complete");
+        Ok(())
+    }
+}

@@ -1,0 +1,139 @@
+//! `mesolith status`: a summary of the cluster's health and usage.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use serde::{Deserialize, Serialize};
+
+use super::{Masters, block_on, details, quorum};
+use crate::client::{Address, Leader};
+use crate::table::{self, Row};
+
+/// Summarize the cluster: leader, masters, agents, frameworks, tasks and resources
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    #[command(flatten)]
+    masters: Masters,
+
+    /// Print one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+type Counts = BTreeMap<&'static str, u64>;
+
+#[derive(Deserialize)]
+struct StateSummary {
+    cluster: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Report {
+    cluster: Option<String>,
+    leader: Address,
+    /// Unset if the principal may not read the quorum.
+    masters: Option<Counts>,
+    agents: Counts,
+    frameworks: Counts,
+    tasks: Counts,
+    completed_tasks: Counts,
+    resources: Vec<Usage>,
+}
+
+#[derive(Serialize)]
+struct Usage {
+    name: &'static str,
+    used: f64,
+    total: f64,
+}
+
+impl Row for Usage {
+    const HEADINGS: &'static [&'static str] = &["RESOURCE", "USED", "TOTAL", "USAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        let Self { name, used, total } = *self;
+        let unit = if ["mem", "disk"].contains(&name) { " MB" } else { "" };
+        let percent = format!("{:.0}%", 100.0 * used / total);
+        vec![name.into(), format!("{used}{unit}"), format!("{total}{unit}"), percent]
+    }
+}
+
+impl Status {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let report =
+            block_on(report(self.masters.leader())).context("cannot read the cluster's status")?;
+        table::print_report(&report, self.json)?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+async fn report(masters: Leader) -> anyhow::Result<Report> {
+    let (leader, StateSummary { cluster }) = masters.get_json("/state-summary").await?;
+    // Followers serve their own metrics instead of redirecting.
+    let only = std::slice::from_ref(&leader);
+    let (_, metrics): (_, BTreeMap<String, f64>) =
+        Leader::among(only).get_json("/metrics/snapshot").await?;
+    let metric =
+        |of: &str, what: &str| metrics.get(&format!("master/{of}_{what}")).copied().unwrap_or(0.0);
+    let counts = |of, states: &[&'static str]| {
+        states.iter().map(|&it| (it, metric(of, it) as u64)).collect()
+    };
+    let usage = |name| Usage { name, used: metric(name, "used"), total: metric(name, "total") };
+    let masters = quorum::best(only).await.ok().map(|status| {
+        let lost = status.members.iter().filter(|it| it.unreachable_ms > Some(0)).count() as u64;
+        Counts::from([("reachable", status.members.len() as u64 - lost), ("unreachable", lost)])
+    });
+    Ok(Report {
+        cluster,
+        leader,
+        masters,
+        agents: counts("slaves", &["active", "inactive", "unreachable"]),
+        frameworks: counts("frameworks", &["active", "inactive"]),
+        tasks: counts("tasks", &["staging", "starting", "running", "killing", "unreachable"]),
+        completed_tasks: counts(
+            "tasks",
+            &[
+                "finished",
+                "failed",
+                "killed",
+                "lost",
+                "error",
+                "dropped",
+                "gone",
+                "gone_by_operator",
+            ],
+        ),
+        resources: ["cpus", "mem", "disk", "gpus"]
+            .into_iter()
+            .map(usage)
+            .filter(|it| it.total > 0.0)
+            .collect(),
+    })
+}
+
+fn list(counts: &Counts) -> String {
+    let present = counts.iter().filter(|(_, count)| **count > 0);
+    let parts: Vec<_> = present.map(|(state, count)| format!("{count} {state}")).collect();
+    if parts.is_empty() { "none".into() } else { parts.join(", ") }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        details::fields(
+            out,
+            &[
+                ("Cluster", self.cluster.as_deref().unwrap_or_default()),
+                ("Leader", self.leader.as_str()),
+                ("Masters", &self.masters.as_ref().map(list).unwrap_or_default()),
+                ("Agents", &list(&self.agents)),
+                ("Frameworks", &list(&self.frameworks)),
+                ("Tasks", &list(&self.tasks)),
+                ("Completed", &list(&self.completed_tasks)),
+            ],
+        )?;
+        details::section(out, &self.resources)
+    }
+}
