@@ -49,3 +49,18 @@ def request(connection: http.client.HTTPConnection, path: str, call: dict | None
         connection.request("POST" if call else "GET", path, call and json.dumps(call), {"Content-Type": "application/json", **headers})
         response = connection.getresponse()
         return response.status, response.read().decode(), dict(response.getheaders())
+
+
+def cli(*command: str | Path, status: int = 0, **options: Any) -> subprocess.CompletedProcess:
+    """Runs a command and checks its exit status."""
+    result = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT, check=False, **options)
+    assert result.returncode == status, result
+    return result
+
+
+def get(port: int, path: str, call: dict | None = None, **headers: str) -> str:
+    """Returns the body of a successful request to a daemon on loopback."""
+    status, body, _ = request(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT), path, call, **headers)
+    if status >= 300:
+        raise http.client.HTTPException(f"{path} returned {status}: {body}")
+    return body

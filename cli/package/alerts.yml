@@ -1,0 +1,71 @@
+# Prometheus alert rules for /metrics/prometheus. They assume one scrape job per cluster.
+groups:
+  - name: mesolith
+    rules:
+      - alert: MesolithNoLeader
+        expr: max by (job) (mesolith_master_elected) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No master of {{ $labels.job }} is the leader"
+      - alert: MesolithDown
+        expr: up == 0 and on (job, instance) max_over_time(mesolith_system_cpus_capacity[1d])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+      - alert: MesolithQuorumDegraded
+        expr: count by (job) (mesolith_master_elected) < max by (job) (mesolith_journal_members)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value }} masters of {{ $labels.job }} are up"
+      - alert: MesolithFrequentElections
+        expr: changes(mesolith_journal_term[10m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} saw {{ $value }} elections in 10 minutes"
+      - alert: MesolithJournalStopped
+        expr: mesolith_journal_stopped == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The journal of {{ $labels.instance }} has stopped; check its disk"
+      - alert: MesolithSlowCommits
+        expr: histogram_quantile(0.99, rate(mesolith_journal_commit_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 commit latency of {{ $labels.instance }} exceeds 500 ms"
+      - alert: MesolithAgentsUnreachable
+        expr: mesolith_master_agents{state="unreachable"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} agents are unreachable"
+      - alert: MesolithAgentNotRegistered
+        expr: mesolith_agent_registered == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not connected to a leader"
+      - alert: MesolithContainerLaunchErrors
+        expr: increase(mesolith_agent_container_launch_errors_total[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "Containers fail to launch on {{ $labels.instance }}"
+      - alert: MesolithClusterNearlyFull
+        expr: mesolith_master_resource_used / mesolith_master_resource_capacity > 0.9
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 90% of {{ $labels.resource }} is in use"
+      - alert: MesolithCertificateExpiring
+        expr: (mesolith_security_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 14 days"
+      - alert: MesolithReloadFailed
+        expr: mesolith_security_last_reload_failed == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejected its security files on SIGHUP"

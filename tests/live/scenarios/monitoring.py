@@ -1,0 +1,57 @@
+"""Checks the Prometheus endpoint and the alert rules with promtool, and the request log."""
+
+import json
+import random
+import re
+import shutil
+from pathlib import Path
+from unittest import SkipTest
+
+from client import Client
+from cluster import Cluster
+from daemons import cli, get
+
+ALERTS = Path(__file__).parents[3] / "cli/package/alerts.yml"
+
+
+def run(mesolith: str, dice: random.Random) -> None:
+    if not shutil.which("promtool"):
+        raise SkipTest("promtool is not installed")
+    with Cluster(mesolith, masters=1, agents=1) as cluster, Client(cluster.addresses(), name='a "b"\n', role="eng/webApp") as client:
+        cli(mesolith, "role", "set", "eng", "--limit=mem:512", "--master", cluster.addresses()[0])
+        client.run("fails", "false")
+        client.wait_state("fails", "TASK_FAILED", 90)
+        text = ""
+        for member in (cluster.member("master-1"), cluster.member("agent-1")):
+            port = int(member["address"].split(":")[1])
+            get(port, "/state/x?token=hidden", **{"User-Agent": "probe/1", "X-Forwarded-For": "192.0.2.1"})
+            [line] = [line for line in Path(member["log"]).read_text().splitlines() if "probe/1" in line]
+            assert all(part in line for part in ('"/state/x"', "status=200", "client=127.0.0.1", "192.0.2.1")) and "hidden" not in line
+            scraped = get(port, "/metrics/prometheus")
+            cli("promtool", "check", "metrics", input=scraped)
+            text += scraped
+        samples = dict(line.removeprefix("mesolith_").rsplit(" ", 1) for line in text.splitlines() if not line.startswith("#"))
+        framework = rf'framework="a \"b\"\n",framework_id="{client.driver.framework_id}"'
+        expected = {
+            f'framework_suppressed{{{framework},role="eng/webApp"}}': 0,
+            'master_tasks_terminated_total{state="failed"}': 1,
+            'agent_tasks_terminated_total{state="failed"}': 1,
+            'role_quota{role="eng",resource="mem",kind="limit"}': 512 << 20,
+            'http_request_duration_seconds_count{handler="/state",code="200"}': 1,
+        }
+        assert {name: float(samples[name]) for name in expected} == expected
+        assert float(samples['journal_commit_duration_seconds_bucket{le="+Inf"}']) > 0
+        missing = set(re.findall(r"mesolith_(\w+)", ALERTS.read_text())) - {name.split("{")[0] for name in samples}
+        assert not missing, missing
+        check_alerts(Path(cluster.directory))
+
+
+def check_alerts(directory: Path) -> None:
+    """No alert fires until the leader is lost."""
+    series = [{"series": 'mesolith_master_elected{job="c"}', "values": "1 1 1 0 0 0"}]
+    firing = {"labels": '{alertname="MesolithNoLeader"}', "value": 1}
+    expression = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    checks = [{"expr": expression, "eval_time": time, "exp_samples": alerts} for time, alerts in (("2m", []), ("5m", [firing]))]
+    test = {"interval": "1m", "input_series": series, "promql_expr_test": checks}
+    (directory / "test.yml").write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": [test]}))
+    cli("promtool", "test", "rules", directory / "test.yml")
