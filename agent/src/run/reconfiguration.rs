@@ -11,7 +11,9 @@ use crate::runtime::info::{InfoError, check_change};
 /// Applies `--reconfiguration-policy`. It protects running tasks, so every change is allowed after a reboot.
 pub(super) fn check(config: &Config, state: &State, now: &AgentInfo) -> Result<(), RunError> {
     let registered = state.taken.as_ref().or(state.info.as_ref());
-    let Some(before) = registered.filter(|_| state.identity.is_some()) else { return Ok(()) };
+    // An id imported from Mesos has no cluster until a master accepts the configuration.
+    let has_cluster = state.identity.as_ref().is_some_and(|it| !it.cluster_id.is_empty());
+    let Some(before) = registered.filter(|_| has_cluster) else { return Ok(()) };
     let Err(source) = check_change(before, now, config.reconfiguration_policy) else {
         return Ok(());
     };

@@ -17,10 +17,10 @@ pub(super) struct ContainerFlags {
     container: Option<Box<ContainerInfo>>,
 
     /// Image to run; without a command, its entrypoint is used
-    #[arg(long, alias = "docker_image", value_name = "IMAGE")]
+    #[arg(long, value_name = "IMAGE")]
     docker_image: Option<String>,
 
-    #[arg(long, alias = "appc_image", hide = true)]
+    #[arg(long, hide = true)]
     appc_image: Option<String>,
 
     /// Container type [default: mesos]
@@ -36,11 +36,11 @@ pub(super) struct ContainerFlags {
     volumes: Option<Box<[Volume]>>,
 
     /// `CapabilityInfo` with the capabilities that the task has
-    #[arg(long, alias = "effective_capabilities", value_name = "JSON", value_parser = input::message::<CapabilityInfo>)]
+    #[arg(long, value_name = "JSON", value_parser = input::message::<CapabilityInfo>)]
     effective_capabilities: Option<Box<CapabilityInfo>>,
 
     /// `CapabilityInfo` with the capabilities that the task can acquire
-    #[arg(long, alias = "bounding_capabilities", value_name = "JSON", value_parser = input::message::<CapabilityInfo>)]
+    #[arg(long, value_name = "JSON", value_parser = input::message::<CapabilityInfo>)]
     bounding_capabilities: Option<Box<CapabilityInfo>>,
 
     /// `RLimitInfo` with the task's resource limits

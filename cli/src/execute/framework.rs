@@ -30,7 +30,7 @@ pub(super) struct FrameworkFlags {
     pub(super) user: Option<String>,
 
     /// Kill the task after it has run this long
-    #[arg(long, alias = "kill_after", value_name = "DURATION", value_parser = duration_text::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = duration_text::parse)]
     pub(super) kill_after: Option<Duration>,
 
     /// Exit with 125 if no suitable offer arrives in time [default: wait indefinitely]
@@ -46,7 +46,7 @@ pub(super) struct FrameworkFlags {
     pub(super) secret: Option<String>,
 
     /// Additional capabilities, such as `REGION_AWARE`; those that the resources need are implied
-    #[arg(long, alias = "framework_capabilities", value_name = "NAME,...", value_delimiter = ',', value_parser = capability)]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = capability)]
     framework_capabilities: Vec<capability::Type>,
 
     /// Enable framework checkpointing [default: true]
@@ -54,12 +54,12 @@ pub(super) struct FrameworkFlags {
     checkpoint: Option<bool>,
 
     /// Keep waiting for a task whose agent is unreachable [default: true]
-    #[arg(long, alias = "partition_aware", value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     partition_aware: Option<bool>,
 
     /// Accepted for compatibility; calls are always sent as JSON
-    #[arg(long = "content-type", alias = "content_type", value_name = "TYPE", value_parser = ["json", "protobuf"])]
+    #[arg(long = "content-type", value_name = "TYPE", value_parser = ["json", "protobuf"])]
     _content_type: Option<String>,
 }
 

@@ -1,5 +1,7 @@
 //! Parses the JSON flags of `execute`, given inline or as a file. Unknown keys are errors.
 
+use std::path::Path;
+
 use protocol::json::{self, JsonMessage};
 use serde::Serialize;
 use serde_json::Value;
@@ -10,9 +12,10 @@ pub(super) fn value(text: &str) -> Result<Value, String> {
         text.to_owned()
     } else {
         let path = text.strip_prefix("file://").unwrap_or(text);
-        std::fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?
+        protocol::text_file::read(Path::new(path))
+            .map_err(|error| format!("cannot read {path}: {error}"))?
     };
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())
+    serde_json::from_str(&text).map_err(|error| error.to_string())
 }
 
 /// Reads one message.

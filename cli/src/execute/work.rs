@@ -36,7 +36,7 @@ pub(crate) struct Work {
     task: Option<Box<Job>>,
 
     /// Launch this `TaskGroupInfo` with the default executor
-    #[arg(long, alias = "task_group", value_name = "JSON", value_parser = Job::parse_group)]
+    #[arg(long, value_name = "JSON", value_parser = Job::parse_group)]
     #[arg(conflicts_with_all = TASK_FLAGS, conflicts_with = "task")]
     task_group: Option<Box<Job>>,
 

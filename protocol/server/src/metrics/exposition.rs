@@ -105,7 +105,7 @@ impl Metrics {
                 continue;
             };
             let own = metric.labels.iter().map(|(label, value)| match *label {
-                "framework" => (*label, decode(value).to_string()),
+                "framework" => (*label, decode(value)),
                 _ => (*label, value.clone()),
             });
             let family = families.0.entry(series.name.clone()).or_insert_with(|| Family {
