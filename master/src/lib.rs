@@ -23,6 +23,7 @@ mod wire;
 
 pub use compat::*;
 pub use config::Config;
+pub use frontends::ui::offline::serve_journal;
 pub use quorum::replica::{CommittedState, Reader, Replica};
 pub use run::{RunError, check, run, run_on};
 pub use views::response::state as get_state;

@@ -279,7 +279,7 @@ async fn answers_have_the_right_shape() {
     let address = cluster.leader().await;
     let health = get(&address, "/health").await;
     assert_eq!((health.status, health.header("content-length")), (200, Some("0")));
-    for path in ["/", "/nope", "/state.json", "/redirect/x", "/master/../version"] {
+    for path in ["/ui/nope", "/nope", "/state.json", "/redirect/x", "/master/../version"] {
         assert_eq!(get(&address, path).await.status, 404, "{path}");
     }
     let gzip = [("accept-encoding", "gzip")];

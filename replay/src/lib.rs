@@ -6,14 +6,11 @@
 mod compare;
 mod compat;
 mod priority;
-mod show;
 mod step;
 #[cfg(test)]
 mod tests;
 mod verify;
 mod what_if;
-mod why;
-mod why_not;
 
 pub use compare::{Comparison, Divergence, JournalBounds, Side, compare};
 pub use compat::*;
@@ -25,11 +22,12 @@ pub use history::{
     unknown,
 };
 pub use priority::stand_back;
-pub use show::{Shown, ShownEvent, ShownRecord, show};
+pub use query::{
+    Before, DeclinedOffer, Shown, ShownEvent, ShownRecord, Step, TaskHistory, WhyError, WhyNot,
+    show, why, why_not,
+};
 pub use statemachine::Time;
 pub use statemachine::quota::Amounts;
 pub use step::{Action, Debugger, Listed, Question, Stride, View, Watched, Way};
 pub use verify::{Found, VerifyError, VerifyReport, verify};
 pub use what_if::{Changes, Forecast, Measures, RoleShare, Use, Waits, WhatIfError, what_if};
-pub use why::{Before, DeclinedOffer, Step, TaskHistory, WhyError, why};
-pub use why_not::{WhyNot, why_not};

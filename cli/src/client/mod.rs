@@ -12,6 +12,7 @@ mod http;
 mod leader;
 mod names;
 mod operator;
+mod query;
 mod sandbox;
 mod scheduler;
 mod source;

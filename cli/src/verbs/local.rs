@@ -100,6 +100,9 @@ impl Local {
             (true, _) => report.print_json()?,
             (false, true) => {
                 report.print_table()?;
+                if let Some(master) = masters.first() {
+                    say(&format!("web UI: http://{master}/"));
+                }
                 say("the cluster is ready; press Ctrl-C to stop it");
             }
             (false, false) => {}

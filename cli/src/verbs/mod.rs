@@ -170,6 +170,7 @@ impl Arguments {
 /// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let command = flags::accept_booleans(Arguments::command());
+    let words = replay::supply_dir(words, &command);
     let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
     let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
         Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))

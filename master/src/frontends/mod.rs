@@ -7,5 +7,6 @@ pub(crate) mod http;
 pub(crate) mod quorum_auth;
 #[cfg(test)]
 mod tests;
+pub(crate) mod ui;
 pub(crate) mod v0;
 pub(crate) mod v1;

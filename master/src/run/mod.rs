@@ -36,6 +36,7 @@ use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
 use crate::service::effects;
 use crate::service::master::Master;
+use crate::service::queries::Queries;
 use crate::sessions::confirmed::Confirmed;
 use crate::sessions::rejection_log::RejectionLog;
 use crate::sessions::render_pool::RenderPool;
@@ -256,6 +257,7 @@ fn start(
     let fencing = fence_directory(committed.clone(), config.work_dir.clone());
     let master = Arc::new(Master {
         config: config.clone(),
+        queries: Queries::of_master(config, &journal, committed.clone()),
         journal,
         stand,
         committed,

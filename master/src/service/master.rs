@@ -17,6 +17,7 @@ use crate::config::Config;
 use crate::leader::{Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
+use crate::service::queries::Queries;
 use crate::service::render::Rendered;
 use crate::sessions::confirmed::Confirmed;
 use crate::sessions::rejection_log::RejectionLog;
@@ -43,6 +44,7 @@ pub(crate) struct Master {
     pub(crate) rejected_agents: RejectionLog,
     /// Where long answers are written.
     pub(crate) desk: RenderPool<Rendered>,
+    pub(crate) queries: Arc<Queries>,
     /// Room for those who listen to events.
     pub(crate) listeners: Arc<Semaphore>,
     pub(crate) started: Time,

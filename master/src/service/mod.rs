@@ -6,5 +6,6 @@ pub(crate) mod leader_info;
 pub(crate) mod master;
 pub(crate) mod metrics;
 pub(crate) mod operator;
+pub(crate) mod queries;
 pub(crate) mod render;
 pub(crate) mod scheduler;

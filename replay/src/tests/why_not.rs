@@ -7,8 +7,8 @@ use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::testing::{World, reserved, resources};
 use statemachine::{AgentId, FrameworkId, Settings};
 
-use crate::why_not::amounts;
 use crate::{Journal, Moment, WhyNot, why_not};
+use query::amounts;
 
 fn cluster() -> (Tape, FrameworkId) {
     let mut tape = Tape::new();

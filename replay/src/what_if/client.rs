@@ -120,7 +120,7 @@ mod tests {
     use statemachine::testing::{plus, reserved, resources};
 
     use super::*;
-    use crate::why_not::amounts;
+    use query::amounts;
 
     fn check(rest: &Resources, needs: &str, expected: Option<&Resources>) {
         assert_eq!(cut(rest, &amounts(&resources(needs))).as_ref(), expected, "{needs}");

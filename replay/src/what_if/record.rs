@@ -14,7 +14,7 @@ use statemachine::{
 
 use super::wishes::DemandEstimator;
 use super::{Run, Totals, WhatIfError};
-use crate::why_not::amounts;
+use query::amounts;
 
 /// What happened between two moments.
 #[derive(Debug)]

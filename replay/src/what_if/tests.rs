@@ -14,7 +14,7 @@ use statemachine::{FrameworkId, OfferId, Settings, TaskState};
 use tempfile::TempDir;
 
 use super::{Changes, Forecast, what_if};
-use crate::why_not::amounts;
+use query::amounts;
 
 /// How many steps are recorded.
 const STEPS: usize = 300;

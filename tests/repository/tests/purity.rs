@@ -34,6 +34,7 @@ const OURS: [&str; 9] = [
     "master",
     "agent",
     "history",
+    "query",
     "replay",
     "cli",
     "proptests",
@@ -109,7 +110,11 @@ fn agents_know_no_cluster_state() {
 #[test]
 fn replay_needs_no_master() {
     check("history", &ours_but(&["history", "statemachine", "journal", "protocol"]));
-    check("replay", &ours_but(&["replay", "history", "statemachine", "journal", "protocol"]));
+    check("query", &ours_but(&["query", "history", "statemachine", "journal", "protocol"]));
+    check(
+        "replay",
+        &ours_but(&["replay", "query", "history", "statemachine", "journal", "protocol"]),
+    );
 }
 
 #[test]

@@ -2,11 +2,13 @@
 
 use std::io::{self, BufWriter, Write};
 
+use anyhow::Context;
 use clap::Args;
 use replay::{Change, Journal, Moment};
 use serde::Serialize;
 
 use super::place::Place;
+use super::remote::{Listing, Remote};
 use super::source::Source;
 use crate::table;
 
@@ -48,12 +50,24 @@ impl Diff {
         let changes = replay::changes(&before.state, &after.state);
         let cluster = after.state.cluster.id.clone();
         let [before, after] = [before, after].map(|past| Place::of(&past, journal));
+        self.output(Difference { before, after, changes }, &cluster)
+    }
+
+    pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        let Listing { cluster_id, before, after, items, .. } =
+            remote.listing(Some(self.before), self.after)?;
+        let before = before.context("the response lacks 'before'")?;
+        self.output(Difference { before, after, changes: items }, &cluster_id)
+    }
+
+    fn output(&self, difference: Difference, cluster: &str) -> anyhow::Result<()> {
         if self.json {
-            return Ok(table::print_object(&Difference { before, after, changes })?);
+            return Ok(table::print_object(&difference)?);
         }
+        let Difference { before, after, changes } = difference;
         let mut out = BufWriter::new(io::stdout());
         writeln!(out, "cluster {cluster} from {before} to {after}")?;
-        write_grouped(&mut out, changes, &cluster)?;
+        write_grouped(&mut out, changes, cluster)?;
         Ok(out.flush()?)
     }
 }

@@ -11,6 +11,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use replay::{Bookmark, Field, Filter, Follow, Journal, Moment, Newer};
 
 use super::printer::{Form, Printer};
+use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
 use crate::say::{chain, say};
 use crate::verbs::wanted::{self, EventFilters};
@@ -72,16 +73,52 @@ pub(super) struct Log {
 #[error("entries were missed")]
 struct Missed;
 
+#[derive(serde::Deserialize)]
+struct Page {
+    items: Vec<replay::Line>,
+    next: Option<String>,
+}
+
 impl Log {
-    pub(super) fn print(&self) -> anyhow::Result<()> {
-        let journal = if self.follow { self.source.open_followed() } else { self.source.open() }?;
-        let dir = journal.dir().to_owned();
-        let form = match (self.json, self.csv) {
+    fn form(&self) -> Form {
+        match (self.json, self.csv) {
             (true, _) => Form::Json,
             (_, true) => Form::Csv,
             _ => Form::Text,
-        };
-        let (mut printer, mut next) = (Printer::new(form)?, 0);
+        }
+    }
+
+    pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        anyhow::ensure!(!self.follow, "--follow requires DIR; use `mesolith events --follow`");
+        let filter = self.wanted.filter(&self.event);
+        let mut parameters: Vec<_> =
+            filter.asked().map(|(field, name)| (field.name(), name.to_owned())).collect();
+        parameters.extend(self.from.map(|it| ("from", moment(it))));
+        parameters.extend(self.to.map(|it| ("to", moment(it))));
+        parameters.extend(self.last.map(|_| ("order", "desc".to_owned())));
+        let wanted = self.last.unwrap_or(usize::MAX);
+        parameters.push(("limit", wanted.min(PAGE).to_string()));
+        let (mut printer, mut newest, mut next) =
+            (Printer::new(self.form())?, Vec::new(), Some(String::new()));
+        while let Some(cursor) = next.filter(|_| newest.len() < wanted) {
+            let page: Page =
+                remote.get("log", &[&parameters[..], &[("cursor", cursor)]].concat())?;
+            if self.last.is_some() {
+                newest.extend(page.items);
+            } else {
+                page.items.iter().try_for_each(|line| printer.print(line))?;
+            }
+            next = page.next;
+        }
+        newest.iter().take(wanted).rev().try_for_each(|line| printer.print(line))?;
+        printer.flush()?;
+        Ok(())
+    }
+
+    pub(super) fn print(&self) -> anyhow::Result<()> {
+        let journal = if self.follow { self.source.open_followed() } else { self.source.open() }?;
+        let dir = journal.dir().to_owned();
+        let (mut printer, mut next) = (Printer::new(self.form())?, 0);
         let read = |journal| self.print_from(&journal, &mut next, &mut printer);
         let place = self.source.read(journal, read)?;
         if self.follow { self.follow(&dir, place, &mut printer) } else { Ok(()) }

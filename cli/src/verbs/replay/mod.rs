@@ -5,11 +5,13 @@ mod diff;
 mod log;
 mod place;
 mod printer;
+mod remote;
 mod show;
 mod source;
 mod state;
 mod step;
 mod timeline;
+mod ui;
 mod verify;
 mod what_if;
 mod why;
@@ -22,6 +24,8 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use replay::{Journal, JournalError, PastError, Unknown, VerifyError, WhatIfError, WhyError};
 
+use self::remote::Remote;
+pub(super) use self::remote::supply_dir;
 use self::source::Source;
 use crate::exit;
 use crate::say::{chain, say};
@@ -37,6 +41,8 @@ Examples:
   mesolith replay show DIR 1200
   mesolith replay state DIR --at 2026-11-20T14:02:03Z
   mesolith replay diff DIR 1200 now
+  mesolith replay why --master master-1:5050 t1
+  mesolith replay ui DIR
   mesolith replay verify DIR";
 
 /// Inspect, verify and replay a master's journal
@@ -45,6 +51,9 @@ Examples:
 pub(crate) struct Replay {
     #[command(subcommand)]
     verb: Verb,
+
+    #[command(flatten)]
+    remote: Remote,
 }
 
 #[derive(Debug, Subcommand)]
@@ -61,6 +70,8 @@ enum Verb {
     Step(step::Step),
     /// Draw an SVG chart of role shares, task states, leader changes and agent losses
     Timeline(timeline::Timeline),
+    /// Serve the web UI, read-only, from a journal
+    Ui(Box<ui::Ui>),
     /// Verify the hash chain, replay all events, and check invariants and snapshots
     Verify(verify::Verify),
     /// Check that several masters' journals agree, or find where they diverge
@@ -82,11 +93,25 @@ impl Verb {
             Self::Diff(it) => &it.source,
             Self::Step(it) => &it.source,
             Self::Timeline(it) => &it.source,
+            Self::Ui(it) => &it.source,
             Self::Verify(it) => &it.source,
             Self::Compare(it) => &it.source,
             Self::WhatIf(it) => &it.source,
             Self::Why(it) => &it.source,
             Self::WhyNot(it) => &it.source,
+        }
+    }
+
+    fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        anyhow::ensure!(self.source().archive.is_empty(), "--archive requires DIR");
+        match self {
+            Self::Log(it) => it.print_remote(remote),
+            Self::Show(it) => it.print_remote(remote),
+            Self::State(it) => it.print_remote(remote),
+            Self::Diff(it) => it.print_remote(remote),
+            Self::Why(it) => it.print_remote(remote),
+            Self::WhyNot(it) => it.print_remote(remote),
+            _ => anyhow::bail!("this command requires DIR; `mesolith backup` copies a journal"),
         }
     }
 
@@ -103,6 +128,7 @@ impl Verb {
             Self::Diff(it) => read(&|journal| it.print(journal)),
             Self::Step(it) => it.print(),
             Self::Timeline(it) => read(&|journal| it.print(journal)),
+            Self::Ui(it) => it.serve(),
             Self::Verify(it) => it.print(),
             Self::Compare(it) => it.print(),
             Self::WhatIf(it) => read(&|journal| it.print(journal)),
@@ -116,7 +142,12 @@ impl Replay {
     pub(super) fn run(&self) -> ExitCode {
         quieten_redb();
         replay::stand_back();
-        match self.verb.print() {
+        let (result, context) = if self.remote.is_set() {
+            (self.verb.print_remote(&self.remote), "cannot query the master".to_owned())
+        } else {
+            (self.verb.print(), self.verb.source().to_string())
+        };
+        match result {
             Ok(()) => ExitCode::SUCCESS,
             // whoever closes the pipe has read enough
             Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
@@ -126,7 +157,7 @@ impl Replay {
             }
             Err(error) => {
                 let code = exit_code(&error);
-                say(&chain(&error.context(self.verb.source().to_string())));
+                say(&chain(&error.context(context)));
                 code.into()
             }
         }

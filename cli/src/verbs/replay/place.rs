@@ -3,12 +3,12 @@
 use std::fmt;
 
 use replay::{Journal, Past, Shown, Time};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// An entry, and when it was decided.
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct Place {
-    index: u64,
+    pub(super) index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
     /// Whether it is known to be committed: if not, it may never have taken effect.

@@ -7,6 +7,7 @@ use replay::{Journal, Shown};
 
 use super::diff::write_grouped;
 use super::place::Place;
+use super::remote::Remote;
 use super::source::Source;
 use crate::{plain, table};
 
@@ -31,7 +32,14 @@ pub(super) struct Show {
 
 impl Show {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
-        let shown = replay::show(journal, self.index)?;
+        self.output(replay::show(journal, self.index)?)
+    }
+
+    pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        self.output(remote.get("entry", &[("index", self.index.to_string())])?)
+    }
+
+    fn output(&self, shown: Shown) -> anyhow::Result<()> {
         if self.json {
             return Ok(table::print_object(&shown)?);
         }

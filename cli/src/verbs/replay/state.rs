@@ -9,6 +9,7 @@ use protocol::v1::master::response::{GetState, Type};
 use replay::{Fact, Facts, Field, Filter, Journal, Kind, Moment, Past, PastError, Unknown};
 
 use super::place::Place;
+use super::remote::Remote;
 use super::source::Source;
 use crate::table;
 
@@ -67,15 +68,44 @@ impl State {
         if self.json && filter.is_empty() {
             return Ok(table::print_object(&answer(master::get_state(&past.state)))?);
         }
-        let mut rows = replay::rows(&past.state);
-        if let Some(unknown) = unknown(&filter, &rows, &past) {
+        let (rows, place) = (replay::rows(&past.state), Place::of(&past, journal));
+        self.output(rows, &past.state.cluster.id, &place, || Ok(master::get_state(&past.state)))
+    }
+
+    pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        #[derive(serde::Deserialize)]
+        struct Row {
+            kind: Kind,
+            fields: Facts,
+        }
+        let listing = remote.listing::<Row>(None, self.at)?;
+        let mut rows = Rows::new();
+        for row in listing.items {
+            rows.entry(row.kind).or_default().push(row.fields);
+        }
+        let at = [("at", listing.after.index.to_string())];
+        self.output(rows, &listing.cluster_id, &listing.after, || remote.get("get-state", &at))
+    }
+
+    fn output(
+        &self,
+        mut rows: Rows,
+        cluster: &str,
+        place: &Place,
+        get_state: impl FnOnce() -> anyhow::Result<GetState>,
+    ) -> anyhow::Result<()> {
+        let filter = self.filter();
+        if self.json && filter.is_empty() {
+            return Ok(table::print_object(&answer(get_state()?))?);
+        }
+        if let Some(unknown) = unknown(&filter, &rows, cluster, place.index) {
             return Err(unknown.into());
         }
         for rows in rows.values_mut() {
             rows.retain(|row| filter.takes_facts(row));
         }
         if self.json {
-            let mut state = master::get_state(&past.state);
+            let mut state = get_state()?;
             select(&mut state, &rows);
             return Ok(table::print_object(&answer(state))?);
         }
@@ -87,7 +117,7 @@ impl State {
                 rows.retain(|row| !is_over(row));
             }
         }
-        Ok(write(&mut BufWriter::new(io::stdout()), &past, &Place::of(&past, journal), rows)?)
+        Ok(write(&mut BufWriter::new(io::stdout()), cluster, place, rows)?)
     }
 
     /// What is asked for must be in it, and more need not.
@@ -120,13 +150,13 @@ impl State {
 }
 
 /// The first name that is asked for and that nothing has.
-fn unknown(filter: &Filter, rows: &Rows, past: &Past) -> Option<Unknown> {
+fn unknown(filter: &Filter, rows: &Rows, cluster: &str, index: u64) -> Option<Unknown> {
     let is_known = |(field, name): &(Field, &str)| {
         let alone = Filter::default().with(*field, [(*name).to_owned()]);
         rows.values().flatten().any(|row| alone.takes_facts(row))
     };
     let asked = filter.asked().find(|asked| !is_known(asked))?;
-    Some(Unknown::among(rows, &past.state.cluster.id, asked, format!("at index {}", past.index)))
+    Some(Unknown::among(rows, cluster, asked, format!("at index {index}")))
 }
 
 fn answer(state: GetState) -> Response {
@@ -174,8 +204,7 @@ fn select(state: &mut GetState, rows: &Rows) {
 }
 
 /// When it was, and a table for each kind of thing that was there.
-fn write(out: &mut impl Write, past: &Past, place: &Place, rows: Rows) -> io::Result<()> {
-    let cluster = &past.state.cluster.id;
+fn write(out: &mut impl Write, cluster: &str, place: &Place, rows: Rows) -> io::Result<()> {
     writeln!(out, "cluster {cluster} after {place}")?;
     for (kind, rows) in rows.into_iter().filter(|(_, rows)| !rows.is_empty()) {
         write!(out, "\n{}\n{}", kind.plural(), listing(rows, cluster))?;

@@ -3,6 +3,7 @@
 use clap::Args;
 use replay::{Journal, Moment};
 
+use super::remote::{Remote, moment};
 use super::source::Source;
 use crate::table;
 
@@ -38,5 +39,12 @@ impl Why {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let life = replay::why(journal, &self.task, self.framework.as_deref(), self.at)?;
         Ok(table::print_report(&life, self.json)?)
+    }
+
+    pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        let framework = self.framework.clone().unwrap_or_default();
+        let parameters =
+            [("task_id", self.task.clone()), ("framework_id", framework), ("at", moment(self.at))];
+        Ok(table::print_report(&remote.get::<replay::TaskHistory>("why", &parameters)?, self.json)?)
     }
 }

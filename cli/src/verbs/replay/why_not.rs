@@ -2,8 +2,11 @@
 
 use clap::Args;
 use master::config::{AllocationFlags, quantities};
+use protocol::explanation::{AgentExplanation, Explanation};
 use replay::{Amounts, Journal, Moment, WhyNot, why_not};
+use serde::Deserialize;
 
+use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
 use crate::verbs::framework_explain;
 
@@ -54,7 +57,52 @@ pub(super) struct Question {
     allocation: AllocationFlags,
 }
 
+#[derive(Deserialize)]
+struct Page {
+    index: u64,
+    total: usize,
+    explanation: Explanation,
+    items: Vec<Row>,
+}
+
+#[derive(Deserialize)]
+struct Row {
+    role: String,
+    #[serde(flatten)]
+    agent: AgentExplanation,
+}
+
 impl Question {
+    pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
+        let needs: Vec<_> =
+            self.needs.iter().flatten().map(|(name, it)| format!("{name}:{it}")).collect();
+        let page = |at, offset: usize| {
+            let names = [
+                ("framework_id", &self.framework),
+                ("task_id", &self.task),
+                ("role", &self.role),
+                ("agent", &self.agent),
+            ];
+            let names = names.map(|(name, value)| (name, value.clone().unwrap_or_default()));
+            let others = [
+                ("needs", needs.join(";")),
+                ("at", moment(at)),
+                ("offset", offset.to_string()),
+                ("limit", PAGE.to_string()),
+            ];
+            remote.get::<Page>("why-not", &[names, others].concat())
+        };
+        let Page { index, total, mut explanation, mut items } = page(self.at, 0)?;
+        let at = if self.at == Moment::Now { Moment::Index(index) } else { self.at };
+        for offset in (PAGE..total).step_by(PAGE) {
+            items.extend(page(at, offset)?.items);
+        }
+        for role in &mut explanation.roles {
+            role.agents.extend(items.extract_if(.., |it| it.role == role.role).map(|it| it.agent));
+        }
+        Ok(framework_explain::print(&explanation, self.json)?)
+    }
+
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let mut asked = match &self.task {
             Some(task) => WhyNot::of_task(journal, task, self.framework.as_deref())?,

@@ -17,6 +17,7 @@ pub(crate) async fn compress(
     response: Response<Body>,
 ) -> Response<Body> {
     let size = response.body().size_hint().exact();
+    let size = size.filter(|_| !response.headers().contains_key(CONTENT_ENCODING));
     if size.is_none_or(|bytes| bytes < gzip::MIN_BYTES) || !gzip::is_accepted(request) {
         return response;
     }

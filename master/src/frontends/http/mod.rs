@@ -4,6 +4,7 @@ pub(crate) mod body;
 pub(crate) mod caller;
 pub(crate) mod change;
 mod compress;
+mod cross_site;
 pub(crate) mod leader;
 pub(crate) mod outcome;
 pub(crate) mod read;
@@ -32,6 +33,7 @@ use crate::frontends::extensions::held;
 use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
+use crate::frontends::ui;
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
 use crate::service::master::Master;
@@ -90,6 +92,7 @@ async fn dispatch(
         parts.extensions.insert(Proven(principal));
     }
     let parts = &*parts;
+    cross_site::check(parts)?;
     match route {
         Route::Scheduler => scheduler::answer(master, parts, body).await,
         // schedulers call most often: they do not pay for the room that others need
@@ -101,6 +104,7 @@ async fn dispatch(
         Route::Ready => Box::pin(ready::answer(master)).await,
         Route::Backup => Box::pin(backup::answer(master, parts)).await,
         Route::Events => events::answer(master, parts).await,
+        Route::Ui => Ok(Box::pin(ui::answer(master, parts, body)).await),
         Route::Files(endpoint) => files::answer(master, endpoint, parts).await,
         Route::Classic(endpoint) => Box::pin(classic::answer(master, endpoint, parts, &body)).await,
     }

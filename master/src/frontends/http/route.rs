@@ -17,6 +17,8 @@ pub(crate) enum Route {
     Events,
     Ready,
     Backup,
+    /// The web UI and its API.
+    Ui,
     Files(Files),
     Classic(Endpoint),
 }
@@ -72,6 +74,7 @@ const ROUTES: &[(&str, Route)] = &[
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
+    ("ui", Route::Ui),
     ("files/browse", Route::Files(Files::Browse)),
     ("files/read", Route::Files(Files::Read)),
     ("files/download", Route::Files(Files::Download)),
@@ -108,6 +111,9 @@ impl Route {
         let decoded = decode(path);
         let path = decoded.strip_prefix('/')?;
         let path = path.strip_prefix("master/").unwrap_or(path);
+        if path.is_empty() {
+            return Some(Self::Ui);
+        }
         if path.split('/').any(|segment| segment == "..") {
             return None;
         }
@@ -129,7 +135,8 @@ impl Route {
             Self::Ready | Self::Backup => return None,
             Self::Prometheus | Self::Explain | Self::Events | Self::Files(_) => Realm::ReadOnly,
             Self::Held if method == Method::GET => Realm::ReadOnly,
-            Self::Operator | Self::Held | Self::KillTask => Realm::ReadWrite,
+            Self::Ui if method.is_safe() => Realm::ReadOnly,
+            Self::Operator | Self::Held | Self::KillTask | Self::Ui => Realm::ReadWrite,
             Self::Classic(endpoint) => match endpoint {
                 Endpoint::Health | Endpoint::Version | Endpoint::Redirect => return None,
                 Endpoint::State
@@ -179,7 +186,6 @@ mod tests {
         check("/metrics", Some(Route::Prometheus));
         check("/redirect", Some(Route::Classic(Endpoint::Redirect)));
         for path in [
-            "/",
             "/state.json",
             "/stateful",
             "/redirect/x",

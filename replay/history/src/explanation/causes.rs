@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use statemachine::allocator::{Obstacle, Question, Verdict};
-use statemachine::offer::refusal_ms;
+use statemachine::offer::{Constraint, Group, Predicate, Selector, refusal_ms};
 use statemachine::quota::{Amounts, Bound};
 use statemachine::resources::{Name, Quantities, Scalar, amount_of};
 use statemachine::{AgentId, Context, Principal, Role, State, Time};
@@ -19,6 +19,8 @@ pub enum Setting {
     Quota(Role),
     /// The framework's offer filter for a role and an agent, with its expiry time.
     Filter(Role, AgentId, Time),
+    /// The framework's offer constraints.
+    Constraints,
 }
 
 /// The journal record that created a [`Setting`].
@@ -82,6 +84,7 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
             Verdict::Bound(Bound::Guarantees) => {
                 format!("{summary}: {}", self.list(&self.unmet_guarantees(role), "guarantee"))
             }
+            Verdict::Unfit(Obstacle::Constraints) => summary + &self.constraints(role),
             _ => return summary,
         };
         self.cached.insert(key, message.clone());
@@ -114,6 +117,21 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
             }
         }
         String::new()
+    }
+
+    /// Lists the role's offer constraints and the call that set them.
+    fn constraints(&mut self, role: &Role) -> String {
+        let framework = self.state.frameworks.get(&self.question.framework);
+        let groups = framework.and_then(|it| it.constraints.0.get(role)).map_or(&[][..], |it| it);
+        let all =
+            |group: &Group| group.iter().map(constraint_text).collect::<Vec<_>>().join(" and ");
+        let mut parts: Vec<_> = groups.iter().take(LISTED_MAX).map(all).collect();
+        if groups.len() > LISTED_MAX {
+            parts.push(format!("{} more", groups.len() - LISTED_MAX));
+        }
+        let origin = (self.find_origin)(&Setting::Constraints);
+        let origin = origin.map(|origin| format!(", set {origin}")).unwrap_or_default();
+        format!(": {}{origin}", parts.join(", or "))
     }
 
     fn filter(&mut self, role: &Role, agent: AgentId, until: Time) -> String {
@@ -183,5 +201,22 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
             parts.push(format!("and {} more", usages.len() - LISTED_MAX));
         }
         parts.join("; ")
+    }
+}
+
+fn constraint_text(constraint: &Constraint) -> String {
+    let subject = match &constraint.selector {
+        Selector::Attribute(name) => &**name,
+        Selector::Hostname => "hostname",
+        Selector::Region => "region",
+        Selector::Zone => "zone",
+    };
+    match &constraint.predicate {
+        Predicate::Exists => format!("{subject} must exist"),
+        Predicate::NotExists => format!("{subject} must not exist"),
+        Predicate::TextEquals(text) => format!("{subject} must be '{text}'"),
+        Predicate::TextNotEquals(text) => format!("{subject} must not be '{text}'"),
+        Predicate::TextMatches(it) => format!("{subject} must match '{}'", it.as_str()),
+        Predicate::TextNotMatches(it) => format!("{subject} must not match '{}'", it.as_str()),
     }
 }

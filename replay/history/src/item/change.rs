@@ -2,18 +2,19 @@
 
 use std::fmt;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::Kind;
 use crate::facts::{Fact, Facts};
 use crate::line::word;
 
 /// One item that is not the same at two moments.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// What kind of item.
     pub kind: Kind,
     /// What names it.
+    #[serde(flatten)]
     pub name: Facts,
     /// What differs, as it was; none if the item was not there.
     pub before: Option<Facts>,
@@ -86,21 +87,5 @@ impl fmt::Display for Change {
             said(f, fact)?;
         }
         Ok(())
-    }
-}
-
-impl Serialize for Change {
-    /// `kind`, the names, `before` and `after`.
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        struct Flat<'a> {
-            kind: Kind,
-            #[serde(flatten)]
-            name: &'a Facts,
-            before: &'a Option<Facts>,
-            after: &'a Option<Facts>,
-        }
-        let Self { kind, name, before, after } = self;
-        Flat { kind: *kind, name, before, after }.serialize(serializer)
     }
 }

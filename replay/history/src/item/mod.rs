@@ -7,7 +7,7 @@ mod view;
 
 use std::sync::Arc;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use statemachine::maintenance::Machine;
 use statemachine::{AgentId, ExecutorKey, FrameworkId, OfferId, OperationKey, Role, TaskKey};
 
@@ -15,7 +15,7 @@ pub use change::Change;
 pub use differ::{changes, rows};
 
 /// What kind of item it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// The cluster itself: who leads it.

@@ -18,7 +18,7 @@ use history::past::PastError;
 use history::renderer::Place;
 use history::suggest::Unknown;
 use protocol::redact::uri_passwords;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use statemachine::{State, Status, TaskKey, Time};
 
 use self::before::Observer;
@@ -29,7 +29,7 @@ use self::follow::Follower;
 const LOOK_BACK: u64 = 10_000;
 
 /// A task's life.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskHistory {
     /// The task.
     pub task_id: String,
@@ -59,7 +59,7 @@ pub struct TaskHistory {
 }
 
 /// What a framework was offered before it launched a task.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Before {
     /// Offers that it had since its first subscription.
     pub offers: u64,
@@ -76,7 +76,7 @@ pub struct Before {
 }
 
 /// An offer that was declined.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeclinedOffer {
     /// Where.
     pub index: u64,
@@ -91,7 +91,7 @@ pub struct DeclinedOffer {
 }
 
 /// One thing that happened to a task, or around it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     /// Where; none if that has left the history, and the oldest state that is left still knew of it.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -39,6 +39,7 @@ struct Place<'a> {
     index: u64,
     at: Time,
     names: &'a Names,
+    by_operator: bool,
 }
 
 impl<'a> Follower<'a> {
@@ -155,8 +156,8 @@ impl<'a> Follower<'a> {
     }
 
     pub(super) fn follow(&mut self, index: u64, batch: &Batch, names: &Names) {
-        let place = Place { index, at: batch.at, names };
         for record in &batch.records {
+            let place = Place { index, at: batch.at, names, by_operator: record.origin.is_some() };
             for event in &record.events {
                 let what = if self.ending.is_over() { None } else { self.what(event, place) };
                 if let Some(what) = what {
@@ -259,8 +260,10 @@ impl<'a> Follower<'a> {
                 Some(format!("its framework acknowledged {}", describer::state(state)))
             }
             Event::TaskKillRequested(event) if event.key == self.key => {
-                self.ending.ask(Some(place.index), "its framework requested a kill");
-                Some(ASKED_TO_KILL.into())
+                let cause =
+                    if place.by_operator { "an operator requested a kill" } else { ASKED_TO_KILL };
+                self.ending.ask(Some(place.index), cause);
+                Some(cause.into())
             }
             Event::ExecutorShutdownRequested(event) if self.is_executor(&event.key) => {
                 self.ending.ask(Some(place.index), "its framework shut its executor down");

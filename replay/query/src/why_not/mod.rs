@@ -1,6 +1,6 @@
 //! Explains why a framework did not receive offers at a past point.
 
-mod origins;
+pub(crate) mod origins;
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl WhyNot {
 }
 
 /// The sums of scalars among these.
-pub(crate) fn amounts(resources: &Resources) -> Amounts {
+pub fn amounts(resources: &Resources) -> Amounts {
     let mut amounts = Amounts::new();
     for resource in resources {
         if let Value::Scalar(Scalar(more)) = resource.value {

@@ -13,11 +13,11 @@ use history::moment::{self, Moment};
 use history::names::Names;
 use history::past::PastError;
 use history::renderer::{LineRenderer, Place};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use statemachine::{Batch, State};
 
 /// One entry.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shown {
     /// Its position.
     pub index: u64,
@@ -34,7 +34,7 @@ pub struct Shown {
 }
 
 /// What came of one command.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShownRecord {
     /// Name of the command.
     pub cause: Option<Arc<str>>,
@@ -47,7 +47,7 @@ pub struct ShownRecord {
 }
 
 /// An event with all it says.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShownEvent {
     /// Its name.
     pub event: Cow<'static, str>,
@@ -55,8 +55,17 @@ pub struct ShownEvent {
     #[serde(flatten)]
     pub facts: Facts,
     /// What frameworks or agents said in their own words.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, deserialize_with = "read_messages", skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<EmbeddedMessage>,
+}
+
+fn read_messages<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<EmbeddedMessage>, D::Error> {
+    let names = ["agent_info", "executor_info", "framework_info", "task_info", "task_status"];
+    let intern = |name: &str| names.into_iter().find(|it| *it == name).unwrap_or("message");
+    let messages = Vec::<(String, serde_json::Value)>::deserialize(from)?;
+    Ok(messages.into_iter().map(|(name, message)| (intern(&name), message)).collect())
 }
 
 /// One entry with everything it says, and what it changed.

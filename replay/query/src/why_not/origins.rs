@@ -13,7 +13,7 @@ const CHUNK: u64 = 1024;
 const SEARCH_MAX: u64 = 1_000_000;
 
 /// A lazy search that reads each entry at most once, however many settings are looked up.
-pub(super) struct Origins<'a> {
+pub(crate) struct Origins<'a> {
     journal: &'a Journal,
     framework: FrameworkId,
     now: Time,
@@ -22,7 +22,7 @@ pub(super) struct Origins<'a> {
 }
 
 impl<'a> Origins<'a> {
-    pub(super) fn new(journal: &'a Journal, framework: FrameworkId, index: u64, now: Time) -> Self {
+    pub(crate) fn new(journal: &'a Journal, framework: FrameworkId, index: u64, now: Time) -> Self {
         // A setting found before a gap may have been replaced inside the gap.
         let after_gap = journal.missing(0..=index).last().map_or(0, |(_, last)| last + 1);
         let unread = after_gap.max(index.saturating_sub(SEARCH_MAX))..index + 1;
@@ -30,7 +30,7 @@ impl<'a> Origins<'a> {
     }
 
     /// Returns the latest origin of `setting`, unless it is pruned, unreadable or too old.
-    pub(super) fn find(&mut self, setting: &Setting) -> Option<Origin> {
+    pub(crate) fn find(&mut self, setting: &Setting) -> Option<Origin> {
         while !self.found.contains_key(setting) && !self.unread.is_empty() {
             if self.read_chunk().is_err() {
                 self.unread = 0..0;
@@ -66,6 +66,11 @@ impl<'a> Origins<'a> {
             Event::OffersFiltered(it) if it.framework == self.framework && it.until >= self.now => {
                 vec![Setting::Filter(it.role.clone(), it.agent, it.until)]
             }
+            Event::FrameworkSubscribed(it) if it.id == self.framework => vec![Setting::Constraints],
+            Event::FrameworkResubscribed(it) if it.id == self.framework => {
+                vec![Setting::Constraints]
+            }
+            Event::FrameworkUpdated(it) if it.id == self.framework => vec![Setting::Constraints],
             _ => Vec::new(),
         }
     }

@@ -1,0 +1,91 @@
+//! Serves the web UI read-only from a journal copy.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use history::{Journal, JournalError, Past};
+use http::header::HOST;
+use http::request::Parts;
+use http::uri::Authority;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use query::{Source, Viewer};
+use serde_json::json;
+use statemachine::{Settings, Time};
+use tokio::net::TcpListener;
+
+use super::{assets, reads};
+use crate::frontends::http::body::{self, ApiError, Body};
+use crate::service::queries::Queries;
+
+#[derive(Debug)]
+struct JournalCopy(Arc<Journal>, Past);
+
+impl Source for JournalCopy {
+    fn newest(&self) -> Past {
+        self.1.clone()
+    }
+
+    fn open(&self) -> Result<Arc<Journal>, JournalError> {
+        Ok(self.0.clone())
+    }
+}
+
+/// Serves the web UI for `journal`, whose last state is `newest`, without authentication.
+pub fn serve_journal(
+    listener: TcpListener,
+    journal: Journal,
+    newest: Past,
+    settings: Settings,
+) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(async move {
+        let end = newest.state.cluster.now;
+        let queries = Queries::start(Box::new(JournalCopy(Arc::new(journal), newest)), settings);
+        loop {
+            let (stream, _) = listener.accept().await?;
+            let queries = queries.clone();
+            let service = service_fn(move |request: Request<Incoming>| {
+                let (queries, parts) = (queries.clone(), request.into_parts().0);
+                async move {
+                    Ok::<_, Infallible>(assets::secure(answer(&queries, &parts, end).await, &[]))
+                }
+            });
+            tokio::spawn(
+                http1::Builder::new()
+                    .timer(TokioTimer::new())
+                    .serve_connection(TokioIo::new(stream), service),
+            );
+        }
+    })
+}
+
+async fn answer(
+    queries: &Arc<Queries>,
+    parts: &Parts,
+    end: Time,
+) -> Result<Response<Body>, ApiError> {
+    // Any other name could be a web site that rebinds its DNS record to this address.
+    let authority = parts.headers.get(HOST).and_then(|it| Authority::try_from(it.as_bytes()).ok());
+    let host = authority.as_ref().map_or("", Authority::host).trim_matches(['[', ']']);
+    if host != "localhost" && host.parse::<IpAddr>().is_err() {
+        return Err(ApiError::Forbidden("Open this page by IP address or as localhost".into()));
+    }
+    let Some(mut request) = reads::request(parts, Viewer::default()) else {
+        return assets::answer(parts);
+    };
+    if request.endpoint == "status" {
+        let status = json!({"version": env!("CARGO_PKG_VERSION"), "masters": [], "read_only": true, "now": end});
+        return Ok(body::json(status.to_string()));
+    }
+    // By default, offer filters are evaluated at the end of the journal and not at the wall clock.
+    if let Some(request) = Arc::get_mut(&mut request).filter(|it| it.endpoint == "why-not") {
+        request.parameters.push(("at".into(), history::moment_text(end)));
+    }
+    reads::answer(queries, parts, request).await
+}

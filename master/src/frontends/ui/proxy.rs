@@ -1,0 +1,78 @@
+//! Sends one HTTP request to another master or to an agent.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
+use http::request::{Builder, Parts};
+use http::{Request, Response};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use protocol::tls::Trust;
+use tokio::net::TcpStream;
+use tokio_util::either::Either;
+
+use crate::frontends::http::body::{ApiError, Body, boxed, whole};
+use crate::service::master::Master;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) fn trust(master: &Master) -> Option<Trust> {
+    master.access.security.connect_options().tls.map(|it| it.trust())
+}
+
+/// Starts a request with the client's method and credentials. The master never lends its own.
+pub(super) fn on_behalf_of(client: &Parts, path: &str) -> Builder {
+    let request = Request::builder().method(&client.method).uri(path);
+    client
+        .headers
+        .get(AUTHORIZATION)
+        .into_iter()
+        .fold(request, |request, it| request.header(AUTHORIZATION, it))
+}
+
+pub(super) async fn send(
+    address: &str,
+    trust: Option<Trust>,
+    request: Builder,
+    body: Bytes,
+) -> Result<Response<Incoming>, ApiError> {
+    let exchange = async {
+        let request = request.header(HOST, address).body(Full::new(body))?;
+        let (host, _) = protocol::address::split(address).ok_or("invalid address")?;
+        let name = host.to_owned().try_into()?;
+        let stream = TcpStream::connect(address).await?;
+        let stream = match trust {
+            Some(trust) => Either::Right(trust.connector.connect(name, stream).await?),
+            None => Either::Left(stream),
+        };
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(sender.send_request(request).await?)
+    };
+    let response =
+        tokio::time::timeout(TIMEOUT, Box::pin(exchange)).await.unwrap_or_else(|it| Err(it.into()));
+    response.map_err(|error| ApiError::Unavailable(format!("no response from {address}: {error}")))
+}
+
+/// Streams a response under a fixed media type, so that an agent cannot serve markup from this origin.
+pub(super) fn relay(
+    upstream: Response<Incoming>,
+    media_type: &'static str,
+    headers: &[&'static str],
+) -> Response<Body> {
+    let (parts, body) = upstream.into_parts();
+    let mut response =
+        whole(if parts.status.is_success() { media_type } else { "text/plain; charset=utf-8" }, "");
+    *response.status_mut() = parts.status;
+    // `map_frame` hides the length. A body of known length would be buffered for compression.
+    *response.body_mut() = boxed(http_body_util::BodyExt::map_frame(body, |frame| frame));
+    for (name, value) in &parts.headers {
+        if name == WWW_AUTHENTICATE || headers.contains(&name.as_str()) {
+            response.headers_mut().insert(name, value.clone());
+        }
+    }
+    response
+}

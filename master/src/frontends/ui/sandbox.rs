@@ -1,0 +1,80 @@
+//! Proxies sandbox files and container statistics. Addresses come only from registered agents.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::Response;
+use http::request::Parts;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::access::Action;
+use query::{Engine, Request};
+use statemachine::AgentId;
+
+use super::{proxy, reads};
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::caller;
+use crate::service::master::Master;
+
+pub(super) async fn answer(
+    master: &Master,
+    parts: &Parts,
+    request: Arc<Request>,
+) -> Result<Response<Body>, ApiError> {
+    let (agent, mut query) = authorize(master, parts, &request).await?;
+    let agent = agent.and_then(|id| master.committed.load().state.agents.get(&id).cloned());
+    let agent = agent.filter(|it| it.unreachable_since.is_none());
+    let agent = agent.ok_or_else(|| ApiError::Unknown("The agent is not registered".into()))?;
+    query.extend(
+        ["offset", "length"].into_iter().filter_map(|name| Some(pair(name, request.get(name)?))),
+    );
+    let forwarded =
+        proxy::on_behalf_of(parts, &format!("/{}?{}", request.endpoint, query.join("&")));
+    let trust = proxy::trust(master).filter(|_| agent.description.speaks_tls);
+    let response = proxy::send(&agent.description.address, trust, forwarded, Bytes::new()).await?;
+    let media_type = if request.endpoint == "files/download" {
+        "application/octet-stream"
+    } else {
+        "application/json"
+    };
+    Ok(proxy::relay(response, media_type, &["content-disposition"]))
+}
+
+fn pair(name: &str, value: &str) -> String {
+    format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))
+}
+
+/// Applies the master's ACLs, and returns the agent with the parameters to send to it.
+async fn authorize(
+    master: &Master,
+    parts: &Parts,
+    request: &Arc<Request>,
+) -> Result<(Option<AgentId>, Vec<String>), ApiError> {
+    let rights = caller::rights(master, parts);
+    let path = request.get("path").unwrap_or_default();
+    if path.split('/').any(|it| it == "..") {
+        return Err(ApiError::BadRequest("invalid parameter 'path': it contains '..'".into()));
+    }
+    let is_files = request.endpoint != "containers";
+    if let Some(agent) = request.get("agent_id").filter(|_| is_files) {
+        let action =
+            if path == "/slave/log" { Action::AccessMesosLogs } else { Action::AccessSandboxes };
+        rights
+            .check_all()
+            .and_then(|()| rights.0.check_all(action))
+            .map_err(ApiError::Forbidden)?;
+        return Ok((master.committed.load().state.find_agent(agent), vec![pair("path", path)]));
+    }
+    let sandbox =
+        master.queries.run(request.clone(), Engine::sandbox).await.ok_or_else(reads::busy)??;
+    let query = if is_files {
+        rights.check(Action::AccessSandboxes, Some(&sandbox.user)).map_err(ApiError::Forbidden)?;
+        vec![pair("path", &format!("{}/{path}", sandbox.path))]
+    } else {
+        rights.check(Action::GetEndpoints, Some("/containers")).map_err(ApiError::Forbidden)?;
+        vec![
+            pair("framework_id", request.required("framework_id")?),
+            pair("executor_id", &sandbox.executor),
+        ]
+    };
+    Ok((Some(sandbox.agent), query))
+}

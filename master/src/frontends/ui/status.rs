@@ -1,0 +1,55 @@
+//! The `status` and `quorum` endpoints: this master's identity, and the health of all masters.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Request, Response};
+use serde_json::json;
+
+use super::proxy;
+use crate::config::clock;
+use crate::frontends::http::body::{self, Body};
+use crate::frontends::http::{caller, leader};
+use crate::service::master::Master;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) fn own(master: &Master, parts: &Parts) -> Response<Body> {
+    let status = json!({
+        "cluster": master.config.cluster,
+        "version": env!("CARGO_PKG_VERSION"),
+        "leader": leader::leader(master).ok(),
+        "masters": master.addresses(),
+        "principal": caller::proven(parts),
+        "read_only": false,
+        "now": clock::wall(),
+    });
+    body::json(status.to_string())
+}
+
+pub(super) async fn quorum(master: &Master) -> Response<Body> {
+    let status = master.journal.status();
+    let leader = status.leader.filter(|_| leader::leader(master).is_ok());
+    let probes = status.members.into_iter().map(|member| async move {
+        let probe = proxy::send(
+            &member.address,
+            proxy::trust(master),
+            Request::get("/health"),
+            Bytes::new(),
+        );
+        let response = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().and_then(Result::ok);
+        let state = match &response {
+            None => "UNREACHABLE",
+            Some(response) if !response.status().is_success() => "UNHEALTHY",
+            Some(_) if leader == Some(member.node) => "LEADER",
+            Some(_) if member.voter => "FOLLOWER",
+            Some(_) => "LEARNER",
+        };
+        let index = response
+            .and_then(|it| it.headers().get("mesolith-index")?.to_str().ok()?.parse::<u64>().ok());
+        json!({"address": member.address, "state": state, "index": index})
+    });
+    let items = futures::future::join_all(probes).await;
+    body::json(json!({"term": status.term, "items": items}).to_string())
+}

@@ -1,0 +1,98 @@
+//! Runs the web UI's queries on blocking threads, with bounded concurrency.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use history::{Journal, JournalError, Past};
+use query::{Engine, Request, Source};
+use statemachine::Settings;
+use tokio::sync::{Semaphore, watch};
+
+use crate::config::Config;
+use crate::quorum::replica::Reader;
+
+/// Concurrent queries of each kind. Slow historical queries do not delay live pages.
+const CONCURRENCY: usize = 2;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
+const TICK: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Queries {
+    engine: Engine,
+    pub(crate) settings: Arc<Settings>,
+    live: Arc<Semaphore>,
+    historical: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct RunningMaster {
+    committed: Reader,
+    applied: watch::Receiver<u64>,
+    work_dir: PathBuf,
+}
+
+impl Source for RunningMaster {
+    fn newest(&self) -> Past {
+        // Raft's own entries advance the index without changing the state.
+        let applied = *self.applied.borrow();
+        let newest = self.committed.load();
+        Past { index: newest.index.max(applied), state: newest.state.clone() }
+    }
+
+    fn open(&self) -> Result<Arc<Journal>, JournalError> {
+        Journal::open(&self.work_dir).map(Arc::new)
+    }
+}
+
+impl Queries {
+    pub(crate) fn of_master(
+        config: &Config,
+        journal: &journal::Journal,
+        committed: Reader,
+    ) -> Arc<Self> {
+        let source = RunningMaster {
+            committed,
+            applied: journal.watch_applied(),
+            work_dir: config.work_dir.clone(),
+        };
+        Self::start(Box::new(source), config.settings())
+    }
+
+    /// Starts sampling the timeline, until the result is dropped.
+    pub(crate) fn start(source: Box<dyn Source>, settings: Settings) -> Arc<Self> {
+        let [live, historical] = [(); 2].map(|()| Arc::new(Semaphore::new(CONCURRENCY)));
+        let queries = Arc::new(Self {
+            engine: Engine::new(source),
+            settings: Arc::new(settings),
+            live,
+            historical,
+        });
+        let weak = Arc::downgrade(&queries);
+        tokio::spawn(async move {
+            while let Some(queries) = weak.upgrade() {
+                let _ = tokio::task::spawn_blocking(move || queries.engine.tick()).await;
+                tokio::time::sleep(TICK).await;
+            }
+        });
+        queries
+    }
+
+    /// Runs a query. Returns `None` if it timed out in the queue.
+    pub(crate) async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        request: Arc<Request>,
+        query: impl FnOnce(&Engine, &Request) -> T + Send + 'static,
+    ) -> Option<T> {
+        let permits = if request.is_historical() { &self.historical } else { &self.live };
+        let permit =
+            tokio::time::timeout(QUEUE_TIMEOUT, permits.clone().acquire_owned()).await.ok()?;
+        let queries = self.clone();
+        let work = move || {
+            // Held here, because the work continues if the client disconnects.
+            let _permit = permit;
+            query(&queries.engine, &request)
+        };
+        tokio::task::spawn_blocking(work).await.ok()
+    }
+}

@@ -1,0 +1,103 @@
+// Fetches and polls the master's API.
+import { createContext } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { encode, type Params, route } from "./router";
+import type { Status } from "./types";
+
+export const POLL_MS = 2000;
+export const StatusContext = createContext<Status | undefined>(undefined);
+
+export class ApiError extends Error {
+  /** `status` is 0 if there was no response. */
+  constructor(
+    readonly status: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export interface Result<T> {
+  data?: T;
+  error?: ApiError;
+  /** The parameters changed, and `data` still belongs to the previous ones. */
+  loading: boolean;
+}
+
+/** The journal index of this page's last action. Reads bypass older cached states. */
+let minIndex: string | null = null;
+
+export function url(endpoint: string, params: Params): string {
+  return `ui/api/${endpoint}${encode(params)}`;
+}
+
+async function send(target: string, init: RequestInit): Promise<Response> {
+  const response = await fetch(target, init).catch(() => {
+    throw new ApiError(0, "Cannot reach the master.");
+  });
+  if (!response.ok) throw new ApiError(response.status, (await response.text()) || response.statusText);
+  return response;
+}
+
+export async function post(endpoint: string, params: Params, body: object = {}): Promise<void> {
+  const headers = { "Content-Type": "application/json" };
+  const response = await send(url(endpoint, params), { method: "POST", headers, body: JSON.stringify(body) });
+  minIndex = response.headers.get("Mesolith-Index");
+  refresh();
+}
+
+/** Sends a v1 operator call. */
+export function call(type: string, message: object): Promise<void> {
+  return post("call", {}, { type, [type.toLowerCase()]: message });
+}
+
+export function refresh(): void {
+  dispatchEvent(new Event("refresh"));
+}
+
+/** Fetches an endpoint, polls it while the tab is visible, and retries transient errors. */
+export function useApi<T>(endpoint: string, params: Params, poll: boolean, timeoutMs = 120_000): Result<T> {
+  const key = url(endpoint, params);
+  const [state, setState] = useState<{ key?: string; data?: T; error?: ApiError }>({});
+  useEffect(() => {
+    let controller = new AbortController();
+    let timer = 0;
+    const cancel = (): void => {
+      controller.abort();
+      clearTimeout(timer);
+    };
+    const schedule = (): void => {
+      timer = setTimeout(() => (document.hidden ? schedule() : load()), POLL_MS);
+    };
+    const load = async (): Promise<void> => {
+      cancel();
+      const { signal } = (controller = new AbortController());
+      try {
+        const init = { signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) };
+        const data = await (await send(url(endpoint, { ...params, min_index: minIndex }), init)).json();
+        if (signal.aborted) return;
+        setState({ key, data });
+        if (poll) schedule();
+      } catch (cause) {
+        if (signal.aborted) return;
+        const error = cause instanceof ApiError ? cause : new ApiError(0, "The response was interrupted.");
+        const transient = error.status === 0 || error.status >= 429;
+        setState((old) => ({ key, error, data: transient && old.key === key ? old.data : undefined }));
+        if (transient || (poll && error.status !== 401)) schedule();
+      }
+    };
+    load();
+    addEventListener("refresh", load);
+    return () => {
+      cancel();
+      removeEventListener("refresh", load);
+    };
+  }, [key, poll]);
+  return { ...state, loading: state.key !== key };
+}
+
+/** Fetches cluster state at the selected moment. */
+export function useCluster<T>(endpoint: string, params: Params = {}): Result<T> {
+  const { at } = route().query;
+  return useApi(endpoint, { ...params, at }, !at);
+}

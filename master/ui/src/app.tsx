@@ -1,0 +1,141 @@
+// The application shell: navigation, theme, connection state and the timeline.
+import { Fragment, render, type VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { POLL_MS, StatusContext, useApi } from "./api";
+import { SPANS, Timeline } from "./components/timeline";
+import { CurrentPage, PAGES } from "./pages/routes";
+import { link, route } from "./router";
+import type { Sample, Status } from "./types";
+import "./styles/base.css";
+import "./styles/layout.css";
+import "./styles/components.css";
+import "./styles/timeline.css";
+
+const STATUS_TIMEOUT_MS = 10_000;
+const prefersDark = matchMedia("(prefers-color-scheme: dark)");
+
+/** While this page's master is down, moves the page to the first other master that responds. */
+function useFailover(isDown: boolean, masters: string[]): void {
+  useEffect(() => {
+    if (!isDown) return;
+    const probe = async (address: string): Promise<string> => {
+      const origin = `${location.protocol}//${address}`;
+      await fetch(`${origin}/health`, { mode: "no-cors", signal: AbortSignal.timeout(STATUS_TIMEOUT_MS) });
+      return origin;
+    };
+    let timer = 0;
+    let cancelled = false;
+    const attempt = async (): Promise<void> => {
+      const origin = await Promise.any(masters.slice(1).map(probe)).catch(() => undefined);
+      if (cancelled) return;
+      if (origin) location.replace(`${origin}/${location.hash}`);
+      else timer = setTimeout(attempt, POLL_MS);
+    };
+    // One more poll comes first, in case the failure was brief.
+    timer = setTimeout(attempt, 1.5 * POLL_MS);
+    return () => {
+      cancelled = true;
+      clearTimeout(timer);
+    };
+  }, [isDown]);
+}
+
+function Sidebar({ status, theme }: { status?: Status; theme: string }): VNode {
+  const toggle = (): void => {
+    localStorage.setItem("theme", theme === "dark" ? "light" : "dark");
+    draw();
+  };
+  return (
+    <aside>
+      <a class="brand" href={link([])}>
+        <img src="ui/icon.svg" alt="" />
+        <span>
+          Mesolith<small>{status?.read_only ? "Read-only journal" : status?.cluster}</small>
+        </span>
+      </a>
+      <nav aria-label="Pages">
+        {PAGES.map(({ id, name, group, icon }) => (
+          <Fragment key={id}>
+            {group && <small>{group}</small>}
+            <a href={link([id])} aria-current={id === (route().path[0] ?? "")}>
+              <svg viewBox="0 0 16 16" aria-hidden="true">
+                <path d={icon} />
+              </svg>
+              {name}
+            </a>
+          </Fragment>
+        ))}
+      </nav>
+      <footer>
+        {status?.principal && (
+          <span>
+            Signed in as <b>{status.principal}</b>
+          </span>
+        )}
+        <button onClick={toggle}>{theme === "dark" ? "Light" : "Dark"} theme</button>
+        <span>
+          {status?.version} · <a href="ui/licenses.txt">Licenses</a>
+        </span>
+      </footer>
+    </aside>
+  );
+}
+
+function App({ theme }: { theme: string }): VNode {
+  const { data: status, error } = useApi<Status>("status", {}, true, STATUS_TIMEOUT_MS);
+  useFailover(error?.status === 0, status?.masters ?? []);
+  const [opened] = useState(Date.now);
+  const now = status?.now ?? opened;
+  const span = SPANS[route().query.span ?? ""];
+  const since = span ? Math.floor((now - span) / 60_000) * 60_000 : 0;
+  const { data: timeline } = useApi<{ items: Sample[]; complete: boolean; error: string | null }>("timeline", { since }, true);
+  const samples = timeline?.items ?? [];
+  const start = Math.max(since, samples[0]?.time ?? now);
+  const period = { samples, start, end: Math.max(now, start + 1, samples.at(-1)?.time ?? 0) };
+  return (
+    <StatusContext.Provider value={status}>
+      <button class="skip" onClick={() => document.querySelector("main")?.focus()}>
+        Skip to content
+      </button>
+      <Sidebar status={status} theme={theme} />
+      <div class="content">
+        <Timeline
+          {...period}
+          readOnly={!!status?.read_only}
+          note={timeline?.complete ? (timeline.error ?? undefined) : "Reading the history…"}
+        />
+        <main class="stack" tabIndex={-1}>
+          {error && (
+            <p class="notice warn" role="status">
+              <b>Reconnecting.</b> {error.message}
+            </p>
+          )}
+          {!error && status && !status.leader && !status.read_only && (
+            <p class="notice warn" role="status">
+              <b>No leader is elected.</b> This is the last committed state, and actions are disabled.
+            </p>
+          )}
+          <CurrentPage key={route().path.join("/")} {...period} />
+        </main>
+      </div>
+    </StatusContext.Provider>
+  );
+}
+
+function draw(): void {
+  const theme = localStorage.getItem("theme") ?? (prefersDark.matches ? "dark" : "light");
+  document.documentElement.dataset.theme = theme;
+  render(<App theme={theme} />, document.body);
+}
+
+addEventListener("hashchange", ({ oldURL, newURL }) => {
+  draw();
+  if (oldURL.split("?")[0] !== newURL.split("?")[0]) scrollTo(0, 0);
+});
+addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.target instanceof HTMLInputElement) return;
+  event.preventDefault();
+  document.querySelector<HTMLElement>("[type=search]")?.focus();
+});
+prefersDark.addEventListener("change", draw);
+draw();

@@ -1,0 +1,150 @@
+// Small presentational components.
+import type { ComponentChildren as Children, VNode } from "preact";
+import { useEffect } from "preact/hooks";
+import type { Result } from "../api";
+import { dateTime, RESOURCES, sentence, title } from "../format";
+import { link, route } from "../router";
+
+const TONES = Object.entries({
+  good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added)$/,
+  bad: /FAILED|ERROR|LOST|GONE|DROPPED|UNREACHABLE|UNHEALTHY|DOWN|LIMIT|removed/i,
+  warn: /DRAIN|DEACTIVATED|DISCONNECTED|KILLING|REFUSED|GUARANTEES|CONSTRAINTS/,
+  info: /STAGING|STARTING|FINISHED|RECOVERED|FOLLOWER|changed|volume/,
+});
+
+export function Badge({ state }: { state: string }): VNode {
+  return <span class={`badge ${TONES.find(([, pattern]) => pattern.test(state))?.[0] ?? ""}`}>{title(state)}</span>;
+}
+
+export function Time({ value }: { value: number | string }): VNode {
+  const text = dateTime(value);
+  return <time title={new Date(value).toJSON()}>{text.replace(dateTime(Date.now()).slice(0, 11), "")}</time>;
+}
+
+export function Header({ name, parent, state, children }: { name: string; parent?: string; state?: string; children?: Children }): VNode {
+  useEffect(() => {
+    document.title = `${name} · Mesolith`;
+  }, [name]);
+  return (
+    <header class="heading">
+      {parent && (
+        <a class="crumb" href={link([parent])}>
+          {title(parent)}
+        </a>
+      )}
+      <h1>{name}</h1>
+      {state && <Badge state={state} />}
+      <div class="end">{children}</div>
+    </header>
+  );
+}
+
+export function Card({ name, aside, children }: { name: string; aside?: Children; children: Children }): VNode {
+  return (
+    <section class="card">
+      <header>
+        <h2>{name}</h2>
+        <div class="end muted">{aside}</div>
+      </header>
+      {children}
+    </section>
+  );
+}
+
+export function Empty({ children }: { children: Children }): VNode {
+  return <p class="empty">{children}</p>;
+}
+
+/** Shows a result's data, its error, or that it is loading. */
+export function Load<T>({ result, missing, children }: { result: Result<T>; missing?: string; children: (data: T) => Children }): VNode {
+  const { data, error, loading } = result;
+  return (
+    <div class="load" aria-busy={loading}>
+      {error &&
+        (error.status === 404 ? (
+          <Empty>{missing ?? sentence(error.message)}</Empty>
+        ) : (
+          <p class="notice bad" role="alert">
+            {sentence(error.message)}
+          </p>
+        ))}
+      {data === undefined ? !error && <Empty>Loading…</Empty> : children(data)}
+    </div>
+  );
+}
+
+export function Meter({ value, total, children }: { value: number; total: number; children?: Children }): VNode {
+  const percent = total ? Math.min(100, (100 * value) / total) : 0;
+  return (
+    <div class="meter">
+      {children}
+      <div class="bar">
+        <div class={percent >= 90 ? "full" : ""} style={{ width: `${percent}%` }} />
+      </div>
+    </div>
+  );
+}
+
+export function ResourceCards({ allocated, total }: { allocated: number[]; total: number[] }): VNode {
+  return (
+    <div class="tiles">
+      {RESOURCES.map(
+        ({ name, label, format }, i) =>
+          (name !== "gpus" || total[i] > 0) && (
+            <div class={`card tile ${name}`} key={name}>
+              <span class="muted">{label} allocated</span>
+              <Meter value={allocated[i]} total={total[i]}>
+                <strong>{total[i] ? Math.round((100 * allocated[i]) / total[i]) : 0}%</strong>
+                <span class="muted">
+                  {format(allocated[i])} of {format(total[i])}
+                </span>
+              </Meter>
+            </div>
+          ),
+      )}
+    </div>
+  );
+}
+
+export function Properties({ items }: { items: Record<string, Children> }): VNode {
+  return (
+    <dl class="card properties">
+      {Object.entries(items).map(
+        ([name, value]) =>
+          value && (
+            <div key={name}>
+              <dt>{name}</dt>
+              <dd>{value}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  );
+}
+
+export function Chips({ text, separator = ";" }: { text: string; separator?: string }): VNode {
+  return (
+    <span class="chips">
+      {text.split(separator).map((it) => (
+        <code key={it}>{it}</code>
+      ))}
+    </span>
+  );
+}
+
+export function Tabs({ tabs }: { tabs: [id: string, label: string, content: Children][] }): VNode {
+  const { path, query } = route();
+  const [current, , content] = tabs.find(([id]) => id === query.tab) ?? tabs[0];
+  return (
+    <>
+      <nav class="tabs" aria-label="Sections">
+        {tabs.map(([tab, label]) => (
+          <a key={tab} href={link(path, { tab, launched: query.launched })} aria-current={tab === current}>
+            {label}
+          </a>
+        ))}
+      </nav>
+      <div key={current}>{content}</div>
+    </>
+  );
+}

@@ -1,0 +1,141 @@
+// The timeline above every page. It selects a moment, or the two ends of a diff.
+import type { VNode } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { dateTime } from "../format";
+import { here, link, route, update } from "../router";
+import type { Sample } from "../types";
+
+export const SPANS: Record<string, number | undefined> = { "15m": 900_000, "1h": 3_600_000, "24h": 86_400_000, "7d": 604_800_000 };
+
+function incidents(samples: Sample[]): { sample: Sample; kind: string; text: string }[] {
+  return samples.slice(1).flatMap((sample, i) => {
+    const [failed, lost] = [sample.failed_tasks - samples[i].failed_tasks, sample.lost_agents - samples[i].lost_agents];
+    return [
+      ...(failed > 0 ? [{ sample, kind: "failure", text: `${failed} failed ${failed > 1 ? "tasks" : "task"}` }] : []),
+      ...(lost > 0 ? [{ sample, kind: "loss", text: `${lost} lost ${lost > 1 ? "agents" : "agent"}` }] : []),
+      ...(sample.elected !== samples[i].elected ? [{ sample, kind: "failover", text: "Leader failover" }] : []),
+    ];
+  });
+}
+
+/** Converts a moment to a time. For an index, this is the time of the nearest earlier sample. */
+function timeOf(moment: string | undefined, samples: Sample[]): number | undefined {
+  if (!moment) return undefined;
+  return /^\d+$/.test(moment)
+    ? (samples.findLast((it) => it.index <= Number(moment)) ?? samples[0])?.time
+    : Date.parse(moment) || undefined;
+}
+
+function Handle({ name, label, value, start, end }: { name: string; label: string; value: number; start: number; end: number }): VNode {
+  const [dragged, setDragged] = useState<number>();
+  const timer = useRef(0);
+  useEffect(() => setDragged(undefined), [route().query[name]]);
+  const time = dragged ?? value;
+  const move = (position: number): void => {
+    const time = start + ((end - start) * position) / 500;
+    setDragged(position < 500 ? time : undefined);
+    clearTimeout(timer.current);
+    timer.current = setTimeout(
+      () => update({ [name]: position === 500 && name === "at" ? null : new Date(time).toISOString(), offset: null, cursor: null }),
+      80,
+    );
+  };
+  return (
+    <input
+      type="range"
+      aria-label={label}
+      aria-valuetext={dateTime(time)}
+      max={500}
+      value={Math.round((500 * (time - start)) / (end - start))}
+      onInput={(event) => move(event.currentTarget.valueAsNumber)}
+    />
+  );
+}
+
+export function Timeline({
+  samples,
+  start,
+  end,
+  readOnly,
+  note,
+}: {
+  samples: Sample[];
+  start: number;
+  end: number;
+  readOnly: boolean;
+  note?: string;
+}): VNode {
+  const { path, query } = route();
+  const comparing = path[0] === "changes";
+  const [at, from] = [timeOf(query.at, samples), timeOf(query.from, samples) ?? start];
+  const x = (time: number): number => Math.max(0, Math.min(100, (100 * (time - start)) / (end - start)));
+  const peak = Math.max(1, ...samples.map((it) => it.tasks));
+  const outline = samples.map((it) => `H${x(it.time)}V${100 - (80 * it.tasks) / peak}`).join("");
+  const [left, right] = [comparing ? x(from) : 0, x(at ?? end)].sort((a, b) => a - b);
+  return (
+    <section class={`timeline ${query.at ? "past" : ""}`} aria-label="Timeline">
+      <div class="controls">
+        <span class={`badge ${query.at ? "warn" : readOnly ? "info" : "good"}`}>
+          {query.at ? "Viewing the past" : readOnly ? "End of journal" : "Live"}
+        </span>
+        <input
+          key={query.at}
+          class="moment"
+          aria-label="Go to a time or journal index"
+          placeholder="Go to time or index…"
+          defaultValue={at && !/^\d+$/.test(query.at ?? "") ? dateTime(at) : query.at && `entry ${query.at}`}
+          onChange={({ currentTarget }) => {
+            const text = currentTarget.value.replace("entry", "").trim();
+            const time = /^\d+:/.test(text) ? dateTime(end).slice(0, 11) + text : text;
+            location.hash = here({ at: /^\d*$/.test(text) ? text : (new Date(time).toJSON() ?? text), cursor: null });
+          }}
+        />
+        {query.at && (
+          <a class="button" href={here({ at: null, cursor: null })}>
+            {readOnly ? "Go to end" : "Back to live"}
+          </a>
+        )}
+        {query.at && !comparing && (
+          <a class="button" href={link(["changes"], { from: query.at, at: null })}>
+            Changes since
+          </a>
+        )}
+        <div class="end">
+          <span class="legend">
+            <i class="mark failure" /> Task failure <i class="mark loss" /> Agent lost <i class="mark failover" /> Failover
+          </span>
+          <div class="segments">
+            {[...Object.keys(SPANS), ""].map((span) => (
+              <a key={span} href={here({ span })} aria-current={span === (query.span ?? "")}>
+                {span || "All"}
+              </a>
+            ))}
+          </div>
+        </div>
+      </div>
+      <div class={`track ${comparing ? "comparing" : ""}`}>
+        <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
+          <path d={`M0 100${outline}H100V100Z`} />
+          <rect x={left} width={right - left} height="100" />
+        </svg>
+        {comparing && <Handle name="from" label="Compare from" value={from} start={start} end={end} />}
+        <Handle name="at" label="Moment" value={at ?? end} start={start} end={end} />
+        {incidents(samples).map(({ sample, kind, text }) => (
+          <a
+            key={kind + sample.index}
+            class={`mark ${kind}`}
+            style={{ left: `${x(sample.time)}%` }}
+            tabIndex={-1}
+            title={`${text}, ${dateTime(sample.time)}`}
+            href={here({ at: new Date(sample.time).toISOString(), cursor: null })}
+          />
+        ))}
+      </div>
+      <div class="scale">
+        <span>{dateTime(start)}</span>
+        <span>{note ?? (comparing ? "Drag the two handles to compare" : "Drag to view any past moment")}</span>
+        <span>{dateTime(end)}</span>
+      </div>
+    </section>
+  );
+}

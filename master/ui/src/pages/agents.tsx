@@ -1,0 +1,130 @@
+// The agent table and the agent page.
+import type { VNode } from "preact";
+import { call, useCluster } from "../api";
+import { Action } from "../components/action";
+import { Chips, Empty, Header, Load, Meter, Properties, ResourceCards, Tabs, Time } from "../components/basics";
+import { Choice, ClusterTable, type Column, STATE } from "../components/table";
+import { number, RESOURCES } from "../format";
+import { link, type Params, route } from "../router";
+import type { Page } from "../types";
+import { Events } from "./history";
+import { Offers, Reservations } from "./resources";
+import { Tasks } from "./tasks";
+
+type Resource = (typeof RESOURCES)[number]["name"];
+
+interface Agent extends Record<Resource | `total_${Resource}`, number> {
+  agent_id: string;
+  hostname: string;
+  state: string;
+  address: string;
+  attributes: string;
+  version: string;
+  domain: string | null;
+  tasks: number;
+  registered: number;
+}
+
+const COLUMNS: Column<Agent>[] = [
+  [
+    "hostname",
+    "Agent",
+    (it) => (
+      <a class="name" href={link(["agents", it.agent_id])}>
+        {it.hostname}
+      </a>
+    ),
+  ],
+  STATE,
+  ["tasks", "Tasks", (it) => number(it.tasks), "numeric"],
+  ...RESOURCES.slice(0, 3).map(({ name, label, format }): Column<Agent> => [
+    name,
+    label,
+    (it) => (
+      <div class={name}>
+        <Meter value={it[name]} total={it[`total_${name}`]}>
+          {format(it[name])} <span class="muted">of {format(it[`total_${name}`])}</span>
+        </Meter>
+      </div>
+    ),
+  ]),
+  ["attributes", "Attributes", (it) => it.attributes && <Chips text={it.attributes} separator=" " />],
+  ["address", "Address", (it) => it.address],
+];
+
+export function Agents(): VNode {
+  return (
+    <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents.">
+      <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "UNREACHABLE"]} />
+    </ClusterTable>
+  );
+}
+
+function Actions({ agent }: { agent: Agent }): VNode {
+  const agent_id = { value: agent.agent_id };
+  return (
+    <>
+      {["DRAINED", "DEACTIVATED"].includes(agent.state) && (
+        <Action label="Reactivate" subject={agent.hostname} run={() => call("REACTIVATE_AGENT", { agent_id })}>
+          <p>Its resources are offered to frameworks again.</p>
+        </Action>
+      )}
+      {!agent.state.startsWith("DRAIN") && (
+        <Action
+          danger
+          label="Drain"
+          subject={agent.hostname}
+          run={({ grace }) => call("DRAIN_AGENT", { agent_id, max_grace_period: grace ? { seconds: Number(grace) } : undefined })}
+        >
+          <p>All tasks on this agent are killed, and its resources are not offered until you reactivate it.</p>
+          <label>
+            Maximum grace period in seconds
+            <input name="grace" type="number" min="0" placeholder="Each task's own" />
+          </label>
+        </Action>
+      )}
+    </>
+  );
+}
+
+export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
+  const filter = { agent_id: id };
+  return (
+    <Load result={useCluster<Page<Agent>>("agents", filter)}>
+      {({ items: [it] }) =>
+        !it ? (
+          <Empty>No agent {id} at this moment.</Empty>
+        ) : (
+          <div class="stack">
+            <Header parent="agents" name={it.hostname} state={it.state}>
+              <Actions agent={it} />
+            </Header>
+            <Properties
+              items={{
+                ID: <code>{id}</code>,
+                Address: it.address,
+                Version: it.version,
+                Domain: it.domain,
+                Attributes: it.attributes && <Chips text={it.attributes} separator=" " />,
+                Registered: <Time value={it.registered} />,
+              }}
+            />
+            <ResourceCards allocated={RESOURCES.map(({ name }) => it[name])} total={RESOURCES.map(({ name }) => it[`total_${name}`])} />
+            <Tabs
+              tabs={[
+                [
+                  "",
+                  tasks.framework_id ? `Tasks of ${tasks.executor_id ?? tasks.framework_id}` : "Tasks",
+                  <Tasks filter={{ ...filter, ...tasks }} />,
+                ],
+                ["offers", "Offers", <Offers filter={filter} />],
+                ["reservations", "Reservations", <Reservations filter={filter} />],
+                ["events", "Events", <Events filter={{ agent: id }} />],
+              ]}
+            />
+          </div>
+        )
+      }
+    </Load>
+  );
+}

@@ -1,0 +1,166 @@
+// The framework table, the framework page and "Why no offer?".
+import type { ComponentChildren, VNode } from "preact";
+import { call, refresh, useApi, useCluster } from "../api";
+import { Action } from "../components/action";
+import { Badge, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
+import { AGENT, ALLOCATION, Choice, ClusterTable, type Column, paging, ROLE, Search, SHARE, STATE, Table } from "../components/table";
+import { dateTime, megabytes, number, sentence, shortIds } from "../format";
+import { link, route } from "../router";
+import type { Allocation, OnAgent, Page } from "../types";
+import { Events } from "./history";
+import { Offers } from "./resources";
+import { Tasks } from "./tasks";
+
+interface Framework extends Allocation {
+  framework_id: string;
+  name: string;
+  state: string;
+  roles: string;
+  suppressed: string;
+  user: string;
+  principal: string | null;
+  webui_url: string | null;
+  tasks: number;
+  share: number;
+  registered: number;
+  removed: number | null;
+}
+
+interface Verdict extends OnAgent {
+  role: string;
+  verdict: string;
+  message: string;
+}
+
+interface Reasons extends Page<Verdict> {
+  counts: Record<string, number>;
+  entry_times: Record<string, number | null>;
+  explanation: { obstacle?: string; roles: { role: string; obstacle?: string }[] };
+}
+
+function webUi({ webui_url: url }: Framework): ComponentChildren {
+  return url && /^https?:\/\//i.test(url) ? (
+    <a href={url} title={url} target="_blank" rel="noreferrer">
+      Open ↗
+    </a>
+  ) : (
+    url
+  );
+}
+
+const COLUMNS: Column<Framework>[] = [
+  [
+    "name",
+    "Framework",
+    (it) => (
+      <a class="name" href={link(["frameworks", it.framework_id])}>
+        {it.name || it.framework_id}
+      </a>
+    ),
+  ],
+  STATE,
+  ["roles", "Roles", (it) => it.roles],
+  ["tasks", "Tasks", (it) => number(it.tasks), "numeric"],
+  ...ALLOCATION,
+  SHARE,
+  ["registered", "Registered", (it) => <Time value={it.registered} />],
+  ["webui_url", "Web UI", webUi],
+];
+
+export function Frameworks(): VNode {
+  return (
+    <ClusterTable endpoint="frameworks" filter={{ state: route().query.state }} columns={COLUMNS} sort="-share" empty="No frameworks.">
+      <Choice name="state" values={["ACTIVE", "DISCONNECTED", "COMPLETED"]} />
+    </ClusterTable>
+  );
+}
+
+function WhyNoOffer({ id }: { id: string }): VNode {
+  const { at, needs, verdict } = route().query;
+  const page = paging("hostname");
+  const result = useApi<Reasons>("why-not", { framework_id: id, at, needs, verdict, ...page }, false);
+  const { explanation, entry_times, counts } = result.data ?? {};
+  const message = (it: Verdict): ComponentChildren =>
+    sentence(shortIds(it.message))
+      .split(/(?<=at )entry (\d+)/)
+      .map((part, i) => {
+        const time = entry_times?.[part];
+        return i % 2 ? (
+          <a href={link(["audit"], { at: part, routine: 1 })}>
+            {time && dateTime(time)} (entry {part})
+          </a>
+        ) : (
+          part
+        );
+      });
+  const columns: Column<Verdict>[] = [
+    AGENT,
+    ROLE,
+    ["verdict", "Verdict", (it) => <Badge state={it.verdict} />],
+    ["message", "Reason", message, "wide"],
+  ];
+  return (
+    <div class="stack">
+      {explanation?.obstacle && <p class="notice warn">{sentence(explanation.obstacle)}</p>}
+      {explanation?.roles.map(
+        (it) =>
+          it.obstacle && (
+            <p key={it.role} class="notice warn">
+              <b>{it.role}:</b> {it.obstacle}
+            </p>
+          ),
+      )}
+      <Table result={result} columns={columns} sort={page.sort} empty="No agents were considered.">
+        <Search name="needs" label="Needs, e.g. cpus:4;mem:1024" />
+        <Choice name="verdict" counts={counts} />
+        <button class="end" onClick={refresh}>
+          Refresh
+        </button>
+      </Table>
+    </div>
+  );
+}
+
+export function FrameworkPage({ id }: { id: string }): VNode {
+  const filter = { framework_id: id };
+  return (
+    <Load result={useCluster<Page<Framework>>("frameworks", filter)}>
+      {({ items: [it] }) =>
+        !it ? (
+          <Empty>No framework {id} at this moment.</Empty>
+        ) : (
+          <div class="stack">
+            <Header parent="frameworks" name={it.name || id} state={it.state}>
+              {!it.removed && (
+                <Action danger label="Tear down" subject={it.name} run={() => call("TEARDOWN", { framework_id: { value: id } })}>
+                  <p>All of its tasks are killed, and it cannot subscribe with this ID again. This cannot be undone.</p>
+                </Action>
+              )}
+            </Header>
+            <Properties
+              items={{
+                ID: <code>{id}</code>,
+                Roles: it.roles && <Chips text={it.roles} separator=", " />,
+                Suppressed: it.suppressed,
+                User: it.user,
+                Principal: it.principal,
+                Allocated: `${number(it.cpus)} CPUs, ${megabytes(it.mem)}`,
+                Registered: <Time value={it.registered} />,
+                Removed: it.removed && <Time value={it.removed} />,
+                "Web UI": webUi(it),
+              }}
+            />
+            <Tabs
+              tabs={[
+                ["", "Tasks", <Tasks filter={filter} />],
+                ["offers", "Offers", <Offers filter={filter} />],
+                ["why", "Why no offer?", <WhyNoOffer id={id} />],
+                ["events", "Events", <Events filter={{ framework: id }} />],
+              ]}
+            />
+          </div>
+        )
+      }
+    </Load>
+  );
+}

@@ -1,0 +1,96 @@
+// The overview: allocation over time, quorum health and recent failures.
+import type { VNode } from "preact";
+import { useContext } from "preact/hooks";
+import { StatusContext, useApi, useCluster } from "../api";
+import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
+import { Chart } from "../components/chart";
+import { AGENT, type Column, FRAMEWORK, Rows, STATE } from "../components/table";
+import { number, RESOURCES, title } from "../format";
+import { link, route } from "../router";
+import type { Page, Sample, Task } from "../types";
+import { TASK } from "./tasks";
+
+interface Summary extends Sample {
+  agents: number;
+  active_agents: number;
+  frameworks: number;
+  offers: number;
+}
+
+interface Member {
+  address: string;
+  state: string;
+  index: number | null;
+}
+
+const MEMBERS: Column<Member>[] = [["address", "Master", (it) => it.address], STATE, ["index", "Index", (it) => it.index, "numeric"]];
+const FAILURES: Column<Task>[] = [
+  TASK,
+  STATE,
+  ["message", "Reason", (it) => it.message ?? title(it.reason ?? ""), "wide"],
+  FRAMEWORK,
+  AGENT,
+  ["updated", "Time", (it) => <Time value={it.updated} />],
+];
+
+function Quorum(): VNode {
+  const result = useApi<{ term: number; items: Member[] }>("quorum", {}, true);
+  return (
+    <Card name={route().query.at ? "Quorum now" : "Quorum"} aside={result.data && `Term ${result.data.term}`}>
+      <Load result={result}>{({ items }) => <Rows columns={MEMBERS} rows={items} empty="No members." />}</Load>
+    </Card>
+  );
+}
+
+function Utilization({ samples }: { samples: Sample[] }): VNode {
+  const series = RESOURCES.map(({ name, label }, i) => ({
+    name,
+    label,
+    values: samples.map((it) => (it.total[i] ? (100 * it.allocated[i]) / it.total[i] : 0)),
+  })).filter((_, i) => samples.some((it) => it.total[i]));
+  return (
+    <Card name="Allocation over time">
+      <Chart times={samples.map((it) => it.time)} series={series} format={(it) => `${Math.round(it)}%`} max={100} height={190} />
+    </Card>
+  );
+}
+
+export function Overview({ samples, start, end }: { samples: Sample[]; start: number; end: number }): VNode {
+  const status = useContext(StatusContext);
+  const summary = useCluster<Summary>("summary");
+  const failures = useCluster<Page<Task>>("tasks", { phase: "failed", sort: "-updated", limit: 6 });
+  const points = (last: Summary): Sample[] =>
+    [...samples.filter((it) => it.index <= last.index), { ...last, time: route().query.at ? last.time : Math.max(end, last.time) }].map(
+      (it) => ({ ...it, time: Math.max(start, it.time) }),
+    );
+  return (
+    <Load result={summary}>
+      {(it) => (
+        <div class="stack">
+          <Header name="Overview">
+            <a class="count" href={link(["tasks"])}>
+              <b>{number(it.tasks)}</b> tasks
+            </a>
+            <a class="count" href={link(["frameworks"])}>
+              <b>{number(it.frameworks)}</b> frameworks
+            </a>
+            <a class="count" href={link(["agents"])}>
+              <b>{number(it.active_agents)}</b> of {number(it.agents)} agents active
+            </a>
+            <a class="count" href={link(["offers"])}>
+              <b>{number(it.offers)}</b> offers
+            </a>
+          </Header>
+          <ResourceCards {...it} />
+          <div class="split">
+            <Utilization samples={points(it)} />
+            {status && !status.read_only && <Quorum />}
+          </div>
+          <Card name="Recent failures" aside={<a href={link(["tasks"], { phase: "failed" })}>View all</a>}>
+            <Load result={failures}>{({ items }) => <Rows columns={FAILURES} rows={items} empty="No failed tasks." />}</Load>
+          </Card>
+        </div>
+      )}
+    </Load>
+  );
+}

@@ -1,0 +1,112 @@
+// The role tree, with editors for weights and quota.
+import type { VNode } from "preact";
+import { call } from "../api";
+import { Action } from "../components/action";
+import { Chips } from "../components/basics";
+import { ALLOCATION, ClusterTable, type Column, SHARE } from "../components/table";
+import { route } from "../router";
+import type { Allocation } from "../types";
+
+interface Role extends Allocation {
+  role: string;
+  weight: number;
+  share: number;
+  frameworks: number;
+  guarantees: string | null;
+  limits: string | null;
+}
+
+function quantities(text: string): Record<string, { value: number }> {
+  const pairs = text
+    .split(";")
+    .filter((it) => it.trim())
+    .map((part) => {
+      const match = /^\s*([^:\s]+)\s*:\s*(\d*\.?\d+)\s*$/.exec(part);
+      if (!match) throw new Error(`“${part}” is not of the form name:amount.`);
+      return [match[1], { value: Number(match[2]) }];
+    });
+  return Object.fromEntries(pairs);
+}
+
+function Quota({ role }: { role?: Role }): VNode {
+  const run = (form: Record<string, string>): Promise<void> =>
+    call("UPDATE_QUOTA", {
+      force: !!form.force,
+      quota_configs: [{ role: role?.role ?? form.role, guarantees: quantities(form.guarantees), limits: quantities(form.limits) }],
+    });
+  return (
+    <Action label={role ? "Quota" : "Set quota"} subject={role?.role ?? "new role"} run={run}>
+      <p>
+        Write amounts as <code>cpus:8;mem:4096</code>, with memory and disk in MB. Clear both fields to remove the quota.
+      </p>
+      {!role && (
+        <label>
+          Role
+          <input name="role" required />
+        </label>
+      )}
+      <label>
+        Guarantees
+        <input name="guarantees" defaultValue={role?.guarantees ?? ""} />
+      </label>
+      <label>
+        Limits
+        <input name="limits" defaultValue={role?.limits ?? ""} />
+      </label>
+      <label class="check">
+        <input type="checkbox" name="force" />
+        Skip the capacity and consumption checks
+      </label>
+    </Action>
+  );
+}
+
+function actions(it: Role): VNode {
+  return (
+    <div class="end">
+      <Action
+        label="Weight"
+        subject={it.role}
+        run={(form) => call("UPDATE_WEIGHTS", { weight_infos: [{ role: it.role, weight: Number(form.weight) }] })}
+      >
+        <p>A role with twice the weight is entitled to twice the share of its siblings.</p>
+        <label>
+          Weight
+          <input name="weight" type="number" min="0.001" step="any" required defaultValue={String(it.weight)} />
+        </label>
+      </Action>
+      {it.role !== "*" && <Quota role={it} />}
+    </div>
+  );
+}
+
+function name({ role }: Role): VNode {
+  const { sort, search } = route().query;
+  const depth = sort || search ? 0 : role.split("/").length - 1;
+  return (
+    <span class={depth ? "child" : "name"} style={{ marginLeft: Math.max(0, depth - 1) * 20 }}>
+      {role}
+    </span>
+  );
+}
+
+const COLUMNS: Column<Role>[] = [
+  ["role", "Role", name],
+  ["weight", "Weight", (it) => it.weight, "numeric"],
+  SHARE,
+  ...ALLOCATION,
+  ["guarantees", "Guarantees", (it) => it.guarantees && <Chips text={it.guarantees} />],
+  ["limits", "Limits", (it) => it.limits && <Chips text={it.limits} />],
+  ["frameworks", "Frameworks", (it) => it.frameworks, "numeric"],
+  ["", "", actions],
+];
+
+export function Roles(): VNode {
+  return (
+    <ClusterTable endpoint="roles" columns={COLUMNS} empty="No roles.">
+      <div class="end">
+        <Quota />
+      </div>
+    </ClusterTable>
+  );
+}

@@ -1,0 +1,83 @@
+// Maps a URL to its page, including the deep links of the Mesos UI.
+import type { VNode } from "preact";
+import { useEffect } from "preact/hooks";
+import { useCluster } from "../api";
+import { Empty, Header, Load } from "../components/basics";
+import { Browser } from "../components/files";
+import { link, type Params, route } from "../router";
+import type { Page, Sample, Task } from "../types";
+import { AgentPage, Agents } from "./agents";
+import { FrameworkPage, Frameworks } from "./frameworks";
+import { Changes, Events } from "./history";
+import { Overview } from "./overview";
+import { Maintenance, Offers, Reservations } from "./resources";
+import { Roles } from "./roles";
+import { TaskPage, Tasks } from "./tasks";
+
+interface Period {
+  samples: Sample[];
+  start: number;
+  end: number;
+}
+
+/** An icon is an SVG path on a 16 × 16 grid. */
+export const PAGES: { id: string; name: string; group?: string; icon: string; view: (period: Period) => VNode }[] = [
+  {
+    id: "",
+    name: "Overview",
+    group: "Cluster",
+    icon: "M2 2h5v7H2zM10 2h4v3h-4zM10 8h4v6h-4zM2 12h5v2H2z",
+    view: (it) => <Overview {...it} />,
+  },
+  { id: "frameworks", name: "Frameworks", icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3", view: () => <Frameworks /> },
+  { id: "tasks", name: "Tasks", icon: "M2 2h12v12H2zM5 6l2 2-2 2M9 10h2", view: () => <Tasks /> },
+  { id: "agents", name: "Agents", icon: "M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1M4.5 11.5h1", view: () => <Agents /> },
+  { id: "offers", name: "Offers", group: "Resources", icon: "M2 2h6l6 6-6 6-6-6zM5 5h.5", view: () => <Offers /> },
+  { id: "roles", name: "Roles", icon: "M2 2h6v3H2zM4 5v8h4M4 9h4M11 9h3M11 13h3", view: () => <Roles /> },
+  { id: "reservations", name: "Reservations", icon: "M3 2h10v12l-5-3-5 3z", view: () => <Reservations /> },
+  { id: "maintenance", name: "Maintenance", icon: "M2 3h12v11H2zM2 7h12M5 1v3M11 1v3", view: () => <Maintenance /> },
+  { id: "audit", name: "Audit log", group: "History", icon: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3l2 2", view: () => <Events /> },
+  {
+    id: "changes",
+    name: "Changes",
+    icon: "M2 5h12l-3-3M14 11H2l3 3",
+    view: ({ samples: [first] }) => (first ? <Changes first={first.index} /> : <Empty>Loading…</Empty>),
+  },
+];
+
+function SandboxRedirect({ filter }: { filter: Params }): VNode {
+  const result = useCluster<Page<Task>>("tasks", { ...filter, sort: "-launched", limit: 1 });
+  const task = result.data?.items[0];
+  useEffect(() => {
+    if (task) location.replace(link(["tasks", task.framework_id, task.task_id], { tab: "sandbox", launched: task.launched }));
+  }, [task]);
+  return <Load result={result}>{() => !task && <Empty>No task of this executor is retained.</Empty>}</Load>;
+}
+
+export function CurrentPage(period: Period): VNode {
+  const [first = "", id, ...rest] = route().path;
+  const section = first === "slaves" ? "agents" : first;
+  if (section === "agents" && id) {
+    // Mesos: #/agents/A[/frameworks/F[/executors/E[/tasks/T]]][/browse]
+    const tasks = { framework_id: rest[1], executor_id: rest[3], task_id: rest[5] };
+    if (rest[0] === "browse")
+      return (
+        <>
+          <Header parent="agents" name="Files" />
+          <Browser owner={{ agent_id: id }} />
+        </>
+      );
+    if (rest.length % 2 && rest.at(-1) === "browse") return <SandboxRedirect filter={{ agent_id: id, ...tasks }} />;
+    return <AgentPage id={id} tasks={tasks} />;
+  }
+  if (section === "frameworks" && id) return <FrameworkPage id={id} />;
+  if (section === "tasks" && rest[0]) return <TaskPage framework={id} task={rest[0]} />;
+  const page = PAGES.find((it) => it.id === section);
+  if (!page) return <Empty>This page does not exist.</Empty>;
+  return (
+    <>
+      {page.id && <Header name={page.name} />}
+      {page.view(period)}
+    </>
+  );
+}

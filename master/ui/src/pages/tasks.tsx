@@ -1,0 +1,235 @@
+// The task table and the task page.
+import type { VNode } from "preact";
+import { useContext, useEffect, useState } from "preact/hooks";
+import { post, StatusContext, useApi, useCluster } from "../api";
+import { Action } from "../components/action";
+import { Badge, Card, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
+import { Chart } from "../components/chart";
+import { Browser, FileView } from "../components/files";
+import {
+  AGENT,
+  agentLink,
+  ALLOCATION,
+  Choice,
+  ClusterTable,
+  type Column,
+  FRAMEWORK,
+  frameworkLink,
+  ROLE,
+  STATE,
+} from "../components/table";
+import { duration, megabytes, number, sentence, shortIds, title } from "../format";
+import { here, link, type Params, route } from "../router";
+import type { Task } from "../types";
+import { Events } from "./history";
+
+interface Detail {
+  task: Task;
+  statuses: { state: string; time: number; source: string; reason: string | null; message: string | null }[];
+  info: { labels: { labels?: { key: string; value?: string }[] } | null };
+}
+
+interface Story {
+  ending: string;
+  before?: { offers: number; declined: number };
+  steps: { index?: number; time: string; after_ms?: number; what: string; principal?: string }[];
+}
+
+interface Statistics {
+  timestamp: number;
+  cpus_user_time_secs?: number;
+  cpus_system_time_secs?: number;
+  mem_rss_bytes?: number;
+}
+
+export const TASK: Column<Task> = [
+  "name",
+  "Task",
+  (it) => (
+    <a class="name" title={it.task_id} href={link(["tasks", it.framework_id, it.task_id], { launched: it.launched })}>
+      {it.name || it.task_id}
+    </a>
+  ),
+];
+const COLUMNS: Column<Task>[] = [
+  TASK,
+  ["task_id", "ID", (it) => <code class="muted">{it.task_id}</code>],
+  STATE,
+  FRAMEWORK,
+  ROLE,
+  AGENT,
+  ...ALLOCATION,
+  ["launched", "Launched", (it) => <Time value={it.launched} />],
+];
+
+export function Tasks({ filter }: { filter?: Params }): VNode {
+  return (
+    <ClusterTable endpoint="tasks" filter={{ ...filter, phase: route().query.phase }} columns={COLUMNS} sort="-launched" empty="No tasks.">
+      <Choice name="phase" values={["active", "failed", "finished", "killed", "unreachable"]} />
+    </ClusterTable>
+  );
+}
+
+function Why({ task }: { task: Task }): VNode {
+  // The launch time selects among tasks that share an id.
+  const result = useApi<Story>(
+    "why",
+    { task_id: task.task_id, framework_id: task.framework_id, at: new Date(task.launched).toISOString() },
+    false,
+  );
+  return (
+    <Card name="What happened" aside="Select a time to view that moment">
+      <Load result={result}>
+        {({ steps, before, ending }) => (
+          <>
+            <ol class="steps">
+              {before && (
+                <li class="muted">
+                  Offers to the framework before the launch: {number(before.offers)} received, {number(before.declined)} declined
+                </li>
+              )}
+              {steps.map((it, i) => (
+                <li key={i} aria-current={String(it.index) === route().query.at}>
+                  <a href={here({ at: it.index ?? it.time })}>
+                    <Time value={it.time} />
+                  </a>
+                  <span>
+                    {sentence(shortIds(it.what))}
+                    {it.principal && <span class="muted"> · {it.principal}</span>}
+                  </span>
+                  {!!it.after_ms && <span class="end muted">+{duration(it.after_ms)}</span>}
+                </li>
+              ))}
+            </ol>
+            <footer>{shortIds(ending)}</footer>
+          </>
+        )}
+      </Load>
+    </Card>
+  );
+}
+
+function Usage({ owner, task }: { owner: Params; task: Task }): VNode {
+  const result = useApi<{ statistics?: Statistics }[]>("containers", owner, true);
+  const [samples, setSamples] = useState<Statistics[]>([]);
+  useEffect(() => {
+    const sample = result.data?.[0]?.statistics;
+    if (sample) setSamples((old) => [...old.slice(-300).filter((it) => it.timestamp < sample.timestamp), sample]);
+  }, [result.data]);
+  const seconds = (it: Statistics): number => (it.cpus_user_time_secs ?? 0) + (it.cpus_system_time_secs ?? 0);
+  const rates = samples.slice(1).map((it, i) => Math.max(0, seconds(it) - seconds(samples[i])) / (it.timestamp - samples[i].timestamp));
+  const charts = [
+    { name: "cpus", label: "CPU", values: [...rates, ...rates.slice(-1)], format: number, max: task.cpus },
+    { name: "mem", label: "Memory", values: samples.map((it) => (it.mem_rss_bytes ?? 0) / 2 ** 20), format: megabytes, max: task.mem },
+  ];
+  return (
+    <div class="tiles">
+      {charts.map((it) => (
+        <Card
+          key={it.name}
+          name={`${it.label} usage`}
+          aside={task.executor_id === task.task_id ? `${it.format(it.max)} allocated` : "Whole executor"}
+        >
+          <Load result={result}>
+            {() =>
+              rates.length ? (
+                <Chart times={samples.map((it) => it.timestamp * 1000)} series={[it]} format={it.format} max={it.max} height={120} />
+              ) : (
+                <Empty>Collecting samples…</Empty>
+              )
+            }
+          </Load>
+        </Card>
+      ))}
+    </div>
+  );
+}
+
+function Statuses({ statuses }: Detail): VNode {
+  return (
+    <Card name="Status history">
+      {!statuses.length && <Empty>No status updates yet.</Empty>}
+      <ol class="steps">
+        {statuses.map((it, i) => (
+          <li key={i}>
+            <Time value={it.time} />
+            <div>
+              <Badge state={it.state} /> <span class="muted">from {it.source.toLowerCase()}</span>
+              <p>{it.message ?? title(it.reason ?? "")}</p>
+            </div>
+          </li>
+        ))}
+      </ol>
+    </Card>
+  );
+}
+
+function TaskView(detail: Detail): VNode {
+  const { task, info } = detail;
+  const { at } = route().query;
+  const readOnly = useContext(StatusContext)?.read_only;
+  const id = { framework_id: task.framework_id, task_id: task.task_id };
+  const owner = { ...id, launched: task.launched, at };
+  const files = (view: VNode): VNode => (readOnly ? <Empty>A journal copy has no sandbox files.</Empty> : view);
+  const summary = (
+    <div class="stack">
+      {task.state === "TASK_RUNNING" && !at && !readOnly && <Usage owner={owner} task={task} />}
+      <div class="split">
+        <Why key={at ? "past" : task.state} task={task} />
+        <Statuses {...detail} />
+      </div>
+    </div>
+  );
+  return (
+    <div class="stack">
+      <Header parent="tasks" name={task.name || task.task_id} state={task.state}>
+        {["active", "unreachable"].includes(task.phase) && (
+          <Action danger label="Kill task" subject={task.task_id} run={() => post("kill", id)}>
+            <p>The task is terminated after its grace period. Its framework may launch a replacement.</p>
+          </Action>
+        )}
+      </Header>
+      {task.phase === "failed" && (
+        <p class="notice bad">
+          <b>{title(task.reason ?? task.state)}.</b> {task.message}
+        </p>
+      )}
+      <Properties
+        items={{
+          ID: <code>{task.task_id}</code>,
+          Framework: frameworkLink(task),
+          Agent: agentLink(task),
+          Role: task.role,
+          Resources: <Chips text={task.resources} />,
+          Launched: <Time value={task.launched} />,
+          Health: task.health && <Badge state={task.health} />,
+          "Kill requested": task.kill_requested && <Time value={task.kill_requested} />,
+          Labels: info.labels?.labels && (
+            <Chips separator={"\n"} text={info.labels.labels.map((it) => `${it.key}=${it.value ?? ""}`).join("\n")} />
+          ),
+        }}
+      />
+      <Tabs
+        tabs={[
+          ["", "Summary", summary],
+          ["stdout", "stdout", files(<FileView owner={owner} path="stdout" />)],
+          ["stderr", "stderr", files(<FileView owner={owner} path="stderr" />)],
+          ["sandbox", "Sandbox", files(<Browser owner={owner} />)],
+          ["events", "Events", <Events filter={{ task: task.task_id, framework: task.framework_id }} />],
+          [
+            "info",
+            "Metadata",
+            <div class="card">
+              <pre class="log">{JSON.stringify(info, null, 2)}</pre>
+            </div>,
+          ],
+        ]}
+      />
+    </div>
+  );
+}
+
+export function TaskPage({ framework, task }: { framework: string; task: string }): VNode {
+  const result = useCluster<Detail>("task", { framework_id: framework, task_id: task, launched: route().query.launched });
+  return <Load result={result}>{(detail) => <TaskView {...detail} />}</Load>;
+}

@@ -1,0 +1,61 @@
+// Responses that several pages share. Numeric times are Unix milliseconds.
+
+export interface Status {
+  cluster?: string;
+  version: string;
+  leader?: string;
+  masters: string[];
+  principal?: string;
+  read_only: boolean;
+  now: number;
+}
+
+export interface Page<T> {
+  total: number;
+  items: T[];
+}
+
+export interface Sample {
+  index: number;
+  time: number;
+  /** CPUs, memory, disk and GPUs. */
+  total: number[];
+  allocated: number[];
+  tasks: number;
+  elected: number;
+  failed_tasks: number;
+  lost_agents: number;
+}
+
+export interface OnAgent {
+  agent_id: string;
+  hostname: string | null;
+}
+
+export interface OfFramework {
+  framework_id: string;
+  framework_name: string;
+}
+
+export interface Allocation {
+  cpus: number;
+  mem: number;
+}
+
+export interface Task extends OnAgent, OfFramework, Allocation {
+  task_id: string;
+  name: string;
+  state: string;
+  phase: string;
+  role: string;
+  executor_id: string;
+  resources: string;
+  launched: number;
+  updated: number;
+  kill_requested: number | null;
+  health: string | null;
+  reason: string | null;
+  message: string | null;
+}
+
+export type Fields = Record<string, string | number | string[]>;

@@ -1,0 +1,180 @@
+//! The `state`, `diff` and `log` endpoints, whose items are those of `mesolith replay`.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Instant;
+
+use history::{Change, Facts, Field, Kind, Line, Moment, moment_text};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::frame::{Frame, lock};
+use crate::request::{Error, Request, encode, invalid};
+use crate::store::{CACHE_AGE_MAX, Store};
+use crate::tables::contains;
+
+/// The maximum number of entries that one `log` request scans without an index.
+const SCAN_MAX: u64 = 65_536;
+/// Above the number of events in any entry.
+const SKIP_MAX: usize = 1 << 20;
+
+/// The most recent listing, kept for its further pages. A state is listed as additions.
+#[derive(Debug, Default)]
+pub(crate) struct Listings(Mutex<Option<Listing>>);
+
+#[derive(Debug)]
+struct Listing {
+    indexes: (Option<u64>, u64),
+    created: Instant,
+    items: Vec<Change>,
+}
+
+/// Items bypass `Value`, which would sort their fields.
+#[derive(Serialize)]
+struct Page<T> {
+    #[serde(flatten)]
+    header: Value,
+    items: Vec<T>,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    kind: Kind,
+    fields: &'a Option<Facts>,
+}
+
+fn place(frame: &Frame) -> Value {
+    let now = frame.state.cluster.now;
+    json!({"index": frame.index, "time": (now.0 > 0).then(|| moment_text(now)), "committed": true})
+}
+
+impl Listings {
+    pub(crate) fn expire(&self) {
+        if let Ok(mut listing) = self.0.try_lock() {
+            listing.take_if(|it| it.created.elapsed() > CACHE_AGE_MAX);
+        }
+    }
+
+    pub(crate) fn state(&self, store: &Store, request: &Request) -> Result<String, Error> {
+        let frame = store.frame(request.moment("at")?, u64::MAX)?;
+        self.page(None, &frame, request)
+    }
+
+    pub(crate) fn diff(&self, store: &Store, request: &Request) -> Result<String, Error> {
+        request.required("from")?;
+        let before = store.frame(request.moment("from")?, u64::MAX)?;
+        let after = store.frame(request.moment("to")?, u64::MAX)?;
+        self.page(Some(&before), &after, request)
+    }
+
+    fn page(
+        &self,
+        before: Option<&Frame>,
+        after: &Frame,
+        request: &Request,
+    ) -> Result<String, Error> {
+        let indexes = (before.map(|it| it.index), after.index);
+        let mut cached = lock(&self.0);
+        cached.take_if(|it| it.indexes != indexes);
+        let listing = cached.get_or_insert_with(|| Listing {
+            indexes,
+            items: list(before, after),
+            created: Instant::now(),
+        });
+        let search = request.get("search").map(str::to_lowercase);
+        let (mut counts, mut items) = (BTreeMap::<_, u64>::new(), Vec::new());
+        for item in &listing.items {
+            let facts = [&item.name].into_iter().chain(&item.before).chain(&item.after);
+            let mut texts = facts.flat_map(|it| &it.0).flat_map(|it| it.1.texts());
+            if search.as_ref().is_none_or(|search| texts.any(|text| contains(text, search))) {
+                *counts.entry(item.kind.plural()).or_default() += 1;
+                items.extend(
+                    request.get("kind").is_none_or(|it| it == item.kind.plural()).then_some(item),
+                );
+            }
+        }
+        let mut header = json!({"cluster_id": after.state.cluster.id, "after": place(after), "total": items.len(), "counts": counts});
+        let items = &items[request.window(items.len())?];
+        if let Some(before) = before {
+            header["before"] = place(before);
+            return encode(&Page { header, items: items.to_vec() });
+        }
+        encode(&Page {
+            header,
+            items: items.iter().map(|it| Row { kind: it.kind, fields: &it.after }).collect(),
+        })
+    }
+}
+
+fn list(before: Option<&Frame>, after: &Frame) -> Vec<Change> {
+    if let Some(before) = before {
+        return history::changes(&before.state, &after.state);
+    }
+    let added =
+        |kind, facts| Change { kind, name: Facts::default(), before: None, after: Some(facts) };
+    let rows = history::rows(&after.state).into_iter();
+    rows.flat_map(|(kind, rows)| rows.into_iter().map(move |facts| added(kind, facts))).collect()
+}
+
+/// Parses a cursor: an entry's index, and how many of its events were already returned.
+fn cursor(text: &str) -> Result<(u64, usize), Error> {
+    let parsed =
+        text.split_once('.').and_then(|(index, skip)| index.parse().ok().zip(skip.parse().ok()));
+    parsed
+        .filter(|(_, skip)| *skip < SKIP_MAX)
+        .ok_or_else(|| invalid("cursor", &"expected the 'next' of a response"))
+}
+
+pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
+    if let Some(name) =
+        request.all("event").find(|name| !history::event_names().any(|it| it == *name))
+    {
+        return Err(invalid("event", &format!("unknown event '{name}'")));
+    }
+    let descending = match request.get("order") {
+        None | Some("asc") => false,
+        Some("desc") => true,
+        Some(_) => return Err(invalid("order", &"expected asc or desc")),
+    };
+    let excluded: Vec<_> = request.all("exclude").collect();
+    let included = history::event_names().filter(|it| {
+        !excluded.is_empty() && request.get("event").is_none() && !excluded.contains(it)
+    });
+    let filter = request.filter().with(Field::Event, included.map(str::to_owned));
+    let (limit, to) = (request.limit()?, request.moment("to")?);
+    let from = request
+        .get("from")
+        .map(Moment::beginning)
+        .transpose()
+        .map_err(|it| invalid("from", &it))?;
+    from.map_or(Ok(()), |from| from.check_before(to))?;
+    let (journal, committed) = store.journal(to)?;
+    let range = journal.range(from.unwrap_or(Moment::Index(journal.first())), to)?;
+    let (first, last) = (journal.first().max(*range.start()), committed.min(*range.end()));
+    let position = request.get("cursor").map(cursor).transpose()?;
+    let (start, skip) = position.unwrap_or((if descending { last } else { first }, 0));
+    let span = if request.get("task").is_some() { u64::MAX } else { SCAN_MAX };
+    let (mut items, unscanned): (Vec<Line>, _) = if descending {
+        let end = start.saturating_sub(span).max(first);
+        let (lines, _) = history::last(&journal, end..=start.min(last), &filter, skip + limit + 1)?;
+        (lines.into_iter().rev().skip(skip).collect(), (end > first).then(|| end - 1))
+    } else {
+        let end = start.saturating_add(span).min(last);
+        let lines = history::search(&journal, start..=end, &filter)?;
+        (lines.skip(skip).take(limit + 1).collect::<Result<_, _>>()?, (end < last).then(|| end + 1))
+    };
+    let following = items.get(limit).map(|line| line.index);
+    items.truncate(limit);
+    let next = following.or(unscanned).map(|index| {
+        let returned = items.iter().filter(|line| line.index == index).count();
+        format!("{index}.{}", returned + if index == start { skip } else { 0 })
+    });
+    for line in &mut items {
+        line.committed = true;
+    }
+    let events: Vec<_> = history::decision_names().collect();
+    encode(&Page {
+        header: json!({"first": first, "last": last, "next": next, "events": events}),
+        items,
+    })
+}

@@ -1,0 +1,120 @@
+//! Dispatches a query to its endpoint.
+
+use std::sync::Arc;
+
+use history::Moment;
+use statemachine::quota::Amounts;
+use statemachine::{Context, State};
+
+use crate::audit::{self, Listings};
+use crate::frame::Frame;
+use crate::request::{Error, Request, encode, invalid};
+use crate::store::{Source, Store};
+use crate::tables::{agents, frameworks, roles, tasks};
+use crate::timeline::{self, Timeline};
+use crate::{offer_reasons, show, why};
+
+/// Answers queries. The caller limits their concurrency.
+#[derive(Debug)]
+pub struct Engine {
+    store: Arc<Store>,
+    timeline: Arc<Timeline>,
+    listings: Listings,
+}
+
+impl Engine {
+    pub fn new(source: Box<dyn Source>) -> Self {
+        Self {
+            store: Arc::new(Store::new(source)),
+            timeline: Arc::default(),
+            listings: Listings::default(),
+        }
+    }
+
+    /// Samples the timeline and releases old cache entries. Call it about once a second.
+    pub fn tick(&self) {
+        self.timeline.record(&self.store.source.newest());
+        self.store.expire();
+        self.listings.expire();
+    }
+
+    /// Returns the JSON response. `context` and `needs` are the allocator's inputs for `why-not`.
+    pub fn answer(
+        &self,
+        request: &Request,
+        context: &Context,
+        needs: &Amounts,
+    ) -> Result<String, Error> {
+        request.authorize()?;
+        let attempt = || match request.endpoint.as_str() {
+            "why-not" => {
+                offer_reasons::answer(&self.store, request, context.clone(), needs.clone())
+            }
+            _ => self.dispatch(request),
+        };
+        match attempt() {
+            // Segments may have been pruned since the journal was opened.
+            Err(Error::Journal(_)) => {
+                self.store.close_journal();
+                attempt()
+            }
+            result => result,
+        }
+    }
+
+    /// Returns the state at the request's `at`.
+    pub fn state(&self, request: &Request) -> Result<State, Error> {
+        request.authorize()?;
+        Ok(self.frame(request)?.state.clone())
+    }
+
+    /// Locates the sandbox of the request's task, if the client may view the task.
+    pub fn sandbox(&self, request: &Request) -> Result<tasks::Sandbox, Error> {
+        tasks::sandbox(&self.frame(request)?.visible_to(&request.viewer), request)
+    }
+
+    fn frame(&self, request: &Request) -> Result<Arc<Frame>, Error> {
+        self.store.frame(request.moment("at")?, request.parse("min_index")?.unwrap_or(0))
+    }
+
+    fn dispatch(&self, request: &Request) -> Result<String, Error> {
+        let render = match request.endpoint.as_str() {
+            "summary" => timeline::summary,
+            "frameworks" => frameworks::list,
+            "offers" => frameworks::offers,
+            "tasks" => tasks::list,
+            "task" => tasks::detail,
+            "agents" => agents::list,
+            "reservations" => agents::reservations,
+            "maintenance" => agents::maintenance,
+            "roles" => roles::list,
+            "timeline" => return self.timeline.answer(&self.store, request),
+            "state" => return self.listings.state(&self.store, request),
+            "diff" => return self.listings.diff(&self.store, request),
+            "log" => return audit::log(&self.store, request),
+            "entry" => {
+                let index = request
+                    .required("index")?
+                    .parse::<u64>()
+                    .map_err(|it| invalid("index", &it))?;
+                let (journal, committed) = self.store.journal(Moment::Index(index))?;
+                return encode(&crate::Shown {
+                    committed: index <= committed,
+                    ..show(&journal, index)?
+                });
+            }
+            "why" => {
+                let (task, framework) = (request.required("task_id")?, request.get("framework_id"));
+                let at = match request.moment("at")? {
+                    Moment::Time(time) if time >= self.store.source.newest().state.cluster.now => {
+                        Moment::Now
+                    }
+                    at => at,
+                };
+                return encode(&why(&self.store.journal(Moment::Now)?.0, task, framework, at)?);
+            }
+            other => return Err(Error::NotFound(format!("unknown endpoint '{other}'"))),
+        };
+        self.frame(request)?.respond(request, render)
+    }
+}

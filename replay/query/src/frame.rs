@@ -1,0 +1,98 @@
+//! The state at one journal index, with the responses already rendered from it.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use history::Past;
+use statemachine::State;
+
+use crate::request::{Error, Request, Viewer};
+use crate::tables::Labels;
+
+/// A live frame is reused for this many times its rendering time, so browsers use about 2 % of a CPU.
+const REUSE_FACTOR: u32 = 50;
+const REUSE_MAX: Duration = Duration::from_secs(10);
+const RESPONSES_MAX: usize = 128;
+const RESPONSE_BYTES_MAX: usize = 128 << 10;
+const REDACTED_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct Frame {
+    pub(crate) index: u64,
+    pub(crate) state: State,
+    pub(crate) created: Instant,
+    labels: OnceLock<Labels>,
+    rendering_us: AtomicU64,
+    responses: Mutex<HashMap<String, String>>,
+    redacted: Mutex<Vec<(String, Arc<Self>)>>,
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Frame {
+    pub(crate) fn new(Past { index, state }: Past) -> Arc<Self> {
+        let (labels, rendering_us, responses, redacted) = Default::default();
+        Arc::new(Self {
+            index,
+            state,
+            created: Instant::now(),
+            labels,
+            rendering_us,
+            responses,
+            redacted,
+        })
+    }
+
+    pub(crate) fn labels(&self) -> &Labels {
+        self.labels.get_or_init(|| Labels::of(&self.state))
+    }
+
+    /// Returns whether the frame may still stand in for a newer state.
+    pub(crate) fn is_reusable(&self) -> bool {
+        let cost = Duration::from_micros(self.rendering_us.load(Ordering::Relaxed));
+        self.created.elapsed() < (cost * REUSE_FACTOR).min(REUSE_MAX)
+    }
+
+    /// Applies the view ACLs.
+    pub(crate) fn visible_to(self: &Arc<Self>, viewer: &Viewer) -> Arc<Self> {
+        let Some(redact) = viewer.redactor else { return self.clone() };
+        let mut cached = lock(&self.redacted);
+        if let Some((_, frame)) = cached.iter().find(|it| it.0 == viewer.cache_key) {
+            return frame.clone();
+        }
+        cached.truncate(REDACTED_MAX - 1);
+        let frame =
+            Self::new(Past { index: self.index, state: redact(&viewer.rights, &self.state) });
+        cached.insert(0, (viewer.cache_key.clone(), frame.clone()));
+        frame
+    }
+
+    /// Renders the client's view of the frame, or returns the response to an identical request.
+    pub(crate) fn respond(
+        self: &Arc<Self>,
+        request: &Request,
+        render: fn(&Self, &Request) -> Result<serde_json::Value, Error>,
+    ) -> Result<String, Error> {
+        let key =
+            format!("{:?}", (&request.endpoint, &request.parameters, &request.viewer.cache_key));
+        if let Some(response) = lock(&self.responses).get(&key) {
+            return Ok(response.clone());
+        }
+        let began = Instant::now();
+        let mut response = render(&self.visible_to(&request.viewer), request)?;
+        protocol::redact::json(&mut response);
+        response["index"] = self.index.into();
+        response["time"] = self.state.cluster.now.0.into();
+        let response = response.to_string();
+        self.rendering_us.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+        let mut responses = lock(&self.responses);
+        if responses.len() < RESPONSES_MAX && response.len() <= RESPONSE_BYTES_MAX {
+            responses.insert(key, response.clone());
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,157 @@
+//! The task table, one task's details, and the location of its sandbox.
+
+use history::describer;
+use protocol::access::runs_as;
+use protocol::v1::{TaskInfo, TaskStatus};
+use serde_json::{Value, json};
+use statemachine::framework::Framework;
+use statemachine::resources::Name;
+use statemachine::task::Task;
+use statemachine::{AgentId, Status, TaskKey, TaskState};
+
+use super::{Cell, Column, decode, frameworks, page, render};
+use crate::frame::Frame;
+use crate::request::{Error, Request};
+
+/// Where a task's files and container are.
+#[derive(Debug)]
+pub struct Sandbox {
+    pub agent: AgentId,
+    /// The directory's virtual path on the agent.
+    pub path: String,
+    pub executor: String,
+    /// The user that the task runs as.
+    pub user: String,
+}
+
+pub(crate) fn is_failure(state: TaskState) -> bool {
+    state.is_terminal() && !matches!(state, TaskState::Finished | TaskState::Killed)
+}
+
+fn phase(state: TaskState) -> &'static str {
+    match state {
+        TaskState::Finished => "finished",
+        TaskState::Killed => "killed",
+        TaskState::Unreachable => "unreachable",
+        _ if is_failure(state) => "failed",
+        _ => "active",
+    }
+}
+
+fn info(task: &Task) -> TaskInfo {
+    decode(&task.payload)
+}
+
+/// Reads the name in place if it is the payload's first field, which avoids decoding every task.
+fn name(task: &Task) -> Cell<'_> {
+    let leading = task.payload.strip_prefix(&[0x0a]).and_then(|mut rest| {
+        let length = prost::decode_length_delimiter(&mut rest).ok()?;
+        std::str::from_utf8(rest.get(..length)?).ok()
+    });
+    leading.map_or_else(|| info(task).name.into(), Cell::from)
+}
+
+fn latest(task: &Task) -> Option<&Status> {
+    task.statuses.last().map(|it| &**it)
+}
+
+fn executor(task: &Task) -> &str {
+    task.executor.as_deref().unwrap_or(&task.key.task)
+}
+
+fn searched<'a>() -> [Column<'a, &'a Task>; 6] {
+    [
+        ("task_id", |_, it| (&*it.key.task).into()),
+        ("name", |_, it| name(it)),
+        ("state", |_, it| describer::state(it.state).into()),
+        ("role", |_, it| (&*it.role).into()),
+        ("framework_name", |frame, it| frame.framework_name(it.key.framework)),
+        ("hostname", |frame, it| frame.hostname(it.agent)),
+    ]
+}
+
+fn others<'a>() -> [Column<'a, &'a Task>; 13] {
+    [
+        ("phase", |_, it| phase(it.state).into()),
+        ("framework_id", |frame, it| frame.framework_id(it.key.framework)),
+        ("agent_id", |frame, it| frame.agent_id(it.agent)),
+        ("executor_id", |_, it| executor(it).into()),
+        ("cpus", |_, it| Cell::sum(&it.resources, &Name::Cpus)),
+        ("mem", |_, it| Cell::sum(&it.resources, &Name::Mem)),
+        ("resources", |_, it| it.resources.to_string().into()),
+        ("launched", |_, it| it.launched_at.into()),
+        ("updated", |_, it| latest(it).map_or(it.launched_at, |it| it.at).into()),
+        ("kill_requested", |_, it| it.kill.as_ref().map(|it| it.at).into()),
+        ("health", |_, it| {
+            latest(it)
+                .and_then(|it| it.healthy)
+                .map(|ok| if ok { "healthy" } else { "unhealthy" })
+                .into()
+        }),
+        ("reason", |_, it| latest(it).and_then(|it| describer::reason(it.reason?)).into()),
+        ("message", |_, it| {
+            latest(it).and_then(|it| it.message.as_deref()).map_or(Cell::Null, Cell::masked)
+        }),
+    ]
+}
+
+pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
+    let completed = frameworks::all(&frame.state).flat_map(|(it, _)| &it.completed);
+    let mut rows = frame.state.tasks.values().chain(completed).map(|it| &**it);
+    page(frame, request, &mut rows, &searched(), &others())
+}
+
+/// Finds the newest task with the requested id, or the one `launched` at the given time.
+fn find<'a>(frame: &'a Frame, request: &Request) -> Result<(&'a Framework, &'a Task), Error> {
+    let (framework, task) = (request.required("framework_id")?, request.required("task_id")?);
+    let launched: Option<u64> = request.parse("launched")?;
+    let mut owners = frameworks::all(&frame.state).filter(|(it, _)| *it.wire_id == *framework);
+    let found = owners.find_map(|(owner, _)| {
+        let key = TaskKey { framework: owner.id, task: task.into() };
+        let mut tasks = frame.state.tasks.get(&key).into_iter().chain(owner.completed.iter().rev());
+        Some((
+            owner,
+            &**tasks
+                .find(|it| it.key == key && launched.is_none_or(|at| at == it.launched_at.0))?,
+        ))
+    });
+    found.ok_or_else(|| Error::NotFound(format!("no task '{task}' at index {}", frame.index)))
+}
+
+pub(crate) fn detail(frame: &Frame, request: &Request) -> Result<Value, Error> {
+    let (_, task) = find(frame, request)?;
+    let statuses = task.statuses.iter().map(|it| {
+        json!({
+            "state": describer::state(it.state),
+            "time": it.at,
+            "source": format!("{:?}", it.source),
+            "reason": it.reason.and_then(describer::reason),
+            "message": it.message,
+        })
+    });
+    let row = render(frame, task, &[&searched()[..], &others()].concat());
+    // As in GET_TASKS, the command, environment and data stay private.
+    let TaskInfo { labels, container, discovery, .. } = info(task);
+    let info = json!({"labels": labels, "container": container, "discovery": discovery});
+    Ok(json!({"task": row, "statuses": statuses.collect::<Value>(), "info": info}))
+}
+
+pub(crate) fn sandbox(frame: &Frame, request: &Request) -> Result<Sandbox, Error> {
+    let (framework, task) = find(frame, request)?;
+    let container = task
+        .statuses
+        .iter()
+        .find_map(|it| decode::<TaskStatus>(&it.payload).container_status?.container_id);
+    let run = container.map_or("latest".into(), |id| match id.parent {
+        Some(parent) => format!("{}/containers/{}", parent.value, id.value),
+        None => id.value,
+    });
+    let info = info(task);
+    let command = info.command.as_ref().or_else(|| info.executor.as_ref()?.command.as_ref());
+    Ok(Sandbox {
+        agent: task.agent,
+        path: format!("/frameworks/{}/executors/{}/runs/{run}", framework.wire_id, executor(task)),
+        executor: executor(task).into(),
+        user: runs_as(command, &framework.description.user).into(),
+    })
+}
