@@ -13,6 +13,7 @@ mod scale;
 mod scheduler;
 mod spread;
 mod state;
+mod ui;
 mod wire;
 
 use clap::Subcommand;
@@ -29,6 +30,8 @@ pub(crate) enum Benchmark {
     Journal(appends::Appends),
     /// State request latency on a large cluster
     State(state::States),
+    /// Latency of the web UI, and the cost of open browsers
+    Ui(ui::Ui),
     /// Master memory and idle CPU per agent and task
     Scale(scale::Scale),
     /// Master restart time
@@ -56,6 +59,7 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::Failover(failover) => failover.run().await,
         Benchmark::Journal(appends) => appends.run().await,
         Benchmark::State(states) => states.run().await,
+        Benchmark::Ui(ui) => ui.run().await,
         Benchmark::Scale(scale) => scale.run().await,
         Benchmark::Recovery(recovery) => recovery.run().await,
         Benchmark::Master(config) => masters::serve(*config).await,

@@ -1,0 +1,111 @@
+//! Measures the web UI's API on a large emulated cluster, and what open browsers cost the leader.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use tokio::task::JoinSet;
+
+use crate::cluster::crowd::Crowd;
+use crate::cluster::masters::Masters;
+use crate::cluster::players::join;
+use crate::cluster::spread::spread;
+use crate::cluster::wire::Line;
+
+/// The front end's polling interval.
+const POLL: Duration = Duration::from_secs(2);
+const EVERY_PAGE: [&str; 2] = ["status", "timeline"];
+const OVERVIEW: [&str; 3] = ["summary", "quorum", "tasks?phase=failed&sort=-updated&limit=6"];
+const TABLES: [&str; 6] = [
+    "tasks?sort=-launched",
+    "tasks?sort=name",
+    "tasks?sort=-launched&search=123",
+    "agents?sort=hostname",
+    "frameworks?sort=-share",
+    "roles?search=",
+];
+
+#[derive(Debug, Args)]
+pub(crate) struct Ui {
+    #[command(flatten)]
+    crowd: Crowd,
+    #[arg(long, default_value_t = 3)]
+    masters: usize,
+    #[arg(long, default_value_t = 20)]
+    browsers: u32,
+    /// Rounds of four seconds that compare launch throughput with and without browsers
+    #[arg(long, default_value_t = 7)]
+    rounds: usize,
+}
+
+impl Ui {
+    pub(crate) async fn run(self) {
+        let masters = Masters::start(self.masters, &self.crowd.flags()).await;
+        let leader = masters.addresses[masters.leader().await].clone();
+        self.crowd.join(&leader).await;
+        let seen = self.crowd.launch(&leader).await;
+        println!("{} agents, {} tasks", self.crowd.agents, self.crowd.tasks());
+        latencies(&mut Line::open(&leader).await.expect("a master")).await;
+
+        join(&leader, self.crowd.agents..self.crowd.agents + 40, 100, u64::MAX).await;
+        seen.rate(POLL).await;
+        let (mut rates, mut percentages) = (Vec::new(), Vec::new());
+        for _ in 0..self.rounds {
+            let alone = seen.rate(POLL).await;
+            let browse =
+                |number: u32| poll(leader.clone(), number as usize, POLL * number / self.browsers);
+            let browsers: JoinSet<_> = (0..self.browsers).map(browse).collect();
+            percentages.push(100.0 * seen.rate(POLL).await / alone);
+            rates.push(alone);
+            browsers.join_all().await;
+        }
+        println!("tasks a second without browsers: {}", spread(rates));
+        println!("with {} browsers: {} % of that", self.browsers, spread(percentages));
+    }
+}
+
+async fn latencies(line: &mut Line) {
+    let mut first = 0.0;
+    for asset in ["/", "/ui/app.js", "/ui/app.css"] {
+        first += get_ms(line, asset).await;
+    }
+    for query in EVERY_PAGE.iter().chain(&OVERVIEW) {
+        first += get_ms(line, &format!("/ui/api/{query}")).await;
+    }
+    println!("all requests of the first view, in sequence: {first:.1} ms");
+    for table in TABLES {
+        let mut times = Vec::new();
+        // Each offset misses the response cache.
+        for offset in 0..11 {
+            times.push(get_ms(line, &format!("/ui/api/{table}&offset={offset}")).await);
+        }
+        println!("{table}: {} ms", spread(times));
+    }
+    let health = line.send(("GET", "/health"), &[], Vec::new()).await.expect("a response");
+    let newest: u64 =
+        health.headers()["mesolith-index"].to_str().expect("text").parse().expect("an index");
+    let mut times = Vec::new();
+    // Backward, so that no jump can start from a cached state.
+    for percent in [99, 90, 80, 70, 60] {
+        times.push(
+            get_ms(line, &format!("/ui/api/{}&at={}", TABLES[0], newest * percent / 100)).await,
+        );
+    }
+    println!("a jump in time: {} ms", spread(times));
+}
+
+/// Sends the requests of one browser for one polling interval.
+async fn poll(leader: String, number: usize, delay: Duration) {
+    tokio::time::sleep(delay).await;
+    let mut line = Line::open(&leader).await.expect("a master");
+    let table = TABLES.get(number % (TABLES.len() + 1));
+    for query in EVERY_PAGE.iter().chain(table.map_or(&OVERVIEW[..], std::slice::from_ref)) {
+        get_ms(&mut line, &format!("/ui/api/{query}")).await;
+    }
+}
+
+async fn get_ms(line: &mut Line, path: &str) -> f64 {
+    let began = Instant::now();
+    let status = line.ask(("GET", path), &[("accept-encoding", "gzip")], Vec::new()).await;
+    assert_eq!(status, Some(200), "{path}");
+    began.elapsed().as_secs_f64() * 1000.0
+}
