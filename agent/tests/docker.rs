@@ -24,7 +24,8 @@ fn docker(parameters: &[(&str, &str)]) -> Value {
 async fn with_image(work: &Path, images: &Path) -> (FakeMaster, AgentProcess) {
     save_with(&json!({ "StopSignal": "SIGUSR1" }), &images.join("tiny:1.tar"));
     let registry = format!("--docker_registry={}", images.display());
-    connected(work, &["--isolation=filesystem/linux", &registry]).await
+    let plugins = format!("--docker_plugin_dirs={}", images.display());
+    connected(work, &["--isolation=filesystem/linux", &registry, &plugins]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,7 +107,10 @@ async fn a_container_is_stopped_by_the_signal_that_its_image_names() {
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
     let (master, _agent) = with_image(work.path(), images.path()).await;
-    master.launch(in_container(task("t", "exec busybox sleep 1000"), &docker(&[]))).await;
+    // PID 1 would ignore a signal that it has no handler for.
+    master
+        .launch(in_container(task("t", "exec busybox sleep 1000"), &docker(&[("init", "true")])))
+        .await;
     master.wait_state("t", TaskRunning).await;
     master.kill("t", Some(Duration::from_secs(1000))).await;
     let status = master.wait_state("t", TaskKilled).await;
@@ -138,4 +142,113 @@ async fn no_stream_of_an_image_is_the_machines_device() {
             |line: &&str| line.starts_with("1:3 ") && *line != format!("1:3 {}", ours.dev());
         assert_eq!(said.lines().filter(is_own).count(), 5, "{said}");
     }
+}
+
+/// Starts an agent with the `docker` containerizer and an image whose user is 77.
+async fn with_containerizer(
+    work: &Path,
+    images: &Path,
+    more: &[&str],
+) -> (FakeMaster, AgentProcess) {
+    save_with(&json!({ "User": "77" }), &images.join("tiny:1.tar"));
+    let registry = format!("--docker_registry={}", images.display());
+    connected(work, &[&["--containerizers=docker,mesos", &registry], more].concat()).await
+}
+
+fn as_nobody(id: &str, script: &str, container: &Value) -> v1::TaskInfo {
+    let mut task = in_container(task(id, script), container);
+    task.command.get_or_insert_default().user = Some("nobody".to_owned());
+    task
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privileges() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let flags = ["--sandbox_directory=/box", "--docker_ignore_parameters=log-driver"];
+    let (master, _agent) = with_containerizer(work.path(), images.path(), &flags).await;
+    let plain = said(&master, work.path(), task("plain", "readlink /proc/self/ns/mnt")).await;
+    assert_eq!(Path::new(plain.trim()), fs::read_link("/proc/self/ns/mnt").expect("a link"));
+    let user = as_nobody(
+        "user",
+        "busybox id -u; busybox ls $MESOS_SANDBOX/stdout",
+        &docker(&[("log-driver", "gelf")]),
+    );
+    assert_eq!(said(&master, work.path(), user).await, "77\n/box/stdout\n");
+    for (key, value, remedy) in [
+        ("privileged", "true", "--docker-allow-privileged"),
+        ("cap-add", "SYS_ADMIN", "--docker-allow-privileged"),
+        ("device", "/dev/kmsg", "--allowed-devices"),
+        ("sysctl", "net.no_such_setting=1", "not in a private namespace"),
+        ("user", "moon", "no user 'moon'"),
+    ] {
+        let why = refusal(&master, in_container(task(key, "true"), &docker(&[(key, value)]))).await;
+        assert!(why.contains(&format!("parameter '{key}'")) && why.contains(remedy), "{why}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_operator_can_restrict_docker_containers_to_the_task_user() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let flags = ["--docker_user=task", "--docker_allow_privileged"];
+    let (master, _agent) = with_containerizer(work.path(), images.path(), &flags).await;
+    let task = as_nobody("t", "busybox id -u; busybox grep NoNew /proc/1/status", &docker(&[]));
+    assert_eq!(said(&master, work.path(), task).await, "65534\nNoNewPrivs:\t1\n");
+    for (key, value) in [("user", "0"), ("group-add", "0"), ("privileged", "true")] {
+        let why = refusal(&master, as_nobody(key, "true", &docker(&[(key, value)]))).await;
+        assert!(why.contains(&format!("'{key}' requires the task user root")), "{why}");
+    }
+    let volume = format!("{}/new:/new", images.path().display());
+    let why = refusal(&master, as_nobody("path", "true", &docker(&[("volume", &volume)]))).await;
+    assert!(why.contains("cannot create host path"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn docker_limits_need_no_isolator_and_survive_an_agent_restart() {
+    if !can_be_had(&[BUSYBOX]) || !crate::support::cgroups::can_be_had() {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (master, mut agent) =
+        with_containerizer(work.path(), images.path(), &["--isolation=posix/cpu,posix/mem"]).await;
+    let volume = format!("{}:/host", images.path().display());
+    let container =
+        docker(&[("memory", "16m"), ("memory-swap", "16m"), ("user", "0"), ("volume", &volume)]);
+    let script = "until [ -e /host/go ]; do busybox sleep 0.05; done; busybox dd if=/dev/zero of=/dev/null bs=200M count=1";
+    master.launch(in_container(task("t", script), &container)).await;
+    master.wait_state("t", TaskRunning).await;
+    agent.restart();
+    master.wait_connected(2).await;
+    said(&master, work.path(), task("recovered", "true")).await;
+    fs::write(images.path().join("go"), "").expect("written");
+    let status = master.wait_state("t", TaskFailed).await;
+    assert!(status.message().contains("Requested: 16MB"), "{}", status.message());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_default_container_gets_docker_volumes_and_created_host_paths() {
+    if !can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    let [work, host] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let source = json!({ "type": "DOCKER_VOLUME", "docker_volume": { "name": "db" } });
+    let info = json!({ "type": "MESOS", "volumes": [
+        { "container_path": "named", "mode": "RW", "source": source },
+        { "container_path": "host", "mode": "RW", "host_path": host.path().join("a/b") },
+    ] });
+    let default = format!("--default_container_info={info}");
+    let creation = format!("--host_path_volume_force_creation={}", host.path().display());
+    let (master, _agent) = connected(
+        work.path(),
+        &["--isolation=filesystem/linux,docker/volume", &default, &creation],
+    )
+    .await;
+    said(&master, work.path(), task("t", "touch named/x host/x")).await;
+    assert!(work.path().join("volumes/docker/db/_data/x").exists());
+    assert!(host.path().join("a/b/x").exists());
 }

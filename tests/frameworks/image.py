@@ -1,4 +1,4 @@
-"""Creates a minimal container image from the host's `sh` and `sleep`, in the format of `docker save`."""
+"""Creates a minimal container image from the host's `sh`, `sleep` and static `busybox`, in the format of `docker save`."""
 
 import hashlib
 import io
@@ -15,7 +15,7 @@ MARKER = "/in-image"
 
 def save_image(path: Path) -> None:
     libraries = set(re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", *PROGRAMS], text=True)))
-    layer = archive({name: Path(name).read_bytes() for name in (*PROGRAMS, *libraries)} | {MARKER: b""})
+    layer = archive({name: Path(name).read_bytes() for name in (*PROGRAMS, "/bin/busybox", *libraries)} | {MARKER: b""})
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     config = {"os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": rootfs}
     manifest = [{"Config": "config.json", "RepoTags": [f"{path.stem}:latest"], "Layers": ["layer.tar"]}]

@@ -21,7 +21,8 @@ pub struct IsolationFlags {
     #[arg(long, env = "MESOLITH_LAUNCHER")]
     pub launcher: Option<LauncherKind>,
 
-    /// Comma-separated Mesos containerizer names. One built-in containerizer runs both container types
+    /// Comma-separated Mesos containerizer names. `docker` enables images and the default bridge, without a Docker
+    /// daemon
     #[arg(long, env = "MESOLITH_CONTAINERIZERS", value_delimiter = ',', default_value = "mesos")]
     pub containerizers: Vec<ContainerizerKind>,
 
@@ -41,6 +42,11 @@ pub struct IsolationFlags {
     /// Limit containers to their requested CPUs with CFS quotas, even when other CPUs are idle
     #[arg(long, env = "MESOLITH_CGROUPS_ENABLE_CFS")]
     pub cgroups_enable_cfs: bool,
+
+    /// Give revocable CPUs a hundredth of the weight of other CPUs
+    #[arg(long, env = "MESOLITH_REVOCABLE_CPU_LOW_PRIORITY", default_value_t = true, default_missing_value = "true",
+          num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
+    pub revocable_cpu_low_priority: bool,
 
     /// Count swap towards memory limits
     #[arg(long, env = "MESOLITH_CGROUPS_LIMIT_SWAP")]
@@ -127,8 +133,9 @@ pub enum ContainerizerKind {
 }
 
 /// Names of isolators that are always on.
-const ALWAYS: [&str; 11] = [
+const ALWAYS: [&str; 12] = [
     "docker/runtime",
+    "docker/volume",
     "environment_secret",
     "filesystem/posix",
     "posix/cpu",
@@ -153,11 +160,10 @@ const OTHER_NAMES: [(&str, &[IsolatorKind]); 4] = [
 ];
 
 /// Isolators of Mesos that are not here, and what to do about it.
-const ABSENT: [(&str, &str); 7] = [
+const ABSENT: [(&str, &str); 6] = [
     ("appc/runtime", "remove it; only images of type DOCKER are supported"),
     ("cgroups/net_cls", "remove it; packets are not tagged"),
     ("cgroups/net_prio", "remove it; packets are not prioritized"),
-    ("docker/volume", "remove it; tasks that need a Docker volume plugin are rejected"),
     (
         "filesystem/shared",
         "use 'filesystem/linux' instead, and 'filesystem/strict' for a private /tmp",
@@ -233,6 +239,19 @@ impl IsolationFlags {
         if is_choice { named.collect() } else { IsolatorKind::CGROUPS.to_vec() }
     }
 
+    /// Returns whether `--containerizers` includes `docker`.
+    pub fn has_docker(&self) -> bool {
+        self.containerizers.contains(&ContainerizerKind::Docker)
+    }
+
+    /// Returns whether `--isolation` includes `docker/volume`.
+    pub fn has_docker_volumes(&self) -> bool {
+        self.isolation
+            .iter()
+            .flat_map(|it| it.text.split(','))
+            .any(|name| name.trim() == "docker/volume")
+    }
+
     /// Isolators that are programs of the operator's.
     pub fn programs(&self) -> &[PathBuf] {
         self.isolation.as_ref().map_or(&[], |named| &named.programs)
@@ -256,6 +275,7 @@ impl IsolationFlags {
                 duration_text::format(self.container_disk_watch_interval),
             ),
             ("enforce_container_disk_quota", self.enforce_container_disk_quota.to_string()),
+            ("revocable_cpu_low_priority", self.revocable_cpu_low_priority.to_string()),
         ];
         flags.extend(self.xfs.shown());
         let containerizers = self.containerizers.iter().filter_map(ValueEnum::to_possible_value);

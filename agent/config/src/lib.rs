@@ -1,6 +1,7 @@
 //! The agent's command-line flags, which use the Mesos names.
 
 mod access;
+pub mod docker;
 mod executors;
 pub mod fetcher;
 mod gc;
@@ -28,11 +29,12 @@ use protocol::v1::DomainInfo;
 use protocol::{domain, duration_text, size_text as bytes};
 
 use self::access::AccessFlags;
+use self::docker::DockerFlags;
 use self::executors::ExecutorFlags;
 use self::fetcher::FetcherFlags;
 use self::gc::GcFlags;
 use self::images::ImageFlags;
-use self::isolation::IsolationFlags;
+use self::isolation::{IsolationFlags, IsolatorKind};
 use self::linux::LinuxFlags;
 use self::logs::LogFlags;
 pub use self::masters::Masters;
@@ -150,6 +152,9 @@ pub struct Config {
     /// Isolation
     #[command(flatten, next_help_heading = "Isolation")]
     pub isolation: IsolationFlags,
+    /// Docker containers and volumes
+    #[command(flatten, next_help_heading = "Docker containers and volumes")]
+    pub docker: DockerFlags,
     /// Linux isolators
     #[command(flatten, next_help_heading = "Linux isolators")]
     pub linux: LinuxFlags,
@@ -212,6 +217,22 @@ impl Config {
         self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join(RUN))
     }
 
+    /// Returns the isolators that other flags require. They act only on containers that need them.
+    pub fn implied_isolators(&self) -> Vec<IsolatorKind> {
+        let has_networks =
+            self.isolation.has_docker() || self.network.network_cni_config_dir.is_some();
+        if has_networks {
+            vec![IsolatorKind::FileSystem, IsolatorKind::Network]
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns whether the flags enable mount namespaces, and thus images.
+    pub fn has_mounts(&self) -> bool {
+        self.isolation.is_named(IsolatorKind::FileSystem) || !self.implied_isolators().is_empty()
+    }
+
     /// The flags as Mesos's `/flags` shows them: names with underscores, values as text.
     pub fn flags(&self) -> Vec<(&'static str, String)> {
         let path = |path: &PathBuf| path.display().to_string();
@@ -250,6 +271,7 @@ impl Config {
         flags.extend(self.gc.shown());
         flags.extend(self.images.shown());
         flags.extend(self.isolation.shown());
+        flags.extend(self.docker.shown());
         flags.extend(self.linux.shown());
         flags.extend(self.logs.shown());
         flags.extend(self.network.shown());
@@ -307,6 +329,7 @@ mod tests {
              --image_provisioner_backend bind \
              --max_stdout_size 1MB --max_stderr_size 1MB --secret_resolver /r --jwt_secret_key /j \
              --firewall_rules {} --credential /i --http_credentials /h --acls {} \
+             --docker_user task --default_container_info {\"type\":\"MESOS\"} \
              --effective_capabilities {\"capabilities\":[]} --bounding_capabilities {\"capabilities\":[]} \
              --network_cni_config_dir /n --seccomp_config_dir /s --seccomp_profile_name p --allowed_devices {\"allowed_devices\":[]} \
              --domain {\"fault_domain\":{\"region\":{\"name\":\"eu\"},\"zone\":{\"name\":\"z\"}}}",

@@ -349,6 +349,8 @@ fn settings(config: &Config, address: SocketAddr, limited: Vec<&'static str>) ->
         registration_timeout: config.executors.executor_registration_timeout,
         reregistration_timeout: config.executors.executor_reregistration_timeout,
         shutdown_grace: config.executors.executor_shutdown_grace_period,
+        docker_stop_timeout: config.docker.docker_stop_timeout,
+        default_container: config.docker.default_container_info.clone(),
         recovery_timeout: config.executors.recovery_timeout,
         environment: config.executors.environment(),
         host_environment: native_library::variables(),

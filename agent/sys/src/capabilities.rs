@@ -34,6 +34,14 @@ impl Capabilities {
         }
         Ok(())
     }
+
+    /// Like [`Self::take`] for root, but programs that later run as other users inherit nothing.
+    pub fn take_uninheritable(&self) -> Result<(), CapsError> {
+        let effective = members(self.effective);
+        caps::clear(None, CapSet::Inheritable)?;
+        caps::set(None, CapSet::Effective, &effective)?;
+        caps::set(None, CapSet::Permitted, &effective)
+    }
 }
 
 /// The capabilities that some bits stand for.

@@ -266,6 +266,17 @@ pub fn forget_keys() -> io::Result<()> {
     if joined < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// Installs a seccomp filter without setting `no_new_privs`, which requires `CAP_SYS_ADMIN`.
+pub fn install_seccomp_filter(program: &[libc::sock_filter]) -> io::Result<()> {
+    let len = program.len().try_into().map_err(io::Error::other)?;
+    let program = libc::sock_fprog { len, filter: program.as_ptr().cast_mut() };
+    // SAFETY: the kernel only reads the structure and its `len` instructions, which outlive the call.
+    let result = unsafe {
+        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
+    };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
 /// Limits a resource (`RLIMIT_*`) of this process and those it will start.
 pub fn set_resource_limit(resource: u32, soft: u64, hard: u64) -> io::Result<()> {
     let limit = libc::rlimit { rlim_cur: soft, rlim_max: hard };

@@ -97,7 +97,10 @@ impl Plan {
         });
         let agents = agents.iter().enumerate().map(|(at, port)| {
             let resources = task_ports(at as u16).into();
-            let own = vec!["--master".into(), quorum.clone(), "--resources".into(), resources];
+            let mut own = vec!["--master".into(), quorum.clone(), "--resources".into(), resources];
+            if nix::unistd::geteuid().is_root() {
+                own.push("--containerizers=docker,mesos".into());
+            }
             member(work_dir, Kind::Agent, at, *port, own)
         });
         let members = masters.chain(agents).collect();

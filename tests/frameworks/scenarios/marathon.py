@@ -1,4 +1,4 @@
-"""Marathon: health checks, scaling, a rolling update, a pod, a Docker image and a persistent volume."""
+"""Marathon: health checks, scaling, a rolling update, a pod, Docker apps and a persistent volume."""
 
 from pathlib import Path
 from typing import Any
@@ -33,6 +33,18 @@ DOCKER = SMALL | {
     "cmd": f"test -e {MARKER} && exec sleep 3600",
     "container": {"type": "DOCKER", "docker": {"image": "minimal"}},
     "healthChecks": [CHECK | {"protocol": "COMMAND", "command": {"value": f"test -e {MARKER}"}}],
+}
+# Serves its user ID on port 80 of the default bridge.
+BRIDGED = SMALL | {
+    "id": "/bridged",
+    "cmd": "cd /www && busybox id -u > user && exec busybox httpd -f -p 80",
+    "networks": [{"mode": "container/bridge"}],
+    "container": {
+        "type": "DOCKER",
+        "docker": {"image": "minimal", "parameters": [{"key": "user", "value": "1234"}, {"key": "tmpfs", "value": "/www"}]},
+        "portMappings": [{"containerPort": 80, "hostPort": 0}],
+    },
+    "healthChecks": [CHECK | {"protocol": "MESOS_HTTP", "portIndex": 0, "path": "/user"}],
 }
 # One container serves a file that the other writes to a shared volume.
 SHARED = [{"name": "shared", "mountPath": "shared"}]
@@ -70,7 +82,7 @@ def run(testbed: Testbed, location: Path) -> None:
         testbed.allowed_restarts = 1
     wait_for_deployments(testbed)
     save_image(testbed.registry / "minimal.tar")
-    for app in (WEB, STORE, DOCKER):
+    for app in (WEB, STORE, DOCKER, BRIDGED):
         request("POST", f"{API}/apps", app)
     request("POST", f"{API}/pods", POD)
     check_services(testbed, instances=2)
@@ -87,7 +99,7 @@ def run(testbed: Testbed, location: Path) -> None:
     wait_for_deployments(testbed)
 
     assert reserved_disk(testbed) == 16
-    for path in ("apps/web", "apps/store", "apps/docker", "pods/pod"):
+    for path in ("apps/web", "apps/store", "apps/docker", "apps/bridged", "pods/pod"):
         request("DELETE", f"{API}/{path}")
     testbed.wait_for_tasks(0)
     testbed.wait("the volume is destroyed and unreserved", lambda: reserved_disk(testbed) == 0)
@@ -98,6 +110,7 @@ def check_services(testbed: Testbed, instances: int) -> None:
     testbed.wait(f"{instances} healthy instances respond", lambda: read("web", "release") == [1] * instances)
     testbed.wait("the app with a volume was launched once", lambda: read("store", "launches") == [1])
     testbed.wait("the Docker app is healthy", lambda: healthy_tasks("docker"))
+    testbed.wait("the bridged Docker app responds on its host port", lambda: read("bridged", "user") == [1234])
     testbed.wait("the pod is stable", lambda: get(f"{API}/pods/pod::status")["status"] == "STABLE")
     (pod,) = get(f"{API}/pods/pod::status")["instances"]
     (port,) = (endpoint["allocatedHostPort"] for container in pod["containers"] for endpoint in container.get("endpoints", []))

@@ -4,33 +4,49 @@ use std::path::{Path, PathBuf};
 
 use agent_model::environment::{self, set, set_sandbox};
 use agent_model::launch::IsolateError;
-use agent_shim::container::image_root::SANDBOX;
+use agent_shim::container::docker::DockerSpec;
 use agent_shim::container::spec::{Spec, Streams, WindowSize};
 use protocol::v1;
 
 use super::Container;
+use super::docker::ProcessOptions;
 use crate::images::Runtime;
 
 pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let runtime = container.image.as_ref().map(|image| &image.runtime);
+    let options = &container.docker.process;
+    let overridden =
+        runtime.filter(|_| container.is_docker()).map(|it| with_parameters(it, options));
+    let (is_docker, runtime) = (overridden.is_some(), overridden.as_ref().or(runtime));
     let directory = runtime.map(|runtime| &runtime.working_dir).filter(|it| !it.is_empty());
-    let mut environment = with_image(container.environment.clone(), runtime);
-    let is_docker = container.is_docker();
+    let mut environment =
+        with_image(container.environment.clone(), runtime, container.sandbox_inside());
     if is_docker {
+        environment.retain(|(name, _)| name != "PWD");
         environment.push(("MESOS_CONTAINER_NAME".to_owned(), format!("mesos-{}", container.id)));
     }
-    let (program, arguments) = match runtime {
-        Some(runtime) if is_docker && !container.command.shell() => {
-            as_docker_runs(&container.command, runtime)?
+    let (program, arguments) = match &overridden {
+        Some(runtime) if !container.command.shell() => as_docker_runs(&container.command, runtime)?,
+        // Mesos runs a shell command by setting the entrypoint, which the parameter then replaces.
+        Some(runtime) if options.entrypoint.is_some() && !runtime.entrypoint.is_empty() => {
+            let script = ["-c", container.command.value()].map(str::to_owned);
+            of_words([&runtime.entrypoint[..], &script].concat())?
         }
         _ => command_line(&container.command, runtime)?,
     };
     // Images are made for these: `> /dev/stdout` would empty a file.
-    let pipes = Streams::OUTPUT;
+    let pipes = Streams { has_no_input: !options.is_interactive, ..Streams::OUTPUT };
     let spec = Spec {
         program: Some(program),
         arguments,
-        stop_signal: runtime.filter(|_| is_docker).and_then(Runtime::stop_signal),
+        stop_signal: overridden.as_ref().map(|it| it.stop_signal().unwrap_or(libc::SIGTERM)),
+        sandbox_inside: runtime.map(|_| container.sandbox_inside().to_owned()),
+        docker: is_docker.then(|| DockerSpec {
+            has_root_authority: container.docker.has_root_authority,
+            is_privileged: container.docker.security.is_privileged,
+            has_init: options.has_init,
+            ..DockerSpec::default()
+        }),
         environment: environment::merge(environment, &container.command)?,
         image_environment: runtime.into_iter().flat_map(Runtime::environment).collect(),
         directory: PathBuf::from(&container.sandbox),
@@ -48,6 +64,19 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         Some(host) => host.lend(container, spec),
         None => Ok(spec),
     }
+}
+
+/// Overrides an image's settings with Docker parameters and defaults.
+fn with_parameters(image: &Runtime, options: &ProcessOptions) -> Runtime {
+    let mut runtime = image.clone();
+    if let Some(entrypoint) = &options.entrypoint {
+        runtime.entrypoint = Vec::from_iter((!entrypoint.is_empty()).then(|| entrypoint.clone()));
+        runtime.cmd.clear();
+    }
+    let directory = options.working_directory.as_ref().unwrap_or(&image.working_dir);
+    runtime.working_dir = format!("/{}", directory.trim_start_matches('/'));
+    runtime.stop_signal = options.stop_signal.clone().unwrap_or(runtime.stop_signal);
+    runtime
 }
 
 /// A program, and its whole argv.
@@ -108,12 +137,13 @@ pub(crate) fn terminal(info: Option<&v1::ContainerInfo>) -> Option<WindowSize> {
 pub(crate) fn with_image(
     mut variables: Vec<(String, String)>,
     image: Option<&Runtime>,
+    sandbox: &Path,
 ) -> Vec<(String, String)> {
     let Some(image) = image else { return variables };
     for (name, value) in image.environment() {
         set(&mut variables, name, value);
     }
-    set_sandbox(&mut variables, Path::new(SANDBOX));
+    set_sandbox(&mut variables, sandbox);
     variables
 }
 

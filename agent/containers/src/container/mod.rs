@@ -2,6 +2,7 @@
 
 pub(crate) mod base_spec;
 pub(crate) mod docker;
+pub(crate) mod docker_dns;
 pub(crate) mod namespaces;
 pub mod secrets;
 pub mod user;
@@ -15,6 +16,7 @@ use agent_model::allocation::Allocation;
 use agent_model::container_id;
 use agent_model::error_text::error_chain;
 use agent_model::launch::{ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process};
+use agent_shim::container::image_root::SANDBOX;
 use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::Credentials;
 use protocol::v1;
@@ -41,6 +43,11 @@ pub struct Container {
     pub image: Option<Image>,
     /// The same of its volumes.
     pub image_volumes: Vec<ImageVolume>,
+    /// Its Docker volumes, with their directories on the host.
+    pub docker_volumes: Vec<(v1::Volume, PathBuf)>,
+    pub docker: docker::DockerOptions,
+    /// Overrides the default location of the sandbox in an image.
+    pub sandbox_mount_point: Option<PathBuf>,
     /// Name of the user it is to run as.
     pub user: String,
     /// Who its image wants it to run as, if nobody else says it.
@@ -90,6 +97,14 @@ impl Container {
         let persistent =
             self.share.resources.iter().filter_map(|it| it.disk.as_ref()?.volume.as_ref());
         self.info.iter().flat_map(|info| &info.volumes).chain(persistent)
+    }
+
+    /// Returns the path of the sandbox inside the container.
+    pub(crate) fn sandbox_inside(&self) -> &Path {
+        match self.image {
+            Some(_) => self.sandbox_mount_point.as_deref().unwrap_or(Path::new(SANDBOX)),
+            None => &self.sandbox,
+        }
     }
 
     /// Whether it is of type DOCKER.

@@ -33,6 +33,9 @@ impl SwitchUser {
 
     /// Who a container runs as. An image can only take rights away: it is asked if its container would be root.
     pub fn of(&self, container: &Container) -> Result<Option<Credentials>, IsolateError> {
+        if container.docker.has_root_authority && container.image_user.is_some() {
+            return Ok(container.image_user.clone());
+        }
         let host = container.host.as_ref().filter(|_| container.user.is_empty());
         let own = match host {
             Some(host) => host.spec.user.clone(),

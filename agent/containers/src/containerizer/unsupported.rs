@@ -7,6 +7,7 @@ use protocol::v1::container_info::docker_info::Network;
 use protocol::v1::linux_info::IpcMode;
 
 use crate::container::Container;
+use crate::isolators::docker;
 use crate::isolators::linux::capabilities;
 use crate::isolators::registry::Isolation;
 use crate::isolators::volume::{host_path, image, refuse_writes, sandbox_path, secret};
@@ -33,16 +34,17 @@ pub(crate) fn refuse_unsupported(
             || host_path::named_by(volume).is_some()
             || secret::held_by(volume).is_some()
             || image::named_by(volume).is_some()
+            || docker::volume::named_by(volume).is_some()
+                && container.docker_volumes.iter().any(|(it, _)| it == volume)
     };
+    // `docker/runtime` provides these for DOCKER containers.
+    let lacks = |kind| !isolation.has(kind) && !container.is_docker();
     let refused = [
         (
-            linux.share_pid_namespace == Some(false) && !isolation.has(IsolatorKind::OwnPids),
+            linux.share_pid_namespace == Some(false) && lacks(IsolatorKind::OwnPids),
             "PID namespaces (namespaces/pid is disabled)",
         ),
-        (
-            is_own_ipc && !isolation.has(IsolatorKind::OwnIpc),
-            "IPC namespaces (namespaces/ipc is disabled)",
-        ),
+        (is_own_ipc && lacks(IsolatorKind::OwnIpc), "IPC namespaces (namespaces/ipc is disabled)"),
         (
             has_own && !isolation.holds_limits(),
             "per-task cgroups (cgroups/cpu or cgroups/mem is disabled)",
@@ -56,7 +58,7 @@ pub(crate) fn refuse_unsupported(
             "per-container capabilities (linux/capabilities is disabled)",
         ),
         (
-            wants_profile && !isolation.has(IsolatorKind::Seccomp),
+            wants_profile && lacks(IsolatorKind::Seccomp),
             "seccomp profiles (linux/seccomp is disabled)",
         ),
     ];
@@ -74,6 +76,7 @@ fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
     let has_network = info.network_infos.iter().any(|network| network.name.is_some());
     let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
     let is_appc = image.is_some_and(|image| image.r#type() != v1::image::Type::Docker);
+    let is_mesos = info.r#type() != v1::container_info::Type::Docker;
     let is_nameless = image.is_some_and(|image| image.docker.is_none());
     [
         (is_appc, "images of type APPC"),
@@ -83,10 +86,13 @@ fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
             "Docker network mode USER without a network name in 'network_infos'",
         ),
         (!docker.port_mappings.is_empty() && !has_network, "port mappings on the host network"),
-        (!docker.volume_driver().is_empty(), "Docker volume drivers ('volume_driver')"),
-        (docker.privileged(), "privileged containers; request capabilities instead"),
+        (is_mesos && !docker.volume_driver().is_empty(), "'volume_driver' in MESOS containers"),
         (
-            !docker.parameters.is_empty() && info.r#type() != v1::container_info::Type::Docker,
+            is_mesos && docker.privileged(),
+            "privileged MESOS containers; request capabilities instead",
+        ),
+        (
+            is_mesos && !docker.parameters.is_empty(),
             "Docker parameters in containers that are not of type DOCKER",
         ),
     ]

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use agent_config::Config;
-use agent_config::isolation::IsolatorKind;
 use agent_model::layout::IMAGES;
 use agent_shim::container::image_root::{self, Backend, ImageRoot};
 use agent_sys::remove::remove;
@@ -14,7 +13,7 @@ use super::layer;
 /// Errors say in words why it cannot be as the operator says.
 pub fn choose(config: &Config) -> Result<Backend, String> {
     let wanted = config.images.image_provisioner_backend;
-    let has_images = config.isolation.is_named(IsolatorKind::FileSystem);
+    let has_images = config.has_mounts();
     if !has_images || wanted.is_some_and(|wanted| wanted != Backend::Overlay) {
         return Ok(wanted.unwrap_or_default());
     }

@@ -22,6 +22,9 @@ pub struct Runtime {
     /// A number, or a name with or without `SIG`.
     #[serde(deserialize_with = "or_nothing")]
     pub stop_signal: String,
+    /// The keys are the paths of `VOLUME` instructions.
+    #[serde(deserialize_with = "or_nothing")]
+    pub volumes: serde_json::Map<String, serde_json::Value>,
 }
 
 /// What matters of an image's configuration.

@@ -61,7 +61,7 @@ impl Images {
 }
 
 /// Copies what was joined to a new directory.
-fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io::Result<()> {
+pub(super) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io::Result<()> {
     let mut linked = HashMap::new();
     // It comes to be before all else of its container. Whoever found it would be root by a program in there.
     DirBuilder::new().recursive(true).mode(0o700).create(to)?;

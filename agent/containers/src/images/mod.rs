@@ -9,6 +9,7 @@
 pub mod backend;
 mod config;
 mod flat;
+mod inspect;
 mod layer;
 mod local;
 mod prune;

@@ -3,6 +3,7 @@
 mod cgroups;
 mod descriptors;
 mod disk;
+pub(crate) mod docker;
 mod external;
 mod filesystem;
 pub mod gpu;

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use agent_config::Config;
+use agent_config::docker::{DockerFlags, DockerUser};
 use agent_config::isolation::{IsolatorKind, LauncherKind};
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_sys::rlimit::Limit;
@@ -13,12 +14,15 @@ use super::cgroups::Trees;
 use super::cgroups::blkio::Blkio;
 use super::cgroups::cpu::Cpu;
 use super::cgroups::devices::Devices;
+use super::cgroups::docker_limits::DockerLimits;
 use super::cgroups::inherited::InheritedLimits;
 use super::cgroups::mem::Memory;
 use super::cgroups::membership::CgroupMembership;
 use super::cgroups::pids::Pids;
 use super::disk::du::Disk;
 use super::disk::xfs::Xfs;
+use super::docker::runtime::DockerRuntime;
+use super::docker::volume::DockerVolumes;
 use super::external::ExternalIsolator;
 use super::filesystem::image_changes::ImageChanges;
 use super::filesystem::linux::LinuxFilesystem;
@@ -64,6 +68,13 @@ const ISOLATORS: &[Entry] = &[
     Entry::Optional { kind: IsolatorKind::Blkio, requires: None },
     Entry::Optional { kind: IsolatorKind::Hugetlb, requires: None },
     Entry::Optional { kind: IsolatorKind::PerfEvent, requires: None },
+    Entry::IfNeeded(|it| inherited_limits(it.config, it.cgroups?, &it.enabled)),
+    // Overrides the limits above, and joins its cgroups before `filesystem/linux` mounts them.
+    Entry::IfNeeded(|it| {
+        it.config
+            .has_mounts()
+            .then(|| Box::new(DockerLimits::new(it.config, it.cgroups, &it.enabled)) as _)
+    }),
     Entry::Optional { kind: IsolatorKind::Disk, requires: None },
     Entry::Optional { kind: IsolatorKind::Xfs, requires: None },
     Entry::Optional { kind: IsolatorKind::FileSystem, requires: None },
@@ -78,12 +89,21 @@ const ISOLATORS: &[Entry] = &[
     // A container's capabilities determine which system calls its profile allows.
     Entry::Optional { kind: IsolatorKind::Seccomp, requires: None },
     Entry::Optional { kind: IsolatorKind::NoNewPrivileges, requires: None },
-    Entry::IfNeeded(|it| inherited_limits(it.config, it.cgroups?, &it.enabled)),
+    Entry::IfNeeded(|it| {
+        it.config
+            .has_mounts()
+            .then(|| Box::new(DockerRuntime::new(it.config, it.cgroups, &it.enabled)) as _)
+    }),
     // The rest depend on whether `filesystem/linux` gave the container a mount namespace.
     Entry::Always(|it| Box::new(EtcFiles { runtime_dir: it.config.runtime_dir() })),
     Entry::Always(|it| Box::new(PersistentVolumes::new(it.config, Arc::clone(&it.volumes)))),
     Entry::Always(|it| Box::new(SandboxPaths::new(&it.config.work_dir))),
-    Entry::Always(|_| Box::new(HostPaths)),
+    Entry::Always(|it| {
+        Box::new(HostPaths { creatable: it.config.docker.host_path_volume_force_creation.clone() })
+    }),
+    Entry::IfNeeded(|it| {
+        it.config.has_mounts().then(|| Box::new(DockerVolumes::new(it.config)) as _)
+    }),
     Entry::Always(|it| Box::new(SecretVolumes::new(it.config.runtime_dir()))),
     Entry::Always(|it| Box::new(ImageVolumes::new(it.config))),
     Entry::IfNeeded(|it| Some(Box::new(ImageChanges::new(it.config)?))),
@@ -131,6 +151,36 @@ pub struct Isolation {
     pub optional: Vec<IsolatorKind>,
     /// What no task is to get at.
     pub hidden: AgentDirectories,
+    /// Present if containers can have mount namespaces.
+    pub(crate) docker: Option<DockerSupport>,
+}
+
+/// The settings that the containerizer needs to provision DOCKER containers and Docker volumes.
+#[derive(Debug)]
+pub(crate) struct DockerSupport {
+    pub(crate) flags: DockerFlags,
+    pub(crate) user: DockerUser,
+    pub(crate) volumes: DockerVolumes,
+    /// Whether MESOS containers may use Docker volumes too.
+    pub(crate) serves_mesos_volumes: bool,
+}
+
+impl DockerSupport {
+    fn new(config: &Config) -> Self {
+        let user = config.docker.docker_user.unwrap_or_else(|| {
+            if !config.isolation.has_docker() {
+                return DockerUser::Task;
+            }
+            tracing::info!("DOCKER containers run as their image's user, even root; --docker-user=task restricts this");
+            DockerUser::Image
+        });
+        Self {
+            flags: config.docker.clone(),
+            user,
+            volumes: DockerVolumes::new(config),
+            serves_mesos_volumes: config.isolation.has_docker_volumes(),
+        }
+    }
 }
 
 impl Isolation {
@@ -153,7 +203,7 @@ impl Isolation {
             volumes,
             enabled: Vec::new(),
         };
-        let wanted = config.isolation.wanted();
+        let wanted = [config.isolation.wanted(), config.implied_isolators()].concat();
         let mut isolators = Vec::new();
         for entry in ISOLATORS {
             match *entry {
@@ -161,7 +211,12 @@ impl Isolation {
                 Entry::IfNeeded(build) => isolators.extend(build(&context)),
                 Entry::Optional { kind, .. } if !wanted.contains(&kind) => {}
                 Entry::Optional { kind, requires } => {
-                    let built = match requires.filter(|it| !context.enabled.contains(it)) {
+                    // An implied `filesystem/linux` serves only the containers of `network/cni`.
+                    let is_met = |it: &IsolatorKind| {
+                        context.enabled.contains(it)
+                            && (kind == IsolatorKind::Network || config.isolation.is_named(*it))
+                    };
+                    let built = match requires.filter(|it| !is_met(it)) {
                         Some(missing) => Err(format!("requires the isolator {missing}")),
                         None => build_optional(kind, config, cgroups, &hidden),
                     };
@@ -181,7 +236,7 @@ impl Isolation {
                 }
             }
         }
-        if context.enabled.contains(&IsolatorKind::FileSystem) {
+        if config.isolation.is_named(IsolatorKind::FileSystem) {
             context.volumes.close();
         }
         for path in config.isolation.programs() {
@@ -192,7 +247,9 @@ impl Isolation {
         }
         let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
         tracing::info!(isolators = names.join(","), "isolators enabled");
-        Ok(Self { isolators, optional: context.enabled, hidden })
+        let docker =
+            context.enabled.contains(&IsolatorKind::FileSystem).then(|| DockerSupport::new(config));
+        Ok(Self { isolators, optional: context.enabled, hidden, docker })
     }
 
     pub(crate) fn has(&self, kind: IsolatorKind) -> bool {
@@ -247,8 +304,7 @@ fn inherited_limits(
         (!chosen.contains(&kind) && has_any()).then(|| Arc::clone(cgroups))
     };
     let flags = &config.isolation;
-    let cpu =
-        left(IsolatorKind::Cpu, Subsystem::Cpu).map(|it| Cpu::new(it, flags.cgroups_enable_cfs));
+    let cpu = left(IsolatorKind::Cpu, Subsystem::Cpu).map(|it| Cpu::new(it, flags));
     let memory = left(IsolatorKind::Memory, Subsystem::Memory);
     let memory = memory.map(|it| Memory::new(it, flags.cgroups_limit_swap));
     (cpu.is_some() || memory.is_some()).then(|| Box::new(InheritedLimits { cpu, memory }) as _)
@@ -285,7 +341,7 @@ fn build_optional(
             let cgroups = cgroups?;
             cgroups.open(Subsystem::Cpu)?;
             cgroups.open(Subsystem::Cpuacct)?;
-            Box::new(Cpu::new(cgroups, flags.cgroups_enable_cfs))
+            Box::new(Cpu::new(cgroups, flags))
         }
         IsolatorKind::Memory => {
             let cgroups = cgroups?;

@@ -61,7 +61,10 @@ impl Transition<'_> {
         };
         let (command, info) = match task.filter(|_| executor.is_default()) {
             Some(task) => (task.command.clone(), task.container.clone()),
-            None => (executor.info.command.clone(), executor.info.container.clone()),
+            None => (
+                executor.info.command.clone(),
+                executor.info.container.clone().or_else(|| self.settings.default_container.clone()),
+            ),
         };
         let command = command.unwrap_or_default();
         let (sandbox, parent) = self.place(key, container_id)?;
@@ -106,7 +109,8 @@ impl Transition<'_> {
             share,
             environment,
             max_completion: limit.copied().map(duration),
-            grace: task.map_or(DEFAULT_KILL_GRACE, kill_grace),
+            grace: task
+                .map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings.docker_stop_timeout)),
         })
     }
 
@@ -369,7 +373,9 @@ pub(super) fn duration(info: v1::DurationInfo) -> Duration {
 }
 
 /// A task's own grace, or the default.
-pub(super) fn kill_grace(task: &v1::TaskInfo) -> Duration {
+pub(super) fn kill_grace(task: &v1::TaskInfo, docker_default: Duration) -> Duration {
     let policy = task.kill_policy.as_ref().and_then(|policy| policy.grace_period.as_ref());
-    policy.copied().map_or(DEFAULT_KILL_GRACE, duration)
+    let is_docker =
+        task.container.as_ref().is_some_and(|it| it.r#type() == v1::container_info::Type::Docker);
+    policy.copied().map_or(if is_docker { docker_default } else { DEFAULT_KILL_GRACE }, duration)
 }

@@ -42,7 +42,8 @@ impl Transition<'_> {
         policy: Option<&v1::KillPolicy>,
     ) {
         let Some(task) = self.state.tasks.get(key) else { return };
-        let own = task.info.as_ref().map(|info| kill_grace(info));
+        let own =
+            task.info.as_ref().map(|info| kill_grace(info, self.settings.docker_stop_timeout));
         let given = policy.and_then(|policy| policy.grace_period).map(duration);
         let grace = given.or(own).unwrap_or(super::container::DEFAULT_KILL_GRACE);
         let is_running = task.state() == v1::TaskState::TaskRunning;

@@ -70,6 +70,10 @@ pub struct Settings {
     pub registration_timeout: Duration,
     pub reregistration_timeout: Duration,
     pub shutdown_grace: Duration,
+    /// Grace period of DOCKER tasks without a kill policy.
+    pub docker_stop_timeout: Duration,
+    /// Container of command tasks and custom executors that specify none.
+    pub default_container: Option<protocol::v1::ContainerInfo>,
     pub recovery_timeout: Duration,
     /// Variables that all executors and tasks have.
     pub environment: Vec<(String, String)>,

@@ -152,6 +152,7 @@ impl ImageRoot {
         &self,
         ends: &ChildStreams,
         processes: Option<&OwnedFd>,
+        is_privileged: bool,
         fill: impl FnOnce(&Root) -> Result<(), String>,
     ) -> Result<(), String> {
         let merged = self.mount(Some(BASE))?;
@@ -163,11 +164,15 @@ impl ImageRoot {
             }
         }
         mount_processes(&place(&root, "/proc")?, processes)?;
-        let sys = mounts::new("sysfs", &[], HARDENED | MountAttrFlags::MOUNT_ATTR_RDONLY);
+        let mut attributes = HARDENED;
+        attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, !is_privileged);
+        let sys = mounts::new("sysfs", &[], attributes);
         let at = place(&root, "/sys")?;
         sys.and_then(|sys| attach(&sys, at)).map_err(say("cannot mount /sys"))?;
         fill_devices(&root, ends)?;
-        close_kernel_files(&root)?;
+        if !is_privileged {
+            close_kernel_files(&root)?;
+        }
         fill(&root)?;
         // by now its path may lead elsewhere
         fchdir(&root).map_err(say("cannot enter the image's root"))?;

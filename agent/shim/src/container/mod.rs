@@ -1,5 +1,6 @@
 //! Sets up a container process from its spec: namespaces, mounts, standard streams and privileges.
 
+pub mod docker;
 pub mod filesystem;
 pub mod image_root;
 mod init;

@@ -32,9 +32,14 @@ pub(crate) fn new(
 
 /// Mounts an empty directory in memory with this mode.
 pub(crate) fn memory(mode: &str, memory: Tmpfs) -> io::Result<OwnedFd> {
-    let size = memory.size_bytes.map(|size| size.to_string());
-    let size = size.as_deref().map(|size| ("size", size));
-    let options: Vec<_> = std::iter::once(("mode", mode)).chain(size).collect();
+    let values = [
+        ("mode", Some(memory.mode.map_or_else(|| mode.to_owned(), |mode| format!("{mode:o}")))),
+        ("size", memory.size_bytes.map(|size| size.to_string())),
+        ("uid", memory.user.map(|id| id.to_string())),
+        ("gid", memory.group.map(|id| id.to_string())),
+    ];
+    let options: Vec<_> =
+        values.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?))).collect();
     let mut attributes = HARDENED;
     attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, memory.has_no_programs);
     new("tmpfs", &options, attributes)

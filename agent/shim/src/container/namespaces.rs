@@ -111,7 +111,7 @@ pub(crate) fn enter(
     }
     unshare(own).map_err(say("cannot create namespaces"))?;
     let shared =
-        spec.file_system.as_ref().map(|it| it.take_shared(spec.user.as_ref())).transpose()?;
+        spec.file_system.as_ref().map(|it| it.take_shared(spec.mounting_user())).transpose()?;
     if own.contains(CloneFlags::CLONE_NEWNS) {
         // what the machine mounts is still seen here, and what else is mounted here is seen nowhere else
         let (slave, none) = (MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>);
@@ -120,9 +120,13 @@ pub(crate) fn enter(
     if let Some(name) = &spec.hostname {
         sethostname(name).map_err(say("cannot set the hostname"))?;
     }
+    if let Some(docker) = &spec.docker {
+        docker.apply_sysctls()?;
+    }
     // An image covers them, if nothing was taken from where they are shown.
     let sees_any = spec.file_system.as_ref().is_none_or(|it| !it.is_image() || it.takes_any());
-    let shown = if spec.has_own_pids && sees_any { find_processes() } else { Ok(Vec::new()) };
+    let shown =
+        if spec.hides_host_processes() && sees_any { find_processes() } else { Ok(Vec::new()) };
     let shown = shown.map_err(say("cannot list the host's proc mounts"))?;
     if processes.is_none() {
         // Before anything is taken from the machine: by its processes a container would find the files of others.

@@ -58,12 +58,19 @@ pub(crate) fn start(
         Some(host) if spec.has_own_pids && shares_pids => {
             join::start_sharing_pids(spec, host, &ends)
         }
-        _ if spec.has_own_pids => return start_first(spec, ends),
-        _ => spawn(|| {
-            enter_cgroups(spec)?;
-            namespaces::enter(spec, &ends, None)?;
-            become_program(spec, &ends)
-        }),
+        _ if spec.has_own_pids && spec.docker.as_ref().is_none_or(|it| it.has_init) => {
+            return start_first(spec, ends);
+        }
+        _ => {
+            if spec.has_own_pids {
+                init::announce()?;
+            }
+            spawn(|| {
+                enter_cgroups(spec)?;
+                namespaces::enter(spec, &ends, None)?;
+                become_program(spec, &ends)
+            })
+        }
     };
     started.map(|pid| Started { pid, status: None }).map_err(io::Error::other)
 }
@@ -196,18 +203,29 @@ pub(crate) fn take_rights(spec: &Spec) -> Result<(), String> {
     if let Some(capabilities) = &spec.capabilities {
         capabilities.bound().map_err(say("cannot drop capabilities"))?;
     }
+    for filter in spec.seccomp.iter().filter(|_| filters_early(spec)) {
+        filter.apply_privileged().map_err(say("cannot install the seccomp filter"))?;
+    }
     if let Some(user) = &spec.user {
         // From here on others of that user can stop this process, for which its shim waits.
         die_unless_it_becomes_another(START_LIMIT).map_err(say("cannot set a timer"))?;
         switch_to(user).map_err(say("cannot switch to the task's user"))?;
     }
     if let Some(capabilities) = &spec.capabilities {
-        capabilities.take().map_err(say("cannot set the container's capabilities"))?;
+        let is_docker_root = spec.docker.is_some() && spec.is_root();
+        let taken =
+            if is_docker_root { capabilities.take_uninheritable() } else { capabilities.take() };
+        taken.map_err(say("cannot set the container's capabilities"))?;
     }
     if spec.no_new_privileges {
         set_no_new_privs().map_err(say("cannot set no_new_privs"))?;
     }
     Ok(())
+}
+
+/// Returns whether seccomp filters are installed before privileges are dropped. Afterwards they imply `no_new_privs`.
+fn filters_early(spec: &Spec) -> bool {
+    spec.docker.is_some() && !spec.no_new_privileges
 }
 
 pub(crate) fn say<E: Display>(what: &str) -> impl FnOnce(E) -> String {
@@ -246,7 +264,7 @@ const SHELL: &CStr = c"/bin/sh";
 /// Runs the program, which can make no other system calls than it may from here on.
 pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
     let home = home(spec);
-    for filter in &spec.seccomp {
+    for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
         filter.apply().map_err(say("cannot install the seccomp filter"))?;
     }
     let name = spec.program.as_ref().or(spec.arguments.first()).ok_or("no program to run")?;

@@ -23,6 +23,14 @@ impl Filter {
         seccompiler::apply_filter(&self.program())
     }
 
+    /// Installs the filter but leaves setuid programs and file capabilities working. Requires `CAP_SYS_ADMIN`.
+    pub(crate) fn apply_privileged(&self) -> std::io::Result<()> {
+        let convert = |sock_filter { code, jt, jf, k }| libc::sock_filter { code, jt, jf, k };
+        agent_sys::kernel::install_seccomp_filter(
+            &self.program().into_iter().map(convert).collect::<Vec<_>>(),
+        )
+    }
+
     fn program(&self) -> BpfProgram {
         let unpack = |packed: &u64| sock_filter {
             code: (packed >> 48) as u16,

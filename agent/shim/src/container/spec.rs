@@ -15,6 +15,7 @@ use nix::sys::stat::fstat;
 use nix::unistd::geteuid;
 use serde::{Deserialize, Serialize};
 
+use super::docker::DockerSpec;
 use super::filesystem::FileSystem;
 use super::image_root::SANDBOX;
 use super::log::Rotations;
@@ -116,6 +117,9 @@ pub struct Spec {
     pub stop_signal: Option<i32>,
     /// Grace of a kill that the shim decides on by itself.
     pub grace_ms: u64,
+    /// Present for DOCKER containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker: Option<DockerSpec>,
 }
 
 impl Spec {
@@ -143,6 +147,29 @@ impl Spec {
     /// Where its programs start.
     pub fn start(&self) -> &Path {
         self.working_directory.as_deref().unwrap_or(self.sandbox())
+    }
+
+    /// Returns whether the container may become root, even if it starts as another user.
+    pub fn has_root_authority(&self) -> bool {
+        self.is_root() || self.is_docker_of_root()
+    }
+
+    /// Returns the user whose permissions apply to the sources and mount points of volumes; `None` is the agent's.
+    pub fn mounting_user(&self) -> Option<&Credentials> {
+        self.user.as_ref().filter(|_| !self.is_docker_of_root())
+    }
+
+    /// Returns whether volumes must not expose the host's `/proc`. Docker images for monitoring mount it on purpose.
+    pub fn hides_host_processes(&self) -> bool {
+        self.has_own_pids && !self.is_docker_of_root()
+    }
+
+    pub fn is_privileged(&self) -> bool {
+        self.docker.as_ref().is_some_and(|docker| docker.is_privileged)
+    }
+
+    fn is_docker_of_root(&self) -> bool {
+        self.docker.as_ref().is_some_and(|docker| docker.has_root_authority)
     }
 
     /// Whether the container starts as root.

@@ -56,6 +56,7 @@ impl MesosContainerizer {
             }
             fetched?;
             parts.fetched(&container, &spec)?;
+            super::docker::load_env_files(&container, &mut spec)?;
             if owner.is_some() {
                 let terminal = spec.streams.and_then(|streams| streams.terminal);
                 spec.streams = Some(Streams { terminal, is_session: true, has_no_input: false });

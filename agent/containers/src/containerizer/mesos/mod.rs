@@ -9,6 +9,7 @@
 //!
 //! The agent may crash between any two steps, so every step is idempotent.
 
+mod docker;
 mod docker_config;
 mod launch;
 mod provision;

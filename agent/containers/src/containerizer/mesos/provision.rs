@@ -15,7 +15,7 @@ use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use super::Components;
-use crate::container::{Container, ImageVolume, LaunchError, docker, secrets};
+use crate::container::{Container, ImageVolume, LaunchError, secrets};
 use crate::images::{Image, ImageError, ImageRequest};
 use crate::isolators::volume::image;
 
@@ -25,10 +25,12 @@ impl Components {
         &self,
         mut container: Container,
     ) -> Result<Container, LaunchError> {
-        container.info.iter_mut().for_each(docker::translate);
+        self.translate_docker(&mut container)?;
         secrets::resolve(&mut container, self.secrets.as_ref()).await?;
         self.get_image_volumes(&mut container).await?;
-        self.with_image(container).await
+        let mut container = self.with_image(container).await?;
+        self.acquire_docker_volumes(&mut container).await?;
+        Ok(container)
     }
 
     async fn get_image_volumes(&self, container: &mut Container) -> Result<(), LaunchError> {
@@ -55,6 +57,9 @@ impl Components {
         }
         let image = image?;
         let image_user = match &container.command.user {
+            _ if container.docker.has_root_authority => {
+                Some(block_in_place(|| self.docker_user(&container, &image))?)
+            }
             None => block_in_place(|| self.images.user(&image)).map_err(failed)?,
             Some(_) => None,
         };
@@ -63,7 +68,7 @@ impl Components {
 
     async fn get_image(&self, wanted: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
         if !self.isolation.has(IsolatorKind::FileSystem) {
-            let why = "images require the isolator filesystem/linux".to_owned();
+            let why = "images require the isolator filesystem/linux or --containerizers=docker,mesos, and a root agent".to_owned();
             let source = IsolateError::Refused(why);
             return Err(LaunchError::Isolate { isolator: "mesos", source });
         }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use agent_config::isolation::IsolationFlags;
 use agent_model::allocation::{Allocation, scalar};
 use agent_model::launch::IsolateError;
 use agent_shim::cgroups::files::{self, Numbers};
@@ -39,18 +40,28 @@ pub(crate) struct Cpu {
     cgroups: Arc<Cgroups>,
     /// Whether what was asked for is a limit too, if none was named.
     limits_requests: bool,
+    deprioritizes_revocable: bool,
 }
 
 impl Cpu {
-    pub(crate) fn new(cgroups: Arc<Cgroups>, limits_requests: bool) -> Self {
-        Self { cgroups, limits_requests }
+    pub(crate) fn new(cgroups: Arc<Cgroups>, flags: &IsolationFlags) -> Self {
+        Self {
+            cgroups,
+            limits_requests: flags.cgroups_enable_cfs,
+            deprioritizes_revocable: flags.revocable_cpu_low_priority,
+        }
     }
 
     fn apply(&self, directory: &Path, share: &Allocation) -> Result<(), IsolateError> {
         let is_unified = self.cgroups.is_unified();
         let controller = CpuController::new(directory.to_owned(), is_unified);
         let failed = not_set(directory);
-        controller.set_shares(weight(&share.resources, is_unified)).map_err(&failed)?;
+        let shares = if self.deprioritizes_revocable {
+            weight(&share.resources, is_unified)
+        } else {
+            weight(&[v1::Resource::scalar("cpus", share.cpus())], is_unified)
+        };
+        controller.set_shares(shares).map_err(&failed)?;
         let limit = share.limits.cpus.or(self.limits_requests.then(|| share.cpus()));
         let mut quota = quota_us(limit);
         if !is_unified

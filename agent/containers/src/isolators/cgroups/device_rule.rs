@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
+use agent_shim::container::docker::DeviceNode;
 use nix::sys::stat::{major, minor};
 use protocol::v1::DeviceAccess;
 
@@ -53,7 +54,33 @@ pub(super) const HARMLESS: [Rule; 14] = [
     usable(10, Some(200)), // net/tun
 ];
 
+/// Unrestricted access, for privileged containers.
+pub(super) const EVERYTHING: [Rule; 2] =
+    [Rule { ways: ALL_WAYS, ..nodes(false) }, Rule { ways: ALL_WAYS, ..nodes(true) }];
+
 impl Rule {
+    /// Creates the rule for a node. `access` is a subset of `rwm`.
+    pub(super) fn of_node(node: &DeviceNode, access: &str) -> Self {
+        Self {
+            is_block: node.mode & libc::S_IFMT == libc::S_IFBLK,
+            ways: WAYS
+                .iter()
+                .filter(|(_, letter)| access.contains(*letter))
+                .map(|(way, _)| way)
+                .sum(),
+            ..usable(major(node.number) as u32, Some(minor(node.number) as u32))
+        }
+    }
+
+    /// Returns whether this rule is for the same device, and allows all reads and writes that `other` does.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        Self { ways: other.ways, ..*self } == *other && other.ways & !(self.ways | MAKE_NODE) == 0
+    }
+
+    pub(super) fn is_console(&self) -> bool {
+        matches!((self.major, self.minor), (Some(4), _) | (Some(5), Some(1)))
+    }
+
     /// All use of one device.
     pub(super) fn of_device(path: &Path) -> io::Result<Self> {
         let device = fs::metadata(path)?.rdev();

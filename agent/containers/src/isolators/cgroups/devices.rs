@@ -32,9 +32,26 @@ pub(crate) struct Devices {
 impl Devices {
     /// Errors say in words what is missing or wrong.
     pub(crate) fn new(cgroups: Arc<Cgroups>, allowed: &[DeviceAccess]) -> Result<Self, String> {
+        Self::with_defaults(cgroups, &HARMLESS, allowed)
+    }
+
+    /// Creates a filter that also denies the host's consoles.
+    pub(super) fn without_consoles(
+        cgroups: Arc<Cgroups>,
+        allowed: &[DeviceAccess],
+    ) -> Result<Self, String> {
+        let defaults: Vec<_> = HARMLESS.into_iter().filter(|rule| !rule.is_console()).collect();
+        Self::with_defaults(cgroups, &defaults, allowed)
+    }
+
+    fn with_defaults(
+        cgroups: Arc<Cgroups>,
+        defaults: &[Rule],
+        allowed: &[DeviceAccess],
+    ) -> Result<Self, String> {
         cgroups.open(Subsystem::Devices)?;
         let named = allowed.iter().map(Rule::of).collect::<Result<Vec<_>, _>>()?;
-        let rules = [&HARMLESS[..], &named].concat();
+        let rules = [defaults, &named].concat();
         let named = allowed.iter().map(|it| it.device.path().into()).collect();
         let load = || kernel::load_device_program(&device_rule::program(&rules));
         let program = cgroups.is_unified().then(load).transpose();
@@ -57,13 +74,26 @@ impl Devices {
             allowed.map_err(not_set(directory, "read the current rules"))?,
             others.map_err(not_set(directory, "read the current rules"))?,
         );
+        self.set(directory, &allowed, &others)
+    }
+
+    pub(super) fn allows(&self, requested: &Rule) -> bool {
+        self.rules.iter().any(|rule| rule.covers(requested))
+    }
+
+    /// Allows a container more than the default devices.
+    pub(super) fn grant(&self, container_id: &str, rules: &[Rule]) -> Result<(), IsolateError> {
+        self.set(&self.cgroups.directory(Subsystem::Devices, container_id), rules, &[])
+    }
+
+    fn set(&self, directory: &Path, allowed: &[Rule], others: &[Rule]) -> Result<(), IsolateError> {
         if self.program.is_some() {
-            let program = device_rule::program(&[&self.rules[..], &allowed].concat());
+            let program = device_rule::program(&[&self.rules[..], allowed].concat());
             let program = kernel::load_device_program(&program);
             return attach(directory, &program.map_err(not_set(directory, "program"))?);
         }
-        say(directory, "devices.deny", &others)?;
-        say(directory, "devices.allow", &allowed)
+        say(directory, "devices.deny", others)?;
+        say(directory, "devices.allow", allowed)
     }
 
     /// Forbids all but what is allowed. What was said before does not count any more.

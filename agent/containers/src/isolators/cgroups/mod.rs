@@ -4,6 +4,8 @@ pub(crate) mod blkio;
 pub(crate) mod cpu;
 mod device_rule;
 pub(crate) mod devices;
+pub(crate) mod docker_devices;
+pub(crate) mod docker_limits;
 pub(crate) mod inherited;
 pub(crate) mod mem;
 pub(crate) mod membership;

@@ -9,10 +9,11 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use agent_config::Config;
+use agent_config::isolation::IsolatorKind;
 use agent_model::environment;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::{FileSystem, SHARED_MEMORY, Tmpfs};
-use agent_shim::container::image_root::{self, Backend, ImageRoot, SANDBOX};
+use agent_shim::container::image_root::{self, Backend, ImageRoot};
 use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::{Credentials, as_user};
 use agent_sys::kernel;
@@ -24,17 +25,14 @@ use nix::sys::stat::{self, mkdirat};
 use nix::unistd::symlinkat;
 use protocol::v1::volume::Mode;
 
+use super::cgroup_mounts::CgroupMounts;
 use super::hidden::HiddenDirectories;
 use super::image_changes;
-use crate::container::docker::Parameters;
 use crate::container::{Container, namespaces};
 use crate::images;
 use crate::isolators::Isolator;
 use crate::storage::agent_directories::AgentDirectories;
 use crate::storage::confined_path::ConfinedPath;
-
-/// Where programs look for cgroups.
-const CGROUPS: &str = "/sys/fs/cgroup";
 
 #[derive(Debug)]
 pub(crate) struct LinuxFilesystem {
@@ -42,8 +40,9 @@ pub(crate) struct LinuxFilesystem {
     layers: PathBuf,
     backend: Backend,
     work_dir: PathBuf,
-    /// Where the machine has its cgroups.
-    cgroups: PathBuf,
+    cgroups: CgroupMounts,
+    /// Whether `--isolation` names this isolator. Otherwise it handles only containers that need it.
+    is_selected: bool,
 }
 
 impl LinuxFilesystem {
@@ -62,32 +61,27 @@ impl LinuxFilesystem {
         let layers = images::layers(&config.work_dir);
         image_root::prepare(&layers)
             .map_err(|error| format!("cannot create {}: {error}", layers.display()))?;
-        let cgroups = config.isolation.cgroups_hierarchy.clone();
+        let cgroups = CgroupMounts::new(&config.isolation.cgroups_hierarchy);
+        let is_selected = config.isolation.is_named(IsolatorKind::FileSystem);
         let backend = config.images.backend();
         image_changes::make_place(&config.work_dir)?;
-        Ok(Self { hidden, layers, backend, work_dir: config.work_dir.clone(), cgroups })
+        Ok(Self {
+            hidden,
+            layers,
+            backend,
+            work_dir: config.work_dir.clone(),
+            cgroups,
+            is_selected,
+        })
     }
 
-    /// Has a container find its own cgroups where programs look for their limits, to be read and not changed, and no
-    /// others.
-    fn show_cgroups(&self, spec: &Spec, file_system: &mut FileSystem) {
-        let place = if file_system.is_image() { Path::new(CGROUPS) } else { &self.cgroups };
-        let own = spec.cgroups.iter().filter_map(|entrance| entrance.parent());
-        let own: Vec<&Path> = own.filter(|it| it.starts_with(&self.cgroups)).collect();
-        if self.cgroups.join("cgroup.controllers").exists() {
-            own.first().inspect(|own| file_system.show(own, place, true));
-            return;
-        }
-        if !own.is_empty() {
-            // it has a directory for each hierarchy, and links for those that are one
-            file_system.show_alone(&self.cgroups, place);
-        }
-        for own in own {
-            let below = own.strip_prefix(&self.cgroups).unwrap_or(own);
-            if let Some(hierarchy) = below.components().next() {
-                file_system.show(own, &place.join(hierarchy), true);
-            }
-        }
+    /// Returns whether the container gets a mount namespace.
+    fn applies_to(&self, container: &Container) -> bool {
+        self.is_selected
+            || container.has_images()
+            || container.networks().is_some()
+            || !container.docker_volumes.is_empty()
+            || container.host.as_ref().is_some_and(|parent| parent.spec.file_system.is_some())
     }
 }
 
@@ -96,11 +90,14 @@ impl Isolator for LinuxFilesystem {
         "filesystem/linux"
     }
 
-    fn reach(&self, _: &Container) -> Option<BoxFuture<'static, ()>> {
-        Some(Arc::clone(&self.hidden).reach().boxed())
+    fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
+        self.applies_to(container).then(|| Arc::clone(&self.hidden).reach().boxed())
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if !self.applies_to(container) {
+            return Ok(());
+        }
         let mut file_system = match &container.image {
             None => FileSystem::without(self.hidden.directories()),
             Some(image) => {
@@ -111,18 +108,13 @@ impl Isolator for LinuxFilesystem {
             }
         };
         if file_system.is_image() {
-            let asked = Parameters::of(container.info.as_ref()).map_err(IsolateError::Refused)?;
-            file_system.has_read_only_image = asked.is_read_only;
             file_system.show_memory(Path::new(SHARED_MEMORY), Tmpfs::default());
-            for (target, memory) in asked.memories {
-                file_system.show_memory(&target, memory);
-            }
         }
-        let inside = if file_system.is_image() { Path::new(SANDBOX) } else { &container.sandbox };
+        let inside = container.sandbox_inside();
         file_system.show(&container.sandbox, inside, false);
         if file_system.is_image() {
             // Who chooses the image would be root by a setuid program in there.
-            spec.no_new_privileges |= !spec.is_root();
+            spec.no_new_privileges |= !spec.has_root_authority();
             for file in ["/etc/hosts", "/etc/resolv.conf"] {
                 if let Ok(source) = fs::canonicalize(file) {
                     file_system.show(&source, Path::new(file), true);
@@ -134,7 +126,7 @@ impl Isolator for LinuxFilesystem {
         if let Some(directory) = told.and_then(|(_, socket)| Path::new(socket).parent()) {
             file_system.show(directory, directory, true);
         }
-        self.show_cgroups(spec, &mut file_system);
+        self.cgroups.add(spec, &mut file_system);
         spec.file_system = Some(file_system);
         Ok(())
     }
@@ -209,7 +201,7 @@ impl<'a> MountTarget<'a> {
         image: ImageRoot,
         spec: &mut Spec,
     ) -> Result<(), IsolateError> {
-        spec.no_new_privileges |= !spec.is_root();
+        spec.no_new_privileges |= !spec.has_root_authority();
         let (file_system, target) = self.target(self.sandbox, spec)?;
         file_system.show_image(image, &target, self.mode == Mode::Ro);
         Ok(())
@@ -221,7 +213,8 @@ impl<'a> MountTarget<'a> {
         source: &Path,
         spec: &'s mut Spec,
     ) -> Result<(&'s mut FileSystem, PathBuf), IsolateError> {
-        let (is_root, user) = (spec.is_root(), spec.user.clone());
+        let (is_root, user) = (spec.has_root_authority(), spec.user.clone());
+        let sandbox = spec.sandbox().to_owned();
         let Some(file_system) = &mut spec.file_system else {
             return Err(self.refused("can be mounted"));
         };
@@ -247,7 +240,7 @@ impl<'a> MountTarget<'a> {
         } else {
             let target = place(self.sandbox, self.inside)?;
             self.make(user.as_ref(), |above, name| make_like(source, above, name))?;
-            if file_system.is_image() { Path::new(SANDBOX).join(self.inside) } else { target }
+            if file_system.is_image() { sandbox.join(self.inside) } else { target }
         };
         if target.parent().is_none() {
             return Err(IsolateError::Refused("cannot mount a volume at '/'".to_owned()));

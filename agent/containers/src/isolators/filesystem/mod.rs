@@ -1,5 +1,6 @@
 //! The `filesystem/*` isolators.
 
+mod cgroup_mounts;
 mod hidden;
 pub(crate) mod image_changes;
 pub(crate) mod linux;

@@ -37,7 +37,6 @@ pub struct Gpus {
     cgroups: Arc<Cgroups>,
     devices: Devices,
     all: Vec<PathBuf>,
-    common: Vec<PathBuf>,
     /// Files of the driver, and where containers with an image find them.
     driver: Vec<(PathBuf, PathBuf)>,
     directory: PathBuf,
@@ -66,15 +65,43 @@ fn is_device(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_char_device())
 }
 
+/// Lists the driver's control devices. Some appear only after the agent has started.
+fn control_devices() -> Vec<PathBuf> {
+    let paths = COMMON.iter().map(|name| PathBuf::from(format!("{PREFIX}{name}")));
+    paths.filter(|path| is_device(path)).collect()
+}
+
+/// Creates `/dev/nvidia-uvm`. CUDA would load its module on first use, which a container may not do.
+fn load_unified_memory() {
+    let load = || Command::new("nvidia-modprobe").args(["-u", "-c", "0"]).output();
+    if !is_device(Path::new("/dev/nvidia-uvm")) && !load().is_ok_and(|it| it.status.success()) {
+        tracing::warn!(
+            "cannot create /dev/nvidia-uvm with nvidia-modprobe; CUDA programs will fail"
+        );
+    }
+}
+
+/// Appends a directory of the driver to a search path, unless the path includes it.
+fn append_path(environment: &mut Vec<(String, String)>, variable: &str, directory: &str) {
+    let directory = format!("{DRIVER}/{directory}");
+    match environment.iter_mut().find(|(name, _)| name == variable) {
+        Some((_, path)) if path.split(':').any(|entry| entry == directory) => {}
+        Some((_, path)) if path.is_empty() => *path = directory,
+        Some((_, path)) => *path = format!("{path}:{directory}"),
+        None => environment.push((variable.to_owned(), directory)),
+    }
+}
+
 impl Gpus {
     /// Errors say in words what is missing.
     pub fn new(config: &Config, cgroups: Arc<Cgroups>) -> Result<Self, String> {
         let all = found(config)?;
-        let common = COMMON.iter().map(|name| PathBuf::from(format!("{PREFIX}{name}")));
+        if !all.is_empty() {
+            load_unified_memory();
+        }
         Ok(Self {
             devices: Devices::new(Arc::clone(&cgroups), config.linux.allowed_devices())?,
             cgroups,
-            common: common.filter(|path| is_device(path)).collect(),
             driver: if all.is_empty() { Vec::new() } else { driver() },
             all,
             directory: config.work_dir.join(GPUS),
@@ -129,8 +156,8 @@ impl Gpus {
     /// its own.
     fn allow(&self, directory: &Path, container_id: &str) -> Result<(), IsolateError> {
         let own = self.held().get(container_id).cloned().unwrap_or_default();
-        let common = self.common.iter().filter(|_| !own.is_empty());
-        let allowed: Vec<&Path> = own.iter().chain(common).map(PathBuf::as_path).collect();
+        let common = if own.is_empty() { Vec::new() } else { control_devices() };
+        let allowed: Vec<&Path> = own.iter().chain(&common).map(PathBuf::as_path).collect();
         let others = self.all.iter().filter(|gpu| !own.contains(gpu)).map(PathBuf::as_path);
         self.devices.change(directory, &allowed, &others.collect::<Vec<_>>())?;
         for below in directories(directory).unwrap_or_default() {
@@ -171,11 +198,15 @@ impl Isolator for Gpus {
         }
         // All of them: an executor may get tasks for others later.
         if let Some(file_system) = spec.file_system.as_mut().filter(|it| it.is_image()) {
-            for device in self.all.iter().chain(&self.common) {
+            for device in self.all.iter().chain(&control_devices()) {
                 file_system.show(device, device, false);
             }
             for (file, place) in &self.driver {
                 file_system.show(file, place, true);
+            }
+            if self.held().get(outermost).is_some_and(|gpus| !gpus.is_empty()) {
+                append_path(&mut spec.environment, "PATH", "bin");
+                append_path(&mut spec.environment, "LD_LIBRARY_PATH", "lib64");
             }
         }
         Ok(())
@@ -250,6 +281,18 @@ fn libraries(listed: &str) -> Vec<(PathBuf, PathBuf)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn driver_directories_are_appended_once() {
+        let mut environment = vec![("PATH".to_owned(), "/bin".to_owned())];
+        for (variable, directory) in
+            [("PATH", "bin"), ("PATH", "bin"), ("LD_LIBRARY_PATH", "lib64")]
+        {
+            append_path(&mut environment, variable, directory);
+        }
+        let values: Vec<_> = environment.iter().map(|(_, value)| value).collect();
+        assert_eq!(values, ["/bin:/usr/local/nvidia/bin", "/usr/local/nvidia/lib64"]);
+    }
 
     #[test]
     fn only_libraries_of_the_driver_are_passed_on() {

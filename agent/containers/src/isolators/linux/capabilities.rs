@@ -94,7 +94,7 @@ pub(crate) fn are_wanted(linux: &LinuxInfo) -> bool {
     [capability_info, effective_capabilities, bounding_capabilities].iter().any(|it| it.is_some())
 }
 
-fn read(info: &CapabilityInfo) -> Result<u64, String> {
+pub(crate) fn read(info: &CapabilityInfo) -> Result<u64, String> {
     info.capabilities.iter().try_fold(0, |bits, number| {
         let bit = number.checked_sub(FIRST).filter(|_| Named::try_from(*number).is_ok());
         match bit.and_then(|bit| u32::try_from(bit).ok()) {
@@ -105,7 +105,7 @@ fn read(info: &CapabilityInfo) -> Result<u64, String> {
 }
 
 /// Refuses those of `some` that are not in `all`, by their names.
-fn check(some: u64, all: u64, why: &str) -> Result<(), String> {
+pub(crate) fn check(some: u64, all: u64, why: &str) -> Result<(), String> {
     let mut names: Vec<String> = members(some & !all).iter().map(ToString::to_string).collect();
     names.sort_unstable();
     if names.is_empty() { Ok(()) } else { Err(format!("{} are {why}", names.join(", "))) }

@@ -22,7 +22,6 @@ use nix::sched::CloneFlags;
 use protocol::v1;
 use protocol::v1::linux_info::IpcMode;
 
-use crate::container::docker::Parameters;
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
 use crate::storage::confined_path::is_below;
@@ -176,7 +175,7 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
 
 /// Whoever shares the memory could put links there, which would lead such a volume onto the programs of the image.
 fn mounts_in_memory(container: &Container) -> bool {
-    let memories = Parameters::of(container.info.as_ref()).unwrap_or_default().memories;
+    let memories = &container.docker.tmpfs;
     let places = container.volumes().map(|volume| Path::new(&volume.container_path));
     let mut places = places.chain(memories.iter().map(|(place, _)| place.as_path()));
     places.any(|place| is_below(place, SHARED_MEMORY))

@@ -10,6 +10,9 @@ use protocol::v1::r_limit_info::RLimit;
 use crate::container::Container;
 use crate::isolators::Isolator;
 
+/// The open file limit that containers inherit from a Docker daemon.
+const DOCKER_OPEN_FILES: u64 = 1 << 20;
+
 /// Sets the limits that a container asks for.
 #[derive(Debug)]
 pub(crate) struct ResourceLimits {
@@ -32,8 +35,17 @@ impl Isolator for ResourceLimits {
         let info = container.info.as_ref().and_then(|info| info.rlimit_info.as_ref());
         // The container's own come later, and count.
         spec.limits = self.usual.into_iter().collect();
+        if spec.docker.is_some()
+            && let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
+        {
+            spec.limits = vec![Limit {
+                resource: libc::RLIMIT_NOFILE,
+                soft: hard.min(DOCKER_OPEN_FILES),
+                hard,
+            }];
+        }
         spec.limits.extend(info.map(resolve).transpose()?.into_iter().flatten());
-        if !spec.is_root() {
+        if !spec.has_root_authority() {
             spec.limits.iter().try_for_each(check_priority)?;
         }
         Ok(())

@@ -11,7 +11,7 @@ use agent_sys::disk_queue::reach;
 use agent_sys::file::open;
 use agent_sys::impersonate::as_user;
 use agent_sys::mountinfo::{self, Mount};
-use agent_sys::root::mount_of;
+use agent_sys::root::{Root, mount_of};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::v1;
@@ -22,8 +22,42 @@ use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
 
-#[derive(Debug)]
-pub(crate) struct HostPaths;
+#[derive(Debug, Default)]
+pub(crate) struct HostPaths {
+    /// Directories in which missing paths are created for every container.
+    pub(crate) creatable: Vec<PathBuf>,
+}
+
+impl HostPaths {
+    /// Creates a missing directory for a DOCKER container, or where the operator allows it.
+    fn create_missing(&self, path: &Path, spec: &Spec) -> io::Result<()> {
+        let may_create = spec.docker.is_some() || !self.creatable.is_empty();
+        if !may_create
+            || path.is_relative()
+            || path.iter().any(|part| part == "..")
+            || path.exists()
+        {
+            return Ok(());
+        }
+        let resolve =
+            |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+        let path = path.ancestors().find_map(resolve).ok_or(io::ErrorKind::NotFound)?;
+        if spec.file_system.as_ref().is_none_or(|file_system| file_system.hides(&path)) {
+            return Ok(());
+        }
+        for top in self.creatable.iter().filter(|top| top.is_absolute()) {
+            let top = top.canonicalize().unwrap_or_else(|_| top.clone());
+            if let Ok(rest) = path.strip_prefix(&top) {
+                fs::create_dir_all(&top)?;
+                return Root::open(&top)?.make_directory(rest).map(drop);
+            }
+        }
+        if spec.docker.is_some() {
+            as_user(spec.mounting_user(), || fs::create_dir_all(&path))?;
+        }
+        Ok(())
+    }
+}
 
 /// The path on the machine that a volume names, in the new way or the old one.
 pub(crate) fn named_by(volume: &v1::Volume) -> Option<&str> {
@@ -52,6 +86,10 @@ impl Isolator for HostPaths {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             if let Some(path) = named_by(volume) {
+                self.create_missing(Path::new(path), spec).map_err(|source| IsolateError::Io {
+                    doing: format!("cannot create host path '{path}'"),
+                    source,
+                })?;
                 show(container, volume, path, spec)?;
             }
         }
@@ -70,7 +108,7 @@ fn show(
         return refuse("is not absolute");
     }
     // By way of what is closed to him its user could come to programs that make him root.
-    let source = match as_user(spec.user.as_ref(), || fs::canonicalize(path)) {
+    let source = match as_user(spec.mounting_user(), || fs::canonicalize(path)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             return refuse("is in a directory that the container's user cannot access");
         }
@@ -84,7 +122,8 @@ fn show(
     // By the machine's processes a container would find the files of others, and what they were told. Where all of them are
     // shown it finds its own.
     let mounts = mountinfo::all().map_err(failed)?;
-    let found = if spec.has_own_pids { find(&mounts, &source, "proc") } else { Found::Nowhere };
+    let found =
+        if spec.hides_host_processes() { find(&mounts, &source, "proc") } else { Found::Nowhere };
     let sees_hosts = spec.ends_with.as_ref().is_some_and(|above| above.shares_pids);
     if found == Found::Among || found == Found::Inside && sees_hosts {
         return refuse("would expose host processes to a container with a PID namespace");
@@ -179,7 +218,10 @@ mod tests {
         let container = Container { info: Some(info), sandbox, ..Container::default() };
         let file_system = Some(FileSystem::without(vec![PathBuf::from("/usr")]));
         let mut spec = Spec { file_system, ..Spec::default() };
-        let refused = HostPaths.prepare(&container, &mut spec).err().map(|error| error.to_string());
+        let refused = HostPaths::default()
+            .prepare(&container, &mut spec)
+            .err()
+            .map(|error| error.to_string());
         assert_eq!(refused.as_deref(), expected);
     }
 
@@ -229,7 +271,8 @@ mod tests {
         let container = Container { info: Some(info), ..Container::default() };
         let user = Some(Credentials { user: 65534, group: 65534, groups: Vec::new() });
         let mut spec = Spec { user, ..Spec::default() };
-        let error = HostPaths.prepare(&container, &mut spec).expect_err("refused").to_string();
+        let error =
+            HostPaths::default().prepare(&container, &mut spec).expect_err("refused").to_string();
         assert!(error.contains("user cannot access"), "{error}");
     }
 }

@@ -194,6 +194,8 @@ pub(super) fn settings() -> Settings {
         speaks_tls: false,
         registration_timeout: second,
         reregistration_timeout: second,
+        docker_stop_timeout: Duration::from_secs(3),
+        default_container: None,
         shutdown_grace: second,
         recovery_timeout: second,
         session_id: "s".to_owned(),

@@ -56,6 +56,12 @@ pub struct Tmpfs {
     /// Whether nothing in there can be run.
     #[serde(default)]
     pub has_no_programs: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -291,16 +297,19 @@ impl FileSystem {
             none.map_err(say("cannot hide the host's terminals"))?;
         }
         // Opened before anything is hidden.
-        let sources = own.iter().map(|mount| mount.open(spec.user.as_ref(), &mut memory));
+        let sources = own.iter().map(|mount| mount.open(spec.mounting_user(), &mut memory));
         let sources: Vec<_> = sources.collect::<Result<_, _>>()?;
         if let Some(image) = &self.image {
             let mut places = Vec::new();
-            image.enter(ends, processes, |root| {
+            image.enter(ends, processes, spec.is_privileged(), |root| {
+                if let Some(docker) = &spec.docker {
+                    docker.populate(root, self.has_read_only_image)?;
+                }
                 for directory in &self.hidden {
                     // volumes may be directories that these lie in
                     close(&hide(directory, &spec.directory)?)?;
                 }
-                let root = root.with_guest(spec.user.as_ref(), &["/dev"]);
+                let root = root.with_guest(spec.mounting_user(), &["/dev"]);
                 let root = &root.map_err(say("cannot inspect the image's mounts"))?;
                 let mut own = own.iter().zip(sources);
                 own.try_for_each(|(mount, source)| mount.make_in(root, source))?;
@@ -337,6 +346,7 @@ impl FileSystem {
                 make(&mount.target, source.as_ref())
                     .map_err(say(&format!("cannot create {}", mount.target.display())))?;
             }
+            mount.unmount_replaced(&self.mounts);
             mount.make(source)?;
         }
         hidden.iter().try_for_each(close)?;

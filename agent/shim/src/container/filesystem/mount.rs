@@ -8,6 +8,7 @@ use agent_sys::impersonate::{Credentials, as_user_on_this_thread};
 use agent_sys::kernel::make_mount_read_only;
 use agent_sys::root::{Root, is_directory, mount_of};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;
 
 use super::{Mount, Source};
@@ -38,8 +39,9 @@ impl Mount {
         memory: &mut Option<OwnedFd>,
     ) -> Result<Option<OwnedFd>, String> {
         match &self.source {
-            Source::Path(path) if self.is_taken_early() => {
-                let taken = mounts::again(self.reach(path, user)?, true);
+            Source::Path(path) | Source::Alone(path) if self.is_taken_early() => {
+                let is_recursive = matches!(self.source, Source::Path(_));
+                let taken = mounts::again(self.reach(path, user)?, is_recursive);
                 taken
                     .map(Some)
                     .map_err(say(&format!("cannot clone the mount at {}", path.display())))
@@ -72,6 +74,20 @@ impl Mount {
         Ok(place)
     }
 
+    /// Detaches the host's mounts that a non-recursive mount is about to cover, unless a volume still needs them.
+    /// Covered cgroup mounts would stay in `/proc/self/mountinfo`, where the JVM takes the first of each controller.
+    pub(super) fn unmount_replaced(&self, all: &[Self]) {
+        let needs_them = |other: &Self| match &other.source {
+            Source::Path(_) if other.is_taken_early() => false,
+            Source::Path(path) | Source::Covered(path) => path.starts_with(&self.target),
+            _ => false,
+        };
+        if matches!(self.source, Source::Alone(_)) && !all.iter().any(needs_them) {
+            // The target may be an ordinary directory.
+            let _ = umount2(&self.target, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
+        }
+    }
+
     /// Makes it there.
     pub(super) fn make_in(&self, root: &Root, source: Option<OwnedFd>) -> Result<(), String> {
         self.make_at(&self.find_in(root, source.as_ref())?, source)
@@ -92,9 +108,7 @@ impl Mount {
             (Source::Covered(path), Some(source)) => {
                 (path.display().to_string(), mounts::again(source, true))
             }
-            (Source::Alone(path), Some(source)) => {
-                (path.display().to_string(), mounts::again(source, false))
-            }
+            (Source::Alone(path), Some(source)) => (path.display().to_string(), Ok(source)),
             (Source::Memory(memory), _) => ("memory".to_owned(), mounts::memory("1777", *memory)),
             (Source::HostMemory, Some(source)) => ("shared memory".to_owned(), Ok(source)),
             (Source::Image(_), Some(source)) => ("an image".to_owned(), Ok(source)),

@@ -1,12 +1,16 @@
 //! Isolator `linux/seccomp`: filters system calls according to a profile.
 
+mod abi;
 mod profile;
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use agent_config::linux::LinuxFlags;
 use agent_model::launch::IsolateError;
+use agent_shim::container::seccomp::Filter;
 use agent_shim::container::spec::Spec;
 use protocol::v1::SeccompInfo;
 
@@ -16,12 +20,15 @@ use crate::isolators::Isolator;
 
 /// For containers that name no profile, if the operator names none either.
 const DEFAULT: &[u8] = include_bytes!("default.json");
+/// Capability sets for which the compiled default profile is cached.
+const CACHED_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Seccomp {
     /// Where the profiles are that containers and operators name.
     directory: Option<PathBuf>,
     default: Profile,
+    compiled: Mutex<HashMap<u64, Vec<Filter>>>,
 }
 
 impl Seccomp {
@@ -36,7 +43,19 @@ impl Seccomp {
             None => Profile::parse(DEFAULT)?,
         };
         default.compile(0)?;
-        Ok(Self { directory, default })
+        Ok(Self { directory, default, compiled: Mutex::default() })
+    }
+
+    fn compile_default(&self, held: u64) -> Result<Vec<Filter>, String> {
+        let mut compiled = self.compiled.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(filters) = compiled.get(&held) {
+            return Ok(filters.clone());
+        }
+        let filters = self.default.compile(held)?;
+        if compiled.len() < CACHED_MAX {
+            compiled.insert(held, filters.clone());
+        }
+        Ok(filters)
     }
 }
 
@@ -70,12 +89,13 @@ impl Seccomp {
     /// Makes the filters of a profile for who has the rights in `spec`.
     fn filter(&self, spec: &mut Spec) -> Result<(), IsolateError> {
         let held = match &spec.capabilities {
+            Some(capabilities) if spec.docker.is_some() => capabilities.bounding,
             Some(capabilities) => capabilities.effective,
             None if spec.is_root() => u64::MAX,
             None => 0,
         };
         let filters = match &spec.seccomp_profile {
-            None => self.default.compile(held),
+            None => self.compile_default(held),
             Some(name) => {
                 read(self.directory.as_deref(), name).and_then(|profile| profile.compile(held))
             }
@@ -89,11 +109,12 @@ fn read(directory: Option<&Path>, name: &str) -> Result<Profile, String> {
     let Some(directory) = directory else {
         return Err(format!("seccomp profile '{name}' requires --seccomp-config-dir"));
     };
-    let is_inside = Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
+    let file = Path::new(name).strip_prefix(directory).unwrap_or(Path::new(name));
+    let is_inside = file.components().all(|part| matches!(part, Component::Normal(_)));
     if !is_inside {
         return Err(format!("profile name '{name}' escapes --seccomp-config-dir"));
     }
-    fs::read(directory.join(name))
+    fs::read(directory.join(file))
         .map_err(|error| error.to_string())
         .and_then(|text| Profile::parse(&text))
         .map_err(|error| format!("cannot use the seccomp profile '{name}': {error}"))

@@ -9,11 +9,11 @@ use std::collections::btree_map::Entry;
 use agent_shim::container::seccomp::Filter;
 use agent_sys::capabilities::members;
 use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
-    SeccompRule,
+    BpfProgram, SeccompAction, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
 use serde::Deserialize;
-use syscalls::Sysno;
+
+use super::abi::{self, Abi};
 
 /// A profile as it is written.
 #[derive(Debug, Deserialize)]
@@ -21,7 +21,15 @@ use syscalls::Sysno;
 pub(super) struct Profile {
     default_action: Action,
     default_errno_ret: Option<u32>,
+    architectures: Option<Vec<String>>,
+    arch_map: Option<Vec<ArchMapping>>,
     syscalls: Option<Vec<Rule>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ArchMapping {
+    sub_architectures: Option<Vec<String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -106,6 +114,18 @@ impl Profile {
 
     /// Makes filters for a container that holds these capabilities.
     pub(super) fn compile(&self, held: u64) -> Result<Vec<Filter>, String> {
+        let mapped =
+            self.arch_map.iter().flatten().flat_map(|it| it.sub_architectures.iter().flatten());
+        let has_i386 = cfg!(target_arch = "x86_64")
+            && mapped.chain(self.architectures.iter().flatten()).any(|it| it == "SCMP_ARCH_X86");
+        let i386 = has_i386.then(|| self.programs(held, Abi::I386)).transpose()?;
+        let mut i386 = i386.into_iter().flatten();
+        let native = self.programs(held, Abi::Native)?.into_iter();
+        Ok(native.map(|native| Filter::new(abi::dispatch(native, i386.next()))).collect())
+    }
+
+    /// Compiles one program per action, in the same order for every ABI.
+    fn programs(&self, held: u64, abi: Abi) -> Result<Vec<BpfProgram>, String> {
         let default = self.default_action.seccomp(self.default_errno_ret);
         let mut named = Calls::default();
         let mut by_action: Vec<(SeccompAction, Calls)> = Vec::new();
@@ -114,14 +134,15 @@ impl Profile {
             if action == default {
                 continue;
             }
-            let conditions = rule.conditions()?;
+            let conditions = rule.conditions(abi)?;
             // Names that this machine does not have are of other machines.
             let numbers = rule.names.iter().chain(&rule.name);
-            let numbers = numbers.filter_map(|name| name.parse::<Sysno>().ok());
-            for number in numbers.map(|call| i64::from(call.id())) {
+            let mut calls =
+                (action != SeccompAction::Allow).then(|| group(&mut by_action, &action));
+            for number in numbers.filter_map(|name| abi.number(name)) {
                 named.add(number, &conditions);
-                if action != SeccompAction::Allow {
-                    group(&mut by_action, &action).add(number, &conditions);
+                if let Some(calls) = &mut calls {
+                    calls.add(number, &conditions);
                 }
             }
         }
@@ -157,12 +178,12 @@ impl Calls {
         }
     }
 
-    fn compile(self, others: SeccompAction, these: SeccompAction) -> Result<Filter, String> {
+    fn compile(self, others: SeccompAction, these: SeccompAction) -> Result<BpfProgram, String> {
         let compile = || {
             let machine = std::env::consts::ARCH.try_into()?;
             BpfProgram::try_from(SeccompFilter::new(self.0, others, these, machine)?)
         };
-        compile().map(Filter::new).map_err(|error| error.to_string())
+        compile().map_err(|error| error.to_string())
     }
 }
 
@@ -192,10 +213,10 @@ impl Rule {
             && min_kernel.as_deref().is_none_or(|least| kernel() >= version(least))
     }
 
-    fn conditions(&self) -> Result<Vec<SeccompRule>, String> {
+    fn conditions(&self, abi: Abi) -> Result<Vec<SeccompRule>, String> {
         let arguments = self.args.as_deref().unwrap_or_default();
         let conditions: Vec<_> =
-            arguments.iter().map(Argument::condition).collect::<Result<_, _>>()?;
+            arguments.iter().map(|it| it.condition(abi)).collect::<Result<_, _>>()?;
         let has_alternatives = arguments.iter().enumerate().any(|(position, argument)| {
             arguments[..position].iter().any(|earlier| earlier.index == argument.index)
         });
@@ -211,7 +232,7 @@ impl Rule {
 }
 
 impl Argument {
-    fn condition(&self) -> Result<SeccompCondition, String> {
+    fn condition(&self, abi: Abi) -> Result<SeccompCondition, String> {
         let (operator, value) = match self.op {
             Operator::Ne => (SeccompCmpOp::Ne, self.value),
             Operator::Lt => (SeccompCmpOp::Lt, self.value),
@@ -222,7 +243,7 @@ impl Argument {
             // the first value is the mask
             Operator::MaskedEq => (SeccompCmpOp::MaskedEq(self.value), self.value_two),
         };
-        SeccompCondition::new(self.index, SeccompCmpArgLen::Qword, operator, value)
+        SeccompCondition::new(self.index, abi.argument_length(), operator, value)
             .map_err(|error| error.to_string())
     }
 }
@@ -301,7 +322,8 @@ mod tests {
     #[test]
     fn what_always_counts_needs_no_conditions() {
         let condition =
-            SeccompCondition::new(0, SeccompCmpArgLen::Qword, SeccompCmpOp::Eq, 1).expect("one");
+            SeccompCondition::new(0, Abi::Native.argument_length(), SeccompCmpOp::Eq, 1)
+                .expect("one");
         let rule = [SeccompRule::new(vec![condition]).expect("a rule")];
         for (first, second, left) in [(&rule[..], &[][..], 0), (&[], &rule, 0), (&rule, &rule, 2)] {
             let mut calls = Calls::default();

@@ -1,0 +1,112 @@
+//! Flags for DOCKER containers, volumes and container defaults.
+
+use std::path::{Component, PathBuf};
+use std::time::Duration;
+
+use agent_shim::container::image_root::SANDBOX;
+use clap::{Args, ValueEnum};
+use protocol::v1::ContainerInfo;
+use protocol::{duration_text, json};
+
+/// The operator's policy for DOCKER containers and volumes.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct DockerFlags {
+    /// Allow DOCKER containers to request `privileged`, any device, any capability and the host's PID namespace
+    #[arg(long, env = "MESOLITH_DOCKER_ALLOW_PRIVILEGED")]
+    pub docker_allow_privileged: bool,
+
+    /// User of a DOCKER container whose task user is not root. Default: `image` if --containerizers includes `docker`,
+    /// otherwise `task`
+    #[arg(long, env = "MESOLITH_DOCKER_USER")]
+    pub docker_user: Option<DockerUser>,
+
+    /// Comma-separated Docker parameters to ignore instead of applying or rejecting them, such as `log-driver`
+    #[arg(long, env = "MESOLITH_DOCKER_IGNORE_PARAMETERS", value_delimiter = ',')]
+    pub docker_ignore_parameters: Vec<String>,
+
+    /// Grace period of a DOCKER task that has no kill policy
+    #[arg(long, env = "MESOLITH_DOCKER_STOP_TIMEOUT", default_value = "3secs", value_parser = duration_text::parse)]
+    pub docker_stop_timeout: Duration,
+
+    /// Directory of local named volumes, in the layout of `/var/lib/docker/volumes`. A relative path is in the work
+    /// directory
+    #[arg(long, env = "MESOLITH_DOCKER_VOLUME_DIR", default_value = "volumes/docker")]
+    pub docker_volume_dir: PathBuf,
+
+    /// Comma-separated directories with the sockets and specs of Docker volume plugins
+    #[arg(
+        long,
+        env = "MESOLITH_DOCKER_PLUGIN_DIRS",
+        value_delimiter = ',',
+        default_value = "/run/docker/plugins,/etc/docker/plugins,/usr/lib/docker/plugins"
+    )]
+    pub docker_plugin_dirs: Vec<PathBuf>,
+
+    /// Directory that records mounted plugin volumes. A relative path is in the work directory
+    #[arg(long, env = "MESOLITH_DOCKER_VOLUME_CHECKPOINT_DIR", default_value = "volumes/plugins")]
+    pub docker_volume_checkpoint_dir: PathBuf,
+
+    /// Make the container's user the owner of the top directory of each writable Docker volume
+    #[arg(long, env = "MESOLITH_DOCKER_VOLUME_CHOWN")]
+    pub docker_volume_chown: bool,
+
+    /// Colon-separated directories in which missing host paths of MESOS containers are created
+    #[arg(long, env = "MESOLITH_HOST_PATH_VOLUME_FORCE_CREATION", value_delimiter = ':')]
+    pub host_path_volume_force_creation: Vec<PathBuf>,
+
+    /// Mount point of the sandbox in containers with an image
+    #[arg(long, env = "MESOLITH_SANDBOX_DIRECTORY", default_value = SANDBOX, value_parser = parse_mount_point)]
+    pub sandbox_directory: PathBuf,
+
+    /// `ContainerInfo` of command tasks and custom executors that specify none
+    #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_INFO", value_name = "JSON", value_parser = parse_container)]
+    pub default_container_info: Option<ContainerInfo>,
+}
+
+/// The source of a DOCKER container's user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum DockerUser {
+    /// The image's user, as in Mesos. Every framework can then act as root.
+    Image,
+    /// The task's user, which the `run_tasks` ACL authorizes.
+    Task,
+}
+
+impl DockerFlags {
+    /// Returns the flags as `/flags` shows them.
+    pub fn shown(&self) -> Vec<(&'static str, String)> {
+        let path = |path: &PathBuf| path.display().to_string();
+        let list = |paths: &[PathBuf], separator| {
+            paths.iter().map(path).collect::<Vec<_>>().join(separator)
+        };
+        let mut flags = vec![
+            ("docker_allow_privileged", self.docker_allow_privileged.to_string()),
+            ("docker_ignore_parameters", self.docker_ignore_parameters.join(",")),
+            ("docker_plugin_dirs", list(&self.docker_plugin_dirs, ",")),
+            ("docker_stop_timeout", duration_text::format(self.docker_stop_timeout)),
+            ("docker_volume_checkpoint_dir", path(&self.docker_volume_checkpoint_dir)),
+            ("docker_volume_chown", self.docker_volume_chown.to_string()),
+            ("docker_volume_dir", path(&self.docker_volume_dir)),
+            ("host_path_volume_force_creation", list(&self.host_path_volume_force_creation, ":")),
+            ("sandbox_directory", path(&self.sandbox_directory)),
+        ];
+        flags.extend(self.docker_user.map(|it| ("docker_user", format!("{it:?}").to_lowercase())));
+        let info = self.default_container_info.as_ref().map(json::to_vec);
+        flags
+            .extend(info.map(|it| ("default_container_info", String::from_utf8_lossy(&it).into())));
+        flags
+    }
+}
+
+fn parse_mount_point(text: &str) -> Result<PathBuf, String> {
+    let path = PathBuf::from(text);
+    let has_parent_step = path.components().any(|part| part == Component::ParentDir);
+    if !path.is_absolute() || path.parent().is_none() || has_parent_step {
+        return Err("expected an absolute path other than '/', without '..'".to_owned());
+    }
+    Ok(path)
+}
+
+fn parse_container(text: &str) -> Result<ContainerInfo, String> {
+    json::from_slice(text.as_bytes()).map_err(|error| error.to_string())
+}

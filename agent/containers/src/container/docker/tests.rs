@@ -1,0 +1,70 @@
+//! Tests of the translation of `DockerInfo`.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+fn translated(mut docker: Value, networks: &[&str]) -> Result<Container, String> {
+    docker["image"] = json!("a");
+    let networks: Vec<_> = networks.iter().map(|name| json!({ "name": name })).collect();
+    let info = json!({ "type": "DOCKER", "docker": docker, "network_infos": networks });
+    let info = Some(protocol::json::from_slice(info.to_string().as_bytes()).expect("a container"));
+    let mut container = Container { info, ..Container::default() };
+    translate(&mut container, &["ignored".to_owned()]).map(|()| container)
+}
+
+fn parameters(text: &str) -> Value {
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    json!({ "parameters": pairs.map(|(key, value)| json!({ "key": key, "value": value })).collect::<Value>() })
+}
+
+#[test]
+fn harmless_parameters_change_nothing() {
+    let given = parameters(
+        "label=a=b log-driver=none rm= restart=no volume-driver=local memory=0 ignored=1",
+    );
+    assert_eq!(translated(given, &[]).expect("accepted").docker, DockerOptions::default());
+}
+
+#[test]
+fn invalid_and_unsupported_parameters_are_rejected_by_name() {
+    let cases = "label-file=a link=db log-driver=gelf restart=always tmpfs= tmpfs=/ tmpfs=run tmpfs=/a/.. tmpfs=/proc \
+                 tmpfs=/mnt/mesos/sandbox/a tmpfs=/a:suid tmpfs=/a:size=0 tmpfs=/a:size=m tmpfs=/a:size=99999999999g \
+                 memory=nan memory=-5 cpus=inf ulimit=nofile=2:1 ulimit=moon=1 cap-add=MOON device=null volume=a:b \
+                 volume=/a:/b:moon mount=type=bind,src=a,dst=/b sysctl=net/../vm=1 sysctl=net..a=1 pid=container:a \
+                 net=container:a publish=80 publish=127.0.0.1:1:2 dns=a workdir=a stop-signal=MOON init=yes env==a \
+                 security-opt=apparmor=custom ip=10.0.0.1";
+    for case in cases.split(' ') {
+        let error = translated(parameters(case), &[]).expect_err(case);
+        let (key, _) = case.split_once('=').expect("a key");
+        assert!(error.starts_with(&format!("Docker parameter '{key}' ")), "{error}");
+    }
+}
+
+#[test]
+fn sizes_have_dockers_units() {
+    for (text, bytes) in
+        [("7", 7), ("7b", 7), ("64k", 64 << 10), ("1.5GB", 3 << 29), ("2MiB", 2 << 20)]
+    {
+        assert_eq!(values::size(text), Ok(bytes));
+    }
+}
+
+#[test]
+fn network_modes_become_named_networks() {
+    let ports = json!([{ "host_port": 31000, "container_port": 80 }]);
+    for (docker, names, expected) in [
+        (json!({ "network": "HOST" }), &["default"][..], ""),
+        (json!({ "network": "NONE" }), &[], "none[]"),
+        (json!({ "network": "BRIDGE", "port_mappings": ports }), &["blue"], "bridge[31000]"),
+        (json!({ "network": "USER", "port_mappings": ports }), &["blue"], "blue[31000]"),
+        (parameters("publish=31001:53/udp net=red"), &["blue"], "red[31001]"),
+    ] {
+        let container = translated(docker, names).expect("accepted");
+        let found = container.networks().into_iter().flat_map(|(_, all)| all).map(|network| {
+            let ports: Vec<_> = network.port_mappings.iter().map(|it| it.host_port).collect();
+            format!("{}{ports:?}", network.name())
+        });
+        assert_eq!(found.collect::<Vec<_>>().join(" "), expected);
+    }
+}

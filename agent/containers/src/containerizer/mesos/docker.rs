@@ -1,0 +1,148 @@
+//! Provisions the parts that Docker defines: parameters, the container's user and named volumes.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use agent_config::docker::DockerUser;
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+use agent_sys::impersonate::Credentials;
+use agent_sys::passwd;
+use agent_sys::root::Root;
+use tokio::task::block_in_place;
+
+use super::Components;
+use crate::container::docker::{self, parameter_error};
+use crate::container::{Container, LaunchError};
+use crate::images::Image;
+use crate::isolators::docker::volume;
+
+impl Components {
+    /// Applies the Docker parameters, and rejects those that the task's user may not use.
+    pub(super) fn translate_docker(&self, container: &mut Container) -> Result<(), LaunchError> {
+        let Some(support) = &self.isolation.docker else { return Ok(()) };
+        container.sandbox_mount_point = Some(support.flags.sandbox_directory.clone());
+        docker::translate(container, &support.flags.docker_ignore_parameters).map_err(rejected)?;
+        if !container.is_docker() {
+            return Ok(());
+        }
+        // A nested container never gains privileges over its parent's user.
+        container.docker.has_root_authority = support.user == DockerUser::Image
+            && container.above().is_none()
+            || block_in_place(|| self.users.of(container))
+                .map_err(failed)?
+                .is_none_or(|it| it.user == 0);
+        let options = &container.docker;
+        let restricted = [
+            ("user", options.process.user.is_some()),
+            ("group-add", !options.process.groups.is_empty()),
+            ("env-file", !options.process.env_files.is_empty()),
+            ("oom-score-adj", options.process.oom_score.is_some_and(|score| score < 0)),
+            ("privileged", options.security.is_privileged),
+            ("cap-add", options.security.cap_add != 0),
+            ("device", !options.security.devices.is_empty()),
+            ("sysctl", !options.sysctls.is_empty()),
+        ];
+        match restricted.into_iter().find(|(_, is_set)| *is_set && !options.has_root_authority) {
+            Some((key, _)) => Err(rejected(parameter_error(
+                key,
+                "requires the task user root, or --docker-user=image",
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Resolves the user of a DOCKER container with root authority: the parameter, the image's user, the command's
+    /// user or root, in that order.
+    pub(super) fn docker_user(
+        &self,
+        container: &Container,
+        image: &Image,
+    ) -> Result<Credentials, LaunchError> {
+        let options = &container.docker.process;
+        let name = options.user.as_ref().unwrap_or(&image.runtime.user);
+        let fallback = if name.is_empty() {
+            let of_command = self.users.credentials(container.command.user()).map_err(failed)?;
+            Some(of_command.unwrap_or(Credentials { user: 0, group: 0, groups: vec![0] }))
+        } else {
+            None
+        };
+        if let Some(user) = fallback.as_ref().filter(|_| options.groups.is_empty()) {
+            return Ok(user.clone());
+        }
+        let look_up = |root: &Root| {
+            let invalid = |key, why| parameter_error(key, format!("is invalid: {why}"));
+            let mut user = fallback
+                .map_or_else(|| passwd::look_up(name, root), Ok)
+                .map_err(|why| if options.user.is_some() { invalid("user", why) } else { why })?;
+            for group in &options.groups {
+                let found = passwd::look_up(&format!(":{group}"), root);
+                user.groups.push(found.map_err(|why| invalid("group-add", why))?.group);
+            }
+            Ok(user)
+        };
+        self.images.inspect(image, look_up).and_then(|user| user).map_err(rejected)
+    }
+
+    /// Creates or mounts the container's Docker volumes on the host.
+    pub(super) async fn acquire_docker_volumes(
+        &self,
+        container: &mut Container,
+    ) -> Result<(), LaunchError> {
+        let (mut acquired, mut directories) = (Vec::new(), HashMap::<_, PathBuf>::new());
+        for mount in container.info.as_ref().map_or(&[][..], |info| &info.volumes) {
+            let Some(source) = volume::named_by(mount) else { continue };
+            let support = self
+                .isolation
+                .docker
+                .as_ref()
+                .filter(|it| it.serves_mesos_volumes || container.is_docker());
+            let support = support.ok_or_else(|| {
+                rejected(
+                    "Docker volumes require the isolators docker/volume and filesystem/linux"
+                        .into(),
+                )
+            })?;
+            let unavailable =
+                |error| rejected(format!("cannot mount volume '{}': {error}", source.name));
+            let key = (source.driver(), &source.name);
+            let directory = match directories.get(&key) {
+                Some(directory) => directory.clone(),
+                None => {
+                    support.volumes.acquire(&container.id, source).await.map_err(unavailable)?
+                }
+            };
+            let path = Path::new(&mount.container_path);
+            if let Some(image) = &container.image
+                && container.is_docker()
+                && path.is_absolute()
+                && !container.docker.no_copy.contains(&mount.container_path)
+            {
+                block_in_place(|| self.images.seed_volume(image, path, &directory))
+                    .map_err(unavailable)?;
+            }
+            directories.insert(key, directory.clone());
+            acquired.push((mount.clone(), directory));
+        }
+        // Parents are mounted first.
+        acquired.sort_by(|(one, _), (other, _)| one.container_path.cmp(&other.container_path));
+        container.docker_volumes = acquired;
+        Ok(())
+    }
+}
+
+/// Adds the variables of `env-file` parameters, after the URIs have been fetched.
+pub(super) fn load_env_files(container: &Container, spec: &mut Spec) -> Result<(), LaunchError> {
+    if container.docker.process.env_files.is_empty() {
+        return Ok(());
+    }
+    block_in_place(|| docker::environment::load_files(container, spec)).map_err(rejected)
+}
+
+fn failed(source: IsolateError) -> LaunchError {
+    LaunchError::Isolate { isolator: "docker/runtime", source }
+}
+
+fn rejected(why: String) -> LaunchError {
+    failed(IsolateError::Refused(why))
+}

@@ -1,0 +1,50 @@
+//! Reads an image's files before its container starts.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use agent_shim::container::image_root::ImageRoot;
+use agent_sys::file::proc_fd_path;
+use agent_sys::root::Root;
+use nix::fcntl::OFlag;
+use tokio_util::sync::CancellationToken;
+
+use super::{Image, Images, flat};
+
+impl Images {
+    /// Calls `read` with the image's merged root filesystem.
+    pub(crate) fn inspect<T: Send>(
+        &self,
+        image: &Image,
+        read: impl FnOnce(&Root) -> T + Send,
+    ) -> Result<T, String> {
+        let partial = self.partial();
+        let (store, layers) = (self.layers(), image.layers.clone());
+        ImageRoot {
+            store,
+            layers,
+            changes: partial.directory.clone(),
+            backend: self.flags.backend(),
+        }
+        .look(read)
+    }
+
+    /// Copies the image's directory at `path`, with its owner and mode, into `volume` if the volume is empty.
+    pub(crate) fn seed_volume(&self, image: &Image, path: &Path, volume: &Path) -> io::Result<()> {
+        // A concurrent launch must not see a partial copy. Containers cannot lock the parent, and some plugins'
+        // filesystems have no locks.
+        let lock = File::open(volume.parent().unwrap_or(volume))?;
+        let _ = lock.lock();
+        if fs::read_dir(volume)?.next().is_some() {
+            return Ok(());
+        }
+        let copy = |root: &Root| match root.find(path, OFlag::O_PATH | OFlag::O_DIRECTORY) {
+            Ok(source) => {
+                flat::copy(&proc_fd_path(&source).join("."), volume, &CancellationToken::new())
+            }
+            Err(_) => Ok(()),
+        };
+        self.inspect(image, copy).map_err(io::Error::other)?
+    }
+}

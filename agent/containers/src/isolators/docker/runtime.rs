@@ -1,0 +1,213 @@
+//! Isolator `docker/runtime`: Docker's namespaces, capabilities, seccomp filter, tmpfs mounts and sysctls. It runs after
+//! the isolators of `--isolation`, and completes or overrides their settings.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use agent_config::Config;
+use agent_config::isolation::IsolatorKind;
+use agent_config::linux::LinuxFlags;
+use agent_model::launch::IsolateError;
+use agent_shim::cgroups::Cgroups;
+use agent_shim::container::filesystem::{SHARED_MEMORY, Tmpfs};
+use agent_shim::container::spec::Spec;
+use agent_sys::capabilities::{Capabilities, bits};
+use caps::{CapSet, Capability};
+use nix::unistd::{AccessFlags, access, gethostname};
+use protocol::v1::LinuxInfo;
+use protocol::v1::linux_info::IpcMode;
+
+use super::capabilities::CapabilityPolicy;
+use super::{REQUIRES_PRIVILEGED, reject};
+use crate::container::Container;
+use crate::isolators::Isolator;
+use crate::isolators::cgroups::docker_devices::DockerDevices;
+use crate::isolators::linux::capabilities;
+use crate::isolators::linux::seccomp::Seccomp;
+
+const SHM_BYTES: u64 = 64 << 20;
+/// In a private network namespace, every user may bind low ports and send pings.
+const NETWORK_SYSCTLS: [(&str, &str); 2] =
+    [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
+const IPC_SYSCTL_PREFIXES: [&str; 4] = ["kernel.msg", "kernel.sem", "kernel.shm", "fs.mqueue."];
+
+#[derive(Debug)]
+pub(crate) struct DockerRuntime {
+    flags: LinuxFlags,
+    allows_privileged: bool,
+    selected: Vec<IsolatorKind>,
+    capabilities: CapabilityPolicy,
+    seccomp: Result<Seccomp, String>,
+    devices: DockerDevices,
+}
+
+impl DockerRuntime {
+    pub(crate) fn new(
+        config: &Config,
+        cgroups: Option<&Arc<Cgroups>>,
+        selected: &[IsolatorKind],
+    ) -> Self {
+        let allows_privileged = config.docker.docker_allow_privileged;
+        let held = caps::read(None, CapSet::Permitted).map_or(0, |held| bits(&held));
+        let bounding = config.linux.bounding_capabilities.as_ref();
+        let bounding = bounding.map(|info| capabilities::read(info).unwrap_or(0));
+        Self {
+            flags: config.linux.clone(),
+            allows_privileged,
+            selected: selected.to_vec(),
+            capabilities: CapabilityPolicy::new(held, bounding, allows_privileged),
+            seccomp: Seccomp::new(&config.linux),
+            devices: DockerDevices::new(config, cgroups, selected),
+        }
+    }
+
+    /// Rejects options that the operator does not allow.
+    fn authorize(&self, container: &Container, linux: &LinuxInfo) -> Result<(), IsolateError> {
+        let (shares_pids, shares_ipc) =
+            (linux.share_pid_namespace(), linux.ipc_mode() == IpcMode::ShareParent);
+        let is_top_level = container.above().is_none();
+        if is_top_level && shares_pids && self.flags.disallow_sharing_agent_pid_namespace {
+            return Err(reject("pid", "is forbidden by --disallow-sharing-agent-pid-namespace"));
+        }
+        if is_top_level && shares_ipc && self.flags.disallow_sharing_agent_ipc_namespace {
+            return Err(reject("ipc", "is forbidden by --disallow-sharing-agent-ipc-namespace"));
+        }
+        let privileged = [
+            ("privileged", container.docker.security.is_privileged),
+            (
+                "pid",
+                shares_pids && (is_top_level || !self.selected.contains(&IsolatorKind::OwnPids)),
+            ),
+        ];
+        match privileged.into_iter().find(|(_, is_requested)| *is_requested) {
+            Some((key, _)) if !self.allows_privileged => Err(reject(key, REQUIRES_PRIVILEGED)),
+            _ => Ok(()),
+        }
+    }
+
+    fn set_namespaces(&self, container: &Container, linux: &LinuxInfo, spec: &mut Spec) {
+        if !self.selected.contains(&IsolatorKind::OwnPids) {
+            spec.has_own_pids = !linux.share_pid_namespace();
+        }
+        if !self.selected.contains(&IsolatorKind::OwnIpc) {
+            spec.has_own_ipc = linux.ipc_mode() != IpcMode::ShareParent;
+            if let Some(file_system) = spec.file_system.as_mut().filter(|_| !spec.has_own_ipc) {
+                file_system.show_covered(Path::new(SHARED_MEMORY), Path::new(SHARED_MEMORY), false);
+            }
+        }
+        let is_private = !container.docker.security.shares_uts;
+        let own = spec.hostname.take().filter(|_| is_private);
+        let name =
+            own.unwrap_or_else(|| gethostname().unwrap_or_default().to_string_lossy().into());
+        if spec.environment.iter().all(|(variable, _)| variable != "HOSTNAME") {
+            spec.environment.push(("HOSTNAME".into(), name.clone()));
+        }
+        spec.hostname = is_private.then_some(name);
+    }
+
+    fn set_mounts(&self, container: &Container, linux: &LinuxInfo, spec: &mut Spec) {
+        let (options, has_private_ipc) = (&container.docker, has_private_ipc(spec));
+        let Some(file_system) = &mut spec.file_system else { return };
+        file_system.has_read_only_image = options.is_read_only;
+        if has_private_ipc {
+            let requested =
+                options.shm_bytes.or(linux.shm_size.map(|size_mb| u64::from(size_mb) << 20));
+            let size_bytes =
+                requested.or(self.flags.default_container_shm_size).or(Some(SHM_BYTES));
+            let tmpfs = Tmpfs { size_bytes, has_no_programs: true, ..Tmpfs::default() };
+            file_system.show_memory(Path::new(SHARED_MEMORY), tmpfs);
+        }
+        for (target, tmpfs) in &options.tmpfs {
+            file_system.show_memory(target, *tmpfs);
+        }
+        let image = container.image.iter().filter(|_| file_system.has_own_image());
+        let declared =
+            image.flat_map(|it| it.runtime.volumes.keys()).map(|it| Path::new("/").join(it));
+        spec.docker.get_or_insert_default().anonymous_volumes =
+            declared.chain(options.anonymous_volumes.iter().cloned()).collect();
+    }
+
+    fn set_privileges(
+        &self,
+        container: &Container,
+        linux: &LinuxInfo,
+        spec: &mut Spec,
+    ) -> Result<(), IsolateError> {
+        let options = &container.docker.security;
+        let mut default_mask = spec.capabilities.map_or(u64::MAX, |it| it.bounding);
+        if !self.devices.prepare(container, spec)? {
+            // Without a device filter, a new node would give access to any device.
+            default_mask &= !Capability::CAP_MKNOD.bitmask();
+        }
+        if !capabilities::are_wanted(linux) {
+            let bounding = self.capabilities.bounding_set(options, default_mask)?;
+            let granted = spec.capabilities.map_or(0, |it| it.effective);
+            let effective = if spec.is_root() { bounding } else { bounding & granted };
+            spec.capabilities = Some(Capabilities { effective, bounding });
+        } else if options.cap_add | options.cap_drop != 0 {
+            let key = if options.cap_add == 0 { "cap-drop" } else { "cap-add" };
+            return Err(reject(key, "conflicts with the capabilities in 'linux_info'"));
+        }
+        spec.no_new_privileges |= options.no_new_privileges;
+        spec.seccomp.clear();
+        if linux.seccomp.as_ref().map_or(options.is_privileged, |it| it.unconfined == Some(true)) {
+            return Ok(());
+        }
+        self.seccomp
+            .as_ref()
+            .map_err(|why| IsolateError::Refused(why.clone()))?
+            .prepare(container, spec)
+    }
+}
+
+impl Isolator for DockerRuntime {
+    fn name(&self) -> &'static str {
+        "docker/runtime"
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if spec.docker.is_none() {
+            return Ok(());
+        }
+        let linux = container.linux().cloned().unwrap_or_default();
+        self.authorize(container, &linux)?;
+        self.set_namespaces(container, &linux, spec);
+        self.set_mounts(container, &linux, spec);
+        self.set_privileges(container, &linux, spec)?;
+        spec.oom_score = container.docker.process.oom_score.or(spec.oom_score);
+        spec.docker.get_or_insert_default().sysctls = sysctls(container, spec)?;
+        Ok(())
+    }
+}
+
+fn has_private_ipc(spec: &Spec) -> bool {
+    spec.has_own_ipc && spec.ipc.is_none() && !spec.ends_with.is_some_and(|it| it.shares_ipc)
+}
+
+/// Returns the files to write. A sysctl must belong to one of the container's private namespaces.
+fn sysctls(container: &Container, spec: &Spec) -> Result<Vec<(PathBuf, String)>, IsolateError> {
+    let entry = |name: &str, value: &str| {
+        (Path::new("/proc/sys").join(name.replace('.', "/")), value.to_owned())
+    };
+    let has_private_network =
+        spec.network.is_some() && container.networks().is_some_and(|(id, _)| id == container.id);
+    let defaults = NETWORK_SYSCTLS
+        .iter()
+        .filter(|_| has_private_network)
+        .map(|(name, value)| entry(name, value));
+    let mut files: Vec<_> =
+        defaults.filter(|(file, _)| access(file, AccessFlags::W_OK).is_ok()).collect();
+    for (name, value) in &container.docker.sysctls {
+        let is_private = name.starts_with("net.") && has_private_network
+            || IPC_SYSCTL_PREFIXES.iter().any(|it| name.starts_with(it)) && has_private_ipc(spec)
+            || name == "kernel.domainname" && spec.hostname.is_some();
+        if !is_private {
+            return Err(reject(
+                "sysctl",
+                format!("cannot set {name}, which is not in a private namespace"),
+            ));
+        }
+        files.push(entry(name, value));
+    }
+    Ok(files)
+}

@@ -1,0 +1,192 @@
+//! Isolator `docker/volume`: mounts local named volumes and the volumes of Docker plugins.
+//!
+//! A plugin volume is recorded as `<checkpoint dir>/<container>/<driver>/<name>` before it is mounted, so that it
+//! is unmounted even if the agent crashes. Volume data is never deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, chown};
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use agent_config::Config;
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::Spec;
+use agent_sys::directory_id;
+use protocol::v1;
+use protocol::v1::volume::source::{self, DockerVolume};
+use serde_json::json;
+use tokio::task::block_in_place;
+
+use super::plugin::Plugin;
+use crate::container::Container;
+use crate::isolators::Isolator;
+use crate::isolators::filesystem::linux::MountTarget;
+
+#[derive(Debug, Clone)]
+pub(crate) struct DockerVolumes {
+    local: PathBuf,
+    records: PathBuf,
+    plugin_dirs: Vec<PathBuf>,
+    changes_owner: bool,
+}
+
+/// Returns the Docker volume that is the source of `volume`, if any.
+pub(crate) fn named_by(volume: &v1::Volume) -> Option<&DockerVolume> {
+    volume
+        .source
+        .as_ref()
+        .filter(|it| it.r#type() == source::Type::DockerVolume)?
+        .docker_volume
+        .as_ref()
+}
+
+impl DockerVolumes {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (flags, work_dir) = (&config.docker, &config.work_dir);
+        let mut records = work_dir.join(&flags.docker_volume_checkpoint_dir);
+        if !records.starts_with(work_dir) {
+            // The directory may be shared with other agents, or hold Mesos's records.
+            records.push(directory_id::identity(work_dir).unwrap_or_else(|_| "agent".into()));
+        }
+        Self {
+            local: work_dir.join(&flags.docker_volume_dir),
+            records,
+            plugin_dirs: flags.docker_plugin_dirs.clone(),
+            changes_owner: flags.docker_volume_chown,
+        }
+    }
+
+    /// Creates the volume if it is missing, and returns its directory on the host.
+    pub(crate) async fn acquire(
+        &self,
+        container_id: &str,
+        volume: &DockerVolume,
+    ) -> io::Result<PathBuf> {
+        let name = validate(&volume.name)?;
+        let options: BTreeMap<_, _> = volume
+            .driver_options
+            .iter()
+            .flat_map(|it| &it.parameter)
+            .map(|it| (&it.key, &it.value))
+            .collect();
+        if ["", "local"].contains(&volume.driver()) {
+            if !options.is_empty() {
+                return Err(io::Error::other("the local driver supports no 'driver_options'"));
+            }
+            return block_in_place(|| self.create_local(name));
+        }
+        let driver = validate(volume.driver())?;
+        let plugin = Plugin::discover(&self.plugin_dirs, driver)?;
+        plugin.call("Plugin.Activate", &json!({})).await?;
+        let existing = plugin.call("VolumeDriver.Get", &json!({ "Name": name })).await;
+        if !existing.is_ok_and(|response| response["Volume"].is_object()) {
+            plugin.call("VolumeDriver.Create", &json!({ "Name": name, "Opts": options })).await?;
+        }
+        let record = self.records.join(container_id).join(driver).join(name);
+        fs::create_dir_all(&record)?;
+        let mounted =
+            plugin.call("VolumeDriver.Mount", &json!({ "Name": name, "ID": container_id })).await;
+        if mounted.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput) {
+            // A plugin that only counts mounts would release another container's.
+            fs::remove_dir(record)?;
+        }
+        match mounted?["Mountpoint"].as_str().filter(|path| path.starts_with('/')) {
+            Some(path) => block_in_place(|| fs::canonicalize(path)),
+            None => Err(io::Error::other("the plugin returned no mount point")),
+        }
+    }
+
+    fn create_local(&self, name: &str) -> io::Result<PathBuf> {
+        fs::create_dir_all(&self.local)?;
+        // The volume may hold setuid programs.
+        DirBuilder::new().recursive(true).mode(0o700).create(self.local.join(name))?;
+        let data = self.local.join(name).join("_data");
+        fs::create_dir_all(&data)?;
+        fs::canonicalize(data)
+    }
+
+    /// Unmounts a container's plugin volumes. The record of a failed one stays for the next agent start.
+    fn unmount_all(&self, container_id: &str) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (records, mut result) = (self.records.join(container_id), Ok(()));
+        for driver in names_in(&records) {
+            for name in names_in(&records.join(&driver)) {
+                let unmount = async {
+                    let request = json!({ "Name": name, "ID": container_id });
+                    Plugin::discover(&self.plugin_dirs, &driver)?
+                        .call("VolumeDriver.Unmount", &request)
+                        .await?;
+                    fs::remove_dir(records.join(&driver).join(&name))
+                };
+                result = result.and(runtime.block_on(unmount));
+            }
+        }
+        result.and_then(|()| fs::remove_dir_all(records))
+    }
+
+    /// Unmounts on a separate thread, so that a slow plugin delays no other container.
+    fn unmount_in_background(&self, container_id: String) {
+        let this = self.clone();
+        let unmount = move || {
+            if let Err(error) = this.unmount_all(&container_id) {
+                tracing::warn!(container_id, %error, "cannot unmount Docker volumes; retrying at the next agent start");
+            }
+        };
+        if let Err(error) = thread::Builder::new().spawn(unmount) {
+            tracing::warn!(%error, "cannot start a thread to unmount Docker volumes");
+        }
+    }
+}
+
+impl Isolator for DockerVolumes {
+    fn name(&self) -> &'static str {
+        "docker/volume"
+    }
+
+    fn recover(&self, known: &BTreeSet<String>) {
+        for container_id in names_in(&self.records).into_iter().filter(|id| !known.contains(id)) {
+            self.unmount_in_background(container_id);
+        }
+    }
+
+    fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        for (volume, directory) in &container.docker_volumes {
+            if let Some(user) = &spec.user
+                && self.changes_owner
+                && volume.mode() == v1::volume::Mode::Rw
+            {
+                chown(directory, Some(user.user), Some(user.group)).map_err(|source| {
+                    IsolateError::Io {
+                        doing: format!("cannot change the owner of {}", directory.display()),
+                        source,
+                    }
+                })?;
+            }
+            spec.no_new_privileges |= !spec.has_root_authority();
+            MountTarget::new(&container.sandbox, &volume.container_path, volume.mode())
+                .mount(directory, spec)?;
+        }
+        Ok(())
+    }
+
+    fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
+        if self.records.join(container_id).exists() {
+            self.unmount_in_background(container_id.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Accepts a volume or driver name that is safe as a file name. Some plugins encode options in the name.
+fn validate(name: &str) -> io::Result<&str> {
+    let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_graphic() && it != '/');
+    if is_valid { Ok(name) } else { Err(io::Error::other(format!("invalid name '{name}'"))) }
+}
+
+fn names_in(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}

@@ -1,0 +1,78 @@
+//! System call numbers per ABI, and the dispatch between the ABIs of an x86-64 kernel.
+
+use seccompiler::{BpfProgram, SeccompCmpArgLen, sock_filter};
+use syscalls::Sysno;
+
+/// The i386 system calls in the order of their numbers; `-` is an unassigned number.
+const I386_CALLS: &str = include_str!("i386.txt");
+/// From this number on, all architectures number their calls alike.
+const FIRST_UNIFIED: i64 = 424;
+const AUDIT_ARCH_I386: u32 = 0x4000_0003;
+const X32_BIT: u32 = 0x4000_0000;
+/// The instructions with which `seccompiler` kills processes of other architectures.
+const ARCH_CHECK_LENGTH: usize = 3;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Abi {
+    Native,
+    I386,
+}
+
+impl Abi {
+    /// Returns the number of a call, given the kernel's name for it.
+    pub(super) fn number(self, name: &str) -> Option<i64> {
+        // On aarch64, the `syscalls` crate calls `newfstatat` `fstatat`.
+        let alias = if name == "newfstatat" { "fstatat" } else { name };
+        let native =
+            name.parse::<Sysno>().or_else(|()| alias.parse()).ok().map(|call| i64::from(call.id()));
+        match self {
+            Self::Native => native,
+            Self::I386 => {
+                let listed =
+                    (0..).zip(I386_CALLS.split_ascii_whitespace()).find(|(_, it)| *it == name);
+                listed.map(|(number, _)| number).or(native.filter(|it| *it >= FIRST_UNIFIED))
+            }
+        }
+    }
+
+    pub(super) fn argument_length(self) -> SeccompCmpArgLen {
+        match self {
+            Self::Native => SeccompCmpArgLen::Qword,
+            Self::I386 => SeccompCmpArgLen::Dword,
+        }
+    }
+}
+
+/// Joins the programs for both ABIs. Calls of the x32 ABI fail with `ENOSYS`, because their numbers match no rule.
+pub(super) fn dispatch(native: BpfProgram, i386: Option<BpfProgram>) -> BpfProgram {
+    use libc::{BPF_ABS, BPF_JA, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_LD, BPF_RET};
+    let instruction = |code: u32, k, jf| sock_filter { code: code as u16, jt: 0, jf, k };
+    let mut program = vec![
+        instruction(BPF_LD | BPF_ABS, 0, 0),
+        instruction(BPF_JMP | BPF_JGE, X32_BIT, 1),
+        instruction(BPF_RET, libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32, 0),
+    ];
+    if i386.is_some() {
+        program.extend([
+            instruction(BPF_LD | BPF_ABS, 4, 0),
+            instruction(BPF_JMP | BPF_JEQ, AUDIT_ARCH_I386, 1),
+            instruction(BPF_JMP | BPF_JA, native.len() as u32, 0),
+        ]);
+    }
+    program.extend(native);
+    program.extend(i386.into_iter().flatten().skip(ARCH_CHECK_LENGTH));
+    program
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_have_the_kernels_names() {
+        assert_eq!(Abi::Native.number("newfstatat"), Some(libc::SYS_newfstatat));
+        let numbers =
+            ["exit", "unshare", "clone3", "newfstatat"].map(|name| Abi::I386.number(name));
+        assert_eq!(numbers, [Some(1), Some(310), Some(435), None]);
+    }
+}

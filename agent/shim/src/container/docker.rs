@@ -1,0 +1,96 @@
+//! The setup steps that only DOCKER containers have: sysctls, device nodes, `/dev/mqueue` and anonymous volumes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use agent_sys::kernel_files;
+use agent_sys::root::Root;
+use nix::errno::Errno;
+use nix::fcntl::AtFlags;
+use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, mknodat};
+use nix::unistd::fchownat;
+use serde::{Deserialize, Serialize};
+
+use super::mounts::{self, HARDENED, attach};
+use super::program::say;
+
+/// The part of a spec that gives a container the semantics of `docker run`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DockerSpec {
+    /// Whether the task is authorized to act as root, whichever user the program runs as.
+    pub has_root_authority: bool,
+    /// Whether `/proc` and `/sys` are writable and unmasked.
+    pub is_privileged: bool,
+    /// Whether PID 1 is the shim's init instead of the program.
+    pub has_init: bool,
+    /// Namespaced files in `/proc/sys`, with their values.
+    pub sysctls: Vec<(PathBuf, String)>,
+    pub devices: Vec<DeviceNode>,
+    /// Directories that exist and are writable even if the image lacks them or is read-only.
+    pub anonymous_volumes: Vec<PathBuf>,
+}
+
+/// A device node to create in the container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceNode {
+    pub path: PathBuf,
+    /// File type and permissions.
+    pub mode: u32,
+    pub number: u64,
+    pub group: u32,
+}
+
+impl DockerSpec {
+    /// Writes the sysctls. The caller must be in the container's namespaces.
+    pub(super) fn apply_sysctls(&self) -> Result<(), String> {
+        self.sysctls.iter().try_for_each(|(file, value)| {
+            kernel_files::write(file, value)
+                .map_err(say(&format!("cannot set sysctl {}", file.display())))
+        })
+    }
+
+    /// Completes the root filesystem, before volumes are mounted.
+    pub(super) fn populate(&self, root: &Root, is_read_only: bool) -> Result<(), String> {
+        match mounts::new("mqueue", &[], HARDENED) {
+            // The kernel has no POSIX message queues.
+            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => {}
+            queues => queues
+                .and_then(|it| attach(&it, root.make_directory(Path::new("/dev/mqueue"))?))
+                .map_err(say("cannot mount /dev/mqueue"))?,
+        }
+        for device in &self.devices {
+            device
+                .create(root)
+                .map_err(say(&format!("cannot create {}", device.path.display())))?;
+        }
+        for path in &self.anonymous_volumes {
+            let create = || {
+                let directory = root.make_directory(path)?;
+                if is_read_only {
+                    attach(&mounts::again(&directory, true)?, &directory)
+                } else {
+                    Ok(())
+                }
+            };
+            create().map_err(say(&format!("cannot create volume {}", path.display())))?;
+        }
+        Ok(())
+    }
+}
+
+impl DeviceNode {
+    fn create(&self, root: &Root) -> io::Result<()> {
+        let (parent, name) =
+            self.path.parent().zip(self.path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+        let parent = root.make_directory(parent)?;
+        let permissions = Mode::from_bits_truncate(self.mode);
+        match mknodat(&parent, name, SFlag::from_bits_truncate(self.mode), permissions, self.number)
+        {
+            Err(Errno::EEXIST) => return Ok(()),
+            result => result?,
+        }
+        fchownat(&parent, name, None, Some(self.group.into()), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        Ok(fchmodat(&parent, name, permissions, FchmodatFlags::FollowSymlink)?)
+    }
+}

@@ -1,0 +1,1 @@
+"""Runs the same containers under a Docker daemon and as DOCKER tasks, and compares their output."""
