@@ -13,7 +13,7 @@ from client import Client
 from cluster import Cluster
 
 from docker_run import images
-from docker_run.cases import CASES, HEAP, Case
+from docker_run.cases import CASES, HEAP, PRIVILEGED, Case
 from docker_run.plugin import VolumePlugin
 
 WAIT_SECONDS = 120
@@ -98,12 +98,14 @@ def main(mesolith: str, directory: Path) -> None:
             if case.expected not in expected:
                 failures.append(f"{name}: Docker's output lacks {case.expected!r}:\n{expected}")
             failures += difflib.unified_diff(expected.splitlines(), found.splitlines(), f"docker {name}", "mesolith", lineterm="")
-        assert not failures, "\n".join(failures)
+        found = run_task(cluster, client, "privileged", PRIVILEGED.command, container(PRIVILEGED, directory))
+        assert found == PRIVILEGED.expected, found
         # A network gives this container a mount namespace without an image.
         heap = run_task(cluster, client, "host-jvm", HEAP, {"type": "MESOS", "network_infos": [{"name": "none"}]})
         assert heap.strip() == CASES["jvm"].expected, heap
         wait("the plugin's volumes are unmounted", lambda: not plugin.mounts)
         check_crash_recovery(cluster, client, plugin, directory)
+        assert not failures, "\n".join(failures)
 
 
 def check_crash_recovery(cluster: Cluster, client: Client, plugin: VolumePlugin, directory: Path) -> None:

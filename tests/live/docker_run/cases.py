@@ -28,6 +28,13 @@ JAVA = Path(shutil.which("java")).resolve()
 JAVA_VOLUMES = " ".join(f"volume={path}:{path}:ro" for path in ("/usr", JAVA.parents[1], *Path("/etc").glob("java*")))
 HEAP = f"{JAVA} -XX:+PrintFlagsFinal -version 2>/dev/null | awk '/ MaxHeapSize/ {{print $4}}'"
 
+# Not compared: Docker 20.10 cannot start a privileged container on a host that lacks any capability.
+PRIVILEGED = Case(
+    "grep Seccomp: /proc/1/status; mount -t tmpfs none /tmp; : < /dev/fuse; grep -E ' /(sys|proc/sys) ' /proc/mounts | grep -o ' r[ow],'",
+    "Seccomp:\t0\n rw,\n",
+    "privileged=true",
+)
+
 CASES = {
     "confinement": Case(f"{CONFINEMENT}; /i386; echo $?; echo /proc/[0-9]*; wc -l < /proc/sysvipc/msg", "a80425fb"),
     "defaults": Case(
@@ -46,7 +53,6 @@ CASES = {
     ),
     "capabilities": Case(STATUS, "a80415fb", "cap-drop=NET_RAW cap-add=net_admin security-opt=seccomp=unconfined"),
     "drop-all": Case(STATUS, "0001\n", "cap-drop=ALL cap-add=CAP_CHOWN"),
-    "privileged": Case(f"{CONFINEMENT}; ls /dev/kmsg", "Seccomp:\t0", "privileged=true"),
     "host-namespaces": Case("for it in pid ipc uts net; do readlink /proc/self/ns/$it; done", "pid:", "pid=host ipc=host uts=host"),
     "device": Case(
         "stat -c '%t:%T %a' /dev/x; (: < /dev/x); (: > /dev/x)", "not permitted", "device=/dev/net/tun device=/dev/fuse:/dev/x:r"
@@ -68,9 +74,9 @@ CASES = {
         "app",
     ),
     "host-paths": Case(
-        "stat -c '%a %u' /new; cat /env /host/1/comm; touch /env",
+        "stat -c '%a %u' /new /new/tmp; cat /env /host/1/comm; touch /env",
         "755 0",
-        "volume={directory}/{side}-new/a:/new volume=/proc:/host:ro mount=type=bind,src={directory}/env,dst=/env,readonly",
+        "tmpfs=/new/tmp volume={directory}/{side}-new/a:/new volume=/proc:/host:ro mount=type=bind,src={directory}/env,dst=/env,readonly",
         "app",
     ),
     "named-volume": Case("stat -c '%n %a %u' . *; echo kept > seed", "seed 755 1234", "volume=kept:/home/app", "app"),

@@ -38,7 +38,8 @@ pub(crate) fn refuse_unsupported(
                 && container.docker_volumes.iter().any(|(it, _)| it == volume)
     };
     // `docker/runtime` provides these for DOCKER containers.
-    let lacks = |kind| !isolation.has(kind) && !container.is_docker();
+    let is_docker = container.is_docker() && container.image.is_some();
+    let lacks = |kind| !isolation.has(kind) && !is_docker;
     let refused = [
         (
             linux.share_pid_namespace == Some(false) && lacks(IsolatorKind::OwnPids),

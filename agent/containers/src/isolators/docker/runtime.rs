@@ -117,7 +117,9 @@ impl DockerRuntime {
             let tmpfs = Tmpfs { size_bytes, has_no_programs: true, ..Tmpfs::default() };
             file_system.show_memory(Path::new(SHARED_MEMORY), tmpfs);
         }
+        file_system.kept_visible.push(container.sandbox_inside().to_owned());
         for (target, tmpfs) in &options.tmpfs {
+            file_system.kept_visible.push(target.clone());
             file_system.show_memory(target, *tmpfs);
         }
         let image = container.image.iter().filter(|_| file_system.has_own_image());

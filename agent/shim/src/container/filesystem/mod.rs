@@ -46,6 +46,9 @@ pub struct FileSystem {
     /// Files outside of its sandbox that it may fill.
     #[serde(default)]
     pub own_files: Vec<PathBuf>,
+    /// Mount points that a mount added later at a parent directory must not cover.
+    #[serde(skip)]
+    pub kept_visible: Vec<PathBuf>,
 }
 
 /// An empty directory in memory, for everybody to write to.
@@ -213,7 +216,9 @@ impl FileSystem {
         let is_hidden = matches!(&source, Source::Path(path) if self.hides(path));
         // It is not to cover a volume that was named before it.
         let is_in_it = |it: &Mount| {
-            it.reached_from.is_some() && it.target != target && it.target.starts_with(&target)
+            (it.reached_from.is_some() || self.kept_visible.contains(&it.target))
+                && it.target != target
+                && it.target.starts_with(&target)
         };
         let place = self.mounts.iter().position(is_in_it).unwrap_or(self.mounts.len());
         self.mounts.insert(place, Mount { source, target, is_read_only, reached_from, is_hidden });
