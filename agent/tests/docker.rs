@@ -172,7 +172,7 @@ async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privile
     let plain = said(&master, work.path(), task("plain", "readlink /proc/self/ns/mnt")).await;
     assert_eq!(Path::new(plain.trim()), fs::read_link("/proc/self/ns/mnt").expect("a link"));
     let user = as_nobody(
-        "user",
+        "image-user",
         "busybox id -u; busybox ls $MESOS_SANDBOX/stdout",
         &docker(&[("log-driver", "gelf")]),
     );

@@ -64,7 +64,6 @@ impl DockerVolumes {
         container_id: &str,
         volume: &DockerVolume,
     ) -> io::Result<PathBuf> {
-        let name = validate(&volume.name)?;
         let options: BTreeMap<_, _> = volume
             .driver_options
             .iter()
@@ -75,10 +74,11 @@ impl DockerVolumes {
             if !options.is_empty() {
                 return Err(io::Error::other("the local driver supports no 'driver_options'"));
             }
-            return block_in_place(|| self.create_local(name));
+            return block_in_place(|| self.create_local(validate(&volume.name)?));
         }
         let driver = validate(volume.driver())?;
         let plugin = Plugin::discover(&self.plugin_dirs, driver)?;
+        let name = validate(&volume.name)?;
         plugin.call("Plugin.Activate", &json!({})).await?;
         let existing = plugin.call("VolumeDriver.Get", &json!({ "Name": name })).await;
         if !existing.is_ok_and(|response| response["Volume"].is_object()) {
