@@ -4,6 +4,7 @@
 
 mod access;
 mod breakouts;
+mod bridge;
 mod checks;
 mod command_tasks;
 mod crashes;

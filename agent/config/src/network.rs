@@ -4,7 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use ipnet::Ipv4Net;
 use protocol::duration_text;
+
+use crate::dns::{self, ContainerDns};
 
 /// Where the networks are that containers can join (`network/cni`).
 #[derive(Debug, Clone, PartialEq, Args)]
@@ -20,6 +23,20 @@ pub struct NetworkFlags {
     /// Directory of CNI network configuration files. Tasks select a network by its `name`
     #[arg(long, env = "MESOLITH_NETWORK_CNI_CONFIG_DIR")]
     pub network_cni_config_dir: Option<PathBuf>,
+
+    /// Subnet of the default `bridge` network, such as 172.30.0.0/16. Default: the first unused subnet from
+    /// 172.17.0.0/16
+    #[arg(long, value_name = "CIDR", value_parser = parse_subnet)]
+    pub network_bridge_subnet: Option<Ipv4Net>,
+
+    /// Resolver settings for containers on named networks, such as
+    /// `{"docker":[{"network_mode":"BRIDGE","dns":{"nameservers":["10.0.0.2"]}}]}`. Default: the host's
+    #[arg(long, value_name = "JSON", value_parser = dns::parse)]
+    pub default_container_dns: Option<ContainerDns>,
+
+    /// Host interface that determines the MTU and link speed. Default: the interface of the default route
+    #[arg(long, value_name = "NAME")]
+    pub eth0_name: Option<String>,
 
     /// Report traffic statistics for containers on CNI networks
     #[arg(
@@ -57,7 +74,19 @@ impl NetworkFlags {
             ("network_cni_plugins_dir", self.network_cni_plugins_dir.clone()),
         ];
         let directory = self.network_cni_config_dir.as_ref().map(|path| path.display().to_string());
-        flags.extend(directory.map(|path| ("network_cni_config_dir", path)));
+        let dns = self.default_container_dns.as_ref().and_then(|it| serde_json::to_string(it).ok());
+        let optional = [
+            ("default_container_dns", dns),
+            ("eth0_name", self.eth0_name.clone()),
+            ("network_bridge_subnet", self.network_bridge_subnet.map(|it| it.to_string())),
+            ("network_cni_config_dir", directory),
+        ];
+        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
         flags
     }
+}
+
+fn parse_subnet(text: &str) -> Result<Ipv4Net, &'static str> {
+    let subnet = text.parse::<Ipv4Net>().ok().filter(|it| (8..=30).contains(&it.prefix_len()));
+    subnet.ok_or("expected an IPv4 subnet between /8 and /30, such as 172.30.0.0/16")
 }

@@ -9,6 +9,7 @@ pub(crate) mod executor;
 pub(crate) mod http;
 pub(crate) mod layout;
 mod master;
+pub(crate) mod netns;
 pub(crate) mod networks;
 pub(crate) mod oci;
 pub(crate) mod outcome;

@@ -1,16 +1,19 @@
 //! Isolator that writes `/etc/hostname` and `/etc/hosts` for containers with a mount namespace. Many programs,
-//! including the JVM, resolve their hostname at startup.
+//! including the JVM, resolve their hostname at startup. DOCKER containers also get their own `/etc/resolv.conf`.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+use agent_config::dns::Dns;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::spec::Spec;
 
+use super::{cni, resolver};
 use crate::container::Container;
+use crate::container::docker_dns::DockerDns;
 use crate::isolators::Isolator;
 
 const HOSTS_BYTES_MAX: u64 = 8 << 20;
@@ -40,6 +43,44 @@ impl EtcFiles {
         }
         Ok(files)
     }
+
+    /// Writes all three files for a DOCKER container, with its `dns` and `add-host` parameters applied.
+    fn write_docker(&self, id: &str, settings: DockerDns, spec: &Spec) -> io::Result<Vec<PathBuf>> {
+        let own_name = nix::unistd::gethostname()?.to_string_lossy().into_owned();
+        let written = self.write(id, spec.hostname.as_ref().unwrap_or(&own_name), spec)?;
+        let source = |file| {
+            spec.network
+                .as_ref()
+                .map_or_else(|| Path::new("/etc").join(file), |it| it.with_file_name(file))
+        };
+        let mut hosts = read(written.get(1).unwrap_or(&source("hosts")))?;
+        if !hosts.ends_with(b"\n") {
+            hosts.push(b'\n');
+        }
+        for (name, address) in settings.hosts {
+            let address = address.or_else(|| cni::gateway(spec.network.as_ref()?));
+            hosts.extend(
+                format!("{}\t{name}\n", address.unwrap_or(Ipv4Addr::LOCALHOST.into())).bytes(),
+            );
+        }
+        let mut resolv_conf = read(&source("resolv.conf"))?;
+        let nameservers = settings.nameservers.iter().map(ToString::to_string).collect();
+        let dns = Dns {
+            nameservers,
+            search: settings.search,
+            options: settings.options,
+            ..Dns::default()
+        };
+        if dns != Dns::default() {
+            let defaults = resolver::parse(&String::from_utf8_lossy(&resolv_conf));
+            resolv_conf = resolver::format(&resolver::or(dns, defaults)).into_bytes();
+        }
+        let files =
+            ["hostname", "hosts", "resolv.conf"].map(|file| self.runtime_dir.join(id).join(file));
+        fs::write(&files[1], hosts)?;
+        fs::write(&files[2], resolv_conf)?;
+        Ok(files.into())
+    }
 }
 
 /// Root in a network may have made its file as large as it likes.
@@ -63,24 +104,30 @@ impl Isolator for EtcFiles {
             return Ok(());
         };
         let files = match &spec.hostname {
-            Some(name) => {
-                self.write(&container.id, name, spec).map_err(|source| IsolateError::Io {
-                    doing: "cannot write the container's /etc/hostname and /etc/hosts".to_owned(),
-                    source,
-                })?
+            _ if container.is_docker() => {
+                let settings =
+                    DockerDns::of(container.info.as_ref()).map_err(IsolateError::Refused)?;
+                self.write_docker(&container.id, settings, spec)
             }
-            None => Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname"))),
+            Some(name) => self.write(&container.id, name, spec),
+            None => Ok(Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname")))),
         };
+        let files = files.map_err(|source| IsolateError::Io {
+            doing: "cannot write the container's /etc/hostname and /etc/hosts".to_owned(),
+            source,
+        })?;
         let Some(file_system) = &mut spec.file_system else { return Ok(()) };
         for file in files {
             let path = Path::new("/etc").join(file.file_name().unwrap_or_default());
             // An image that all have together may have been kept without a place for it, and none can be made.
-            let has_place = file_system.has_own_image() || path.ends_with("hosts");
+            let has_place = file_system.has_own_image() || !path.ends_with("hostname");
             let target =
                 if is_image { has_place.then_some(path) } else { path.canonicalize().ok() };
             if let (Ok(source), Some(target)) = (file.canonicalize(), target) {
                 // As in Mesos, they are its own to change in a network that is not the machine's.
-                if spec.network.is_some() && source.starts_with(&self.runtime_dir) {
+                if container.is_docker()
+                    || (spec.network.is_some() && source.starts_with(&self.runtime_dir))
+                {
                     file_system.show_own(&source, &target);
                 } else {
                     file_system.show(&source, &target, true);

@@ -1,26 +1,23 @@
 //! Adds and deletes one network interface of a container by invoking CNI plugins.
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
 use std::net::IpAddr;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::config::{Network, maps_ports};
-use super::conntrack;
 use super::host_ports::{Port, Ports};
+use super::plugin::{self, PluginError};
+use super::{bridge, port_mapper};
 use crate::container::namespaces;
+use crate::isolators::network::kernel::conntrack;
+use crate::isolators::network::kernel::links::Links;
 
-/// How long a plugin may take.
-pub(super) const PLUGIN_LIMIT: Duration = Duration::from_secs(60);
-/// Pause between two looks at a plugin that runs.
-pub(super) const PAUSE: Duration = Duration::from_millis(2);
+/// The built-in plugin that brings up `lo`.
+pub(super) const LOOPBACK_PLUGIN: &str = "mesolith-loopback";
 
 /// All that it takes to undo what plugins did, whatever has become of their network's description.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -97,11 +94,10 @@ impl Attachment {
 
     /// Undoes all of its mappings: plugins know no other way to undo one. Nothing reaches it any more by those that are `going`.
     pub(super) fn unmap(&self, site: Site<'_>, going: &Ports) -> Result<(), String> {
-        self.mappers().remove(site)?;
-        if let Err(error) = conntrack::forget(going, &self.addresses()) {
-            let container_id = site.container_id;
-            tracing::warn!(container_id, %error, "cannot flush conntrack entries; UDP traffic may still go to the previous container");
-        }
+        self.mappers().remove(site).map_err(|error| error.message)?;
+        let ports = going.iter().filter(|(_, protocol)| protocol != "tcp");
+        let ports: Vec<_> = ports.map(|(port, _)| (u64::from(*port), u64::from(*port))).collect();
+        conntrack::flush_forwarded(&ports, &self.addresses());
         Ok(())
     }
 
@@ -115,7 +111,7 @@ impl Attachment {
 
     pub(super) fn add(&mut self, site: Site<'_>) -> Result<(), String> {
         for plugin in self.network.plugins.clone() {
-            let said = self.call("ADD", &plugin, site)?;
+            let said = self.call("ADD", &plugin, site).map_err(|error| error.message)?;
             self.result = serde_json::from_slice(&said).map_err(|error| {
                 format!("CNI plugin {} returned invalid JSON: {error}", plugin["type"])
             })?;
@@ -123,22 +119,55 @@ impl Attachment {
         Ok(())
     }
 
-    /// Undoes as much as can be undone; the first problem is told.
-    pub(super) fn remove(&self, site: Site<'_>) -> Result<(), String> {
+    /// Calls DEL on every plugin. A transient error takes precedence over others.
+    pub(super) fn remove(&self, site: Site<'_>) -> Result<(), PluginError> {
         let plugins = self.network.plugins.iter().rev();
-        let undone: Vec<_> = plugins.map(|plugin| self.call("DEL", plugin, site)).collect();
-        undone.into_iter().try_for_each(|undone| undone.map(drop))
+        let errors = plugins.filter_map(|plugin| self.call("DEL", plugin, site).err());
+        errors.min_by_key(|error| !error.is_transient).map_or(Ok(()), Err)
     }
 
-    /// The container's addresses in this network.
+    /// Returns the container's addresses in this network. Results before CNI 0.3.0 have `ip4` and `ip6` instead of `ips`.
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
-        let known = self.result["ips"].as_array().into_iter().flatten();
-        let addresses = known.filter_map(|ip| ip["address"].as_str()?.split('/').next());
-        addresses.filter_map(|address| address.parse().ok()).collect()
+        let current = self.result["ips"].as_array().into_iter().flatten().map(|ip| &ip["address"]);
+        let all = current.chain(["ip4", "ip6"].map(|key| &self.result[key]["ip"]));
+        all.filter_map(|address| address.as_str()?.split('/').next()?.parse().ok()).collect()
     }
 
-    fn call(&self, command: &str, plugin: &Value, site: Site<'_>) -> Result<Vec<u8>, String> {
-        let name = plugin["type"].as_str().unwrap_or_default();
+    pub(super) fn gateway(&self) -> Option<IpAddr> {
+        let entries = [&self.result["ips"][0], &self.result["ip4"], &self.result["ip6"]];
+        entries.iter().find_map(|entry| entry["gateway"].as_str()?.parse().ok())
+    }
+
+    fn call(&self, command: &str, plugin: &Value, site: Site<'_>) -> Result<Vec<u8>, PluginError> {
+        let (name, config) = (plugin["type"].as_str().unwrap_or_default(), self.told(plugin));
+        let named = |error: PluginError| PluginError {
+            message: format!(
+                "CNI plugin '{name}' of network '{}' {}",
+                self.network.name, error.message
+            ),
+            ..error
+        };
+        let owner = format!("{} {}", site.namespace.display(), self.interface);
+        let unchanged = |()| self.result.clone();
+        let result = match (name, command) {
+            (LOOPBACK_PLUGIN, _) => {
+                Links::of(site.namespace).and_then(|it| it.set_up("lo")).map(unchanged)
+            }
+            (bridge::PLUGIN, "ADD") => bridge::add(&config, site.namespace, &self.interface),
+            (bridge::PLUGIN, _) => bridge::delete(site.namespace, &self.interface).map(unchanged),
+            (port_mapper::PLUGIN, "ADD") => {
+                port_mapper::add(&config, &owner, &self.addresses()).map(unchanged)
+            }
+            (port_mapper::PLUGIN, _) => port_mapper::delete(&config, &owner).map(unchanged),
+            _ => {
+                return plugin::run(self.command_line(command, name, site)?, &config, site.lock)
+                    .map_err(named);
+            }
+        };
+        result.map(|result| result.to_string().into_bytes()).map_err(|error| named(error.into()))
+    }
+
+    fn command_line(&self, command: &str, name: &str, site: Site<'_>) -> Result<Command, String> {
         let known = site.plugins.iter().map(|directory| directory.join(name));
         let Some(program) = known.into_iter().find(|program| program.exists()) else {
             return Err(format!("cannot find CNI plugin '{name}' in --network-cni-plugins-dir"));
@@ -154,11 +183,7 @@ impl Attachment {
         if command == "ADD" || namespaces::is_kept(site.namespace) {
             command_line.env("CNI_NETNS", site.namespace);
         }
-        // One that outlives its agent still has this open, and so keeps the next agent from disturbing it.
-        let lock = site.lock.try_clone().map_err(|error| error.to_string())?;
-        command_line.stderr(lock);
-        run(command_line, self.told(plugin).to_string().as_bytes())
-            .map_err(|why| format!("CNI plugin '{name}' of network '{}' {why}", self.network.name))
+        Ok(command_line)
     }
 
     /// What one plugin gets to read.
@@ -183,37 +208,6 @@ impl Attachment {
     }
 }
 
-/// Runs a plugin to its end. It reads and writes files: at a pipe it, or what it leaves running, could keep us waiting.
-fn run(mut command: Command, told: &[u8]) -> Result<Vec<u8>, String> {
-    let in_words = |error: io::Error| format!("cannot be started: {error}");
-    let mut start = || {
-        let file = || memfd_create("plugin", MemfdFlags::CLOEXEC).map(File::from);
-        let (stdin, stdout) = (file()?, file()?);
-        stdin.write_all_at(told, 0)?;
-        Ok((command.stdin(stdin).stdout(stdout.try_clone()?).spawn()?, stdout))
-    };
-    let (mut child, mut stdout) = start().map_err(in_words)?;
-    let started = Instant::now();
-    let status = loop {
-        if let Some(status) = child.try_wait().map_err(in_words)? {
-            break status;
-        }
-        if started.elapsed() > PLUGIN_LIMIT {
-            let _ = child.kill();
-            let _ = child.wait();
-            return Err(format!("timed out after {} s", PLUGIN_LIMIT.as_secs()));
-        }
-        std::thread::sleep(PAUSE);
-    };
-    let mut said = Vec::new();
-    stdout.rewind().and_then(|()| stdout.read_to_end(&mut said)).map_err(in_words)?;
-    if status.success() {
-        return Ok(said);
-    }
-    let why: Value = serde_json::from_slice(&said).unwrap_or_default();
-    Err(format!("failed: {}", why["msg"].as_str().unwrap_or("no error message")))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -235,7 +229,7 @@ mod tests {
         let mut attachment = Attachment { network, interface, runtime, labels, result, mapped };
         let plugins = [directory.path().to_owned()];
         let namespace = Path::new("/proc/self/ns/net");
-        let lock = File::create(directory.path().join("lock")).expect("a file");
+        let lock = File::create_new(directory.path().join("lock")).expect("a file");
         attachment.add(Site { plugins: &plugins, container_id: "c", namespace, lock: &lock })?;
         Ok(attachment)
     }
@@ -264,6 +258,9 @@ mod tests {
     fn why_a_plugin_fails_is_told() {
         let error = add(r#"echo '{"msg":"no more addresses"}'; exit 1"#).expect_err("failed");
         assert_eq!(error, "CNI plugin 'test' of network 'n' failed: no more addresses");
+        let error =
+            add(r#"echo '{"msg":"a","details":"b"}'; echo c >&2; exit 1"#).expect_err("failed");
+        assert!(error.ends_with("failed: a; b; c"), "{error}");
         assert!(add("exit 1").expect_err("failed").contains("no error message"));
         assert!(add("echo x").expect_err("no JSON").contains("invalid JSON"));
     }

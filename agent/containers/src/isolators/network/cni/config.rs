@@ -6,6 +6,11 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::port_mapper;
+
+/// The supported specification versions, newest first.
+const VERSIONS: [&str; 7] = ["1.1.0", "1.0.0", "0.4.0", "0.3.1", "0.3.0", "0.2.0", "0.1.0"];
+
 /// One network: what its plugins are told, in the order in which they make it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Network {
@@ -41,9 +46,11 @@ impl Network {
             .map_err(|error| format!("cannot read {}: {error}", directory.display()))?;
         let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
         paths.sort_unstable();
-        paths.retain(|path| {
+        paths.retain(|path| path.is_file());
+        // Mesos reads every file. The usual extensions come first, so that a backup does not shadow its original.
+        paths.sort_by_key(|path| {
             let kind = path.extension().and_then(|kind| kind.to_str());
-            matches!(kind, Some("conf" | "conflist" | "json"))
+            !matches!(kind, Some("conf" | "conflist" | "json"))
         });
         Ok(paths.into_iter().map(|path| {
             let text = fs::read(&path).map_err(|error| error.to_string());
@@ -53,12 +60,30 @@ impl Network {
 
     /// One plugin is described by itself, several in a list.
     fn parse(text: &[u8]) -> Result<Self, String> {
+        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let mut whole: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
         if whole.is_object() && whole.get("plugins").is_none() {
             let plugins = json!([whole]);
             whole["plugins"] = plugins;
         }
-        let network: Self = serde_json::from_value(whole).map_err(|error| error.to_string())?;
+        let listed =
+            whole["cniVersions"].as_array().into_iter().flatten().chain(whole.get("cniVersion"));
+        let newest = VERSIONS.into_iter().find(|version| listed.clone().any(|it| it == version));
+        if let Some(version) = whole["delegate"]["cniVersion"]
+            .as_str()
+            .filter(|_| whole["type"] == port_mapper::MESOS_PLUGIN)
+            .or(newest)
+        {
+            whole["cniVersion"] = json!(version);
+        }
+        let mut network: Self = serde_json::from_value(whole).map_err(|error| error.to_string())?;
+        for plugin in std::mem::take(&mut network.plugins) {
+            if plugin["type"] == port_mapper::MESOS_PLUGIN {
+                network.plugins.extend(port_mapper::translate(&plugin)?);
+            } else {
+                network.plugins.push(plugin);
+            }
+        }
         let has_type = |plugin: &Value| {
             plugin["type"].as_str().is_some_and(|name| !name.is_empty() && !name.contains('/'))
         };
@@ -110,6 +135,14 @@ mod tests {
         check(r#"{"name":"a","type":"bridge","args":[]}"#, Err("must be an object"));
         check(r#"{"name":"a","type":"bridge","args":{"cni":1}}"#, Err("must be an object"));
         check("7", Err("invalid type"));
+        check(r#"{"name":"a","type":"mesos-cni-port-mapper"}"#, Err("'delegate'"));
+    }
+
+    #[test]
+    fn the_newest_supported_version_is_selected() {
+        let text =
+            br#"{"name":"a","type":"b","cniVersion":"0.4.0","cniVersions":["1.0.0","9.0.0"]}"#;
+        assert_eq!(Network::parse(text).expect("a network").version, "1.0.0");
     }
 
     #[test]
@@ -122,9 +155,10 @@ mod tests {
         write("b.conflist", "{");
         write("c.txt", r#"{"name":"third","type":"bridge"}"#);
         assert_eq!(Network::find(directory.path(), "first").expect("a network").name, "first");
-        let error = Network::find(directory.path(), "third").expect_err("none");
+        assert_eq!(Network::find(directory.path(), "third").expect("a network").name, "third");
+        let error = Network::find(directory.path(), "fourth").expect_err("none");
         assert!(
-            error.contains("cannot find network 'third'") && error.contains("b.conflist"),
+            error.contains("cannot find network 'fourth'") && error.contains("b.conflist"),
             "{error}"
         );
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::attachment::{Attachment, Mapped};
 use super::config::{Network, maps_ports};
 use super::remap::PAUSE;
-use super::{LOOPBACK, Networks, attachments, lock};
+use super::{LOOPBACK, Networks, attachments, bridge, lock};
 use crate::container::namespaces;
 
 impl Networks {
@@ -72,21 +72,29 @@ impl Networks {
                 Err(_) => {}
             }
         }
-        let left: Vec<_> = joined.iter().map(|attachment| attachment.remove(site)).collect();
+        let errors = joined.iter().filter_map(|attachment| attachment.remove(site).err());
+        let error = errors.min_by_key(|error| !error.is_transient);
+        if let Some(error) = error.as_ref().filter(|error| error.is_transient) {
+            return Err(error.message.clone());
+        }
         if is_kept {
             umount2(&namespace, MntFlags::MNT_DETACH)
                 .map_err(|error| format!("cannot release the network namespace: {error}"))?;
         }
-        // An address that its plugin does not take back now it will not take back later.
+        // Any other error is permanent.
         fs::remove_dir_all(&place).map_err(|error| error.to_string())?;
-        left.into_iter().collect()
+        error.map_or(Ok(()), |error| Err(error.message))
     }
 
     /// All that a container may have joined of which nothing is written down any more: somebody has removed the work
     /// directory, up to the namespace, which is mounted. Plugins do not mind to undo what they have not done.
     fn possible(&self) -> Vec<Attachment> {
-        let networks = Network::all(&self.config_dir).into_iter().flatten();
-        let networks: Vec<_> = networks.filter_map(|(_, network)| network.ok()).collect();
+        let networks =
+            self.flags.network_cni_config_dir.iter().flat_map(|it| Network::all(it)).flatten();
+        let networks: Vec<_> = networks
+            .filter_map(|(_, network)| network.ok())
+            .chain([bridge::network(&self.flags)])
+            .collect();
         // `portmap` forgets all ports of a container, whichever it is told, and none if it is told of none.
         let ports = json!([{ "hostPort": 1, "containerPort": 1, "protocol": "tcp" }]);
         let attachments = networks.iter().flat_map(|network| {

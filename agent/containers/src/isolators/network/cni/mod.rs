@@ -5,22 +5,25 @@
 //! plugins run.
 
 mod attachment;
+mod bridge;
 mod config;
-mod conntrack;
 mod detach;
 mod host_ports;
+mod plugin;
+mod port_mapper;
 mod remap;
-mod traffic;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io;
 use std::iter::successors;
+use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
+use agent_config::dns::Dns;
 use agent_config::network::NetworkFlags;
 use agent_model::allocation::{Allocation, ports};
 use agent_model::container_id;
@@ -37,9 +40,12 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::attachment::{Attachment, Mapped, PAUSE, PLUGIN_LIMIT, Site};
+use self::attachment::{Attachment, LOOPBACK_PLUGIN, Mapped, Site};
 use self::config::Network;
 use self::host_ports::{HostPorts, port_of};
+use self::plugin::{PAUSE, PLUGIN_LIMIT};
+use super::kernel::traffic;
+use super::resolver;
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
 
@@ -52,9 +58,7 @@ const LOOPBACK: &str = "lo";
 pub(crate) struct Networks {
     directory: PathBuf,
     plugins: Vec<PathBuf>,
-    config_dir: PathBuf,
-    /// Whether it is told what containers receive and send.
-    has_metrics: bool,
+    flags: Arc<NetworkFlags>,
     /// See [`Self::turn`].
     turns: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
@@ -66,15 +70,11 @@ impl Networks {
     /// Errors say in words what is missing.
     pub(crate) fn new(flags: &NetworkFlags, work_dir: &Path) -> Result<Self, String> {
         namespaces::check("net")?;
-        let Some(config_dir) = flags.network_cni_config_dir.clone() else {
-            return Err("requires --network-cni-config-dir".to_owned());
-        };
         let plugins = std::env::split_paths(&flags.network_cni_plugins_dir).collect();
         Ok(Self {
             directory: work_dir.join(NETWORKS),
             plugins,
-            config_dir,
-            has_metrics: flags.network_cni_metrics,
+            flags: Arc::new(flags.clone()),
             turns: Arc::default(),
             ports: Arc::default(),
             recovered: CancellationToken::new(),
@@ -111,7 +111,13 @@ impl Networks {
     }
 
     /// Joins all networks, unless another task of the executor did.
-    fn join(&self, id: &str, wanted: &[&v1::NetworkInfo], name: &str) -> Result<(), String> {
+    fn join(
+        &self,
+        id: &str,
+        wanted: &[&v1::NetworkInfo],
+        name: &str,
+        is_docker: bool,
+    ) -> Result<(), String> {
         let turn = self.turn(id);
         let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
         if self.has_joined(id) {
@@ -122,7 +128,7 @@ impl Networks {
         if self.place(id).exists() {
             return Err("CNI cleanup of a previous attachment is still pending".to_owned());
         }
-        let joined = self.attach_all(id, wanted, name);
+        let joined = self.attach_all(id, wanted, name, is_docker);
         // An executor may live on, with tasks that have networks of their own.
         if joined.is_ok() {
             self.follow(id);
@@ -132,7 +138,13 @@ impl Networks {
         joined
     }
 
-    fn attach_all(&self, id: &str, wanted: &[&v1::NetworkInfo], name: &str) -> Result<(), String> {
+    fn attach_all(
+        &self,
+        id: &str,
+        wanted: &[&v1::NetworkInfo],
+        name: &str,
+        is_docker: bool,
+    ) -> Result<(), String> {
         let place = self.place(id);
         let namespace = place.join("ns");
         fs::create_dir_all(&place)
@@ -140,14 +152,15 @@ impl Networks {
             .map_err(|error| format!("cannot create a network namespace: {error}"))?;
         let lock = lock(&place)?;
         let site = self.site(id, &namespace, &lock);
-        let loopback = json!({ "type": "loopback" });
+        let loopback = json!({ "type": LOOPBACK_PLUGIN });
         let (name_of_it, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
         let network = Network { name: name_of_it, version, plugins: vec![loopback] };
         attach(site, &place, LOOPBACK, network, &v1::NetworkInfo::default())?;
-        let (mut hosts, mut resolver) = (String::new(), String::new());
+        let (mut hosts, mut attached) = (String::new(), Vec::new());
         let mut named = BTreeSet::new();
         for (number, info) in wanted.iter().enumerate() {
-            let network = match Network::find(&self.config_dir, info.name()) {
+            let network = match self.find(info.name()) {
+                Err(_) if info.name() == bridge::NETWORK => bridge::network(&self.flags),
                 Err(_) if info.name() == NONE && info.port_mappings.is_empty() => continue,
                 found => found?,
             };
@@ -160,17 +173,53 @@ impl Networks {
             info.port_mappings.iter().try_for_each(|it| self.ports.take(id, port_of(it)))?;
             let joined = attach(site, &place, &format!("eth{number}"), network, info)?;
             hosts.extend(joined.addresses().iter().map(|address| format!("{address} {name}\n")));
-            resolver.push_str(&resolv_conf(&joined.result["dns"]));
+            attached.push(joined);
         }
         let write = |file: &str, text: &str| {
             write_whole(&place.join(file), text.as_bytes())
                 .map_err(|error| format!("cannot write {file}: {error}"))
         };
-        if !resolver.is_empty() {
-            write("resolv.conf", &resolver)?;
-        }
+        write("resolv.conf", &resolver::format(&self.dns(&attached, is_docker)))?;
         write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))
     }
+
+    fn find(&self, name: &str) -> Result<Network, String> {
+        match &self.flags.network_cni_config_dir {
+            Some(directory) => Network::find(directory, name),
+            None => {
+                Err(format!("cannot find network '{name}': --network-cni-config-dir is not set"))
+            }
+        }
+    }
+
+    /// Combines the resolver settings of the plugins, `--default-container-dns` and the host, in that order of precedence.
+    fn dns(&self, attached: &[Attachment], is_docker: bool) -> Dns {
+        let mut all = Dns::default();
+        for attachment in attached {
+            let defaults = self.flags.default_container_dns.as_ref();
+            let defaults = defaults.and_then(|it| it.find(is_docker, &attachment.network.name));
+            let own = serde_json::from_value(attachment.result["dns"].clone()).unwrap_or_default();
+            let dns = resolver::or(own, defaults.cloned().unwrap_or_default());
+            all.nameservers.extend(dns.nameservers.clone());
+            all = resolver::or(all, dns);
+        }
+        // Docker keeps the host's search list and options with other name servers. Mesos does not.
+        if is_docker || all.nameservers.is_empty() {
+            let has_ipv6 = attached.iter().flat_map(Attachment::addresses).any(|it| it.is_ipv6());
+            all = resolver::or(all, resolver::for_namespace(has_ipv6));
+        }
+        if all.nameservers.is_empty() {
+            // The default bridge forwards these queries to the host's loopback resolver.
+            all.nameservers
+                .extend(attached.iter().find_map(Attachment::gateway).map(|it| it.to_string()));
+        }
+        all
+    }
+}
+
+/// Returns the gateway of a namespace's first network that has one.
+pub(super) fn gateway(namespace: &Path) -> Option<IpAddr> {
+    attachments(namespace.parent()?).iter().find_map(Attachment::gateway)
 }
 
 impl Isolator for Networks {
@@ -246,7 +295,7 @@ impl Isolator for Networks {
         let place = if let Some((id, wanted)) = container.networks() {
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
-            self.join(id, &wanted, &name).map_err(IsolateError::Refused)?;
+            self.join(id, &wanted, &name, container.is_docker()).map_err(IsolateError::Refused)?;
             self.place(id)
         } else {
             let host = container.host.as_ref().and_then(|_| self.found(&container.id));
@@ -284,7 +333,7 @@ impl Isolator for Networks {
     /// One that shares the networks of what it lives in is counted with that.
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
         let place = self.place(container_id);
-        if !self.has_metrics || !place.exists() {
+        if !self.flags.network_cni_metrics || !place.exists() {
             return;
         }
         let joined = attachments(&place).into_iter().map(|attachment| attachment.interface);
@@ -354,7 +403,8 @@ fn lock(place: &Path) -> Result<File, String> {
     let cannot = |error: io::Error| format!("cannot lock {}: {error}", path.display());
     let mut options = File::options();
     // nobody else is to lock it
-    let file = options.append(true).create(true).mode(0o600).open(&path).map_err(cannot)?;
+    let file =
+        options.read(true).append(true).create(true).mode(0o600).open(&path).map_err(cannot)?;
     let started = Instant::now();
     while let Err(error) = flock(&file, FlockOperation::NonBlockingLockExclusive) {
         if error != Errno::WOULDBLOCK {
@@ -394,36 +444,4 @@ fn attachments(place: &Path) -> Vec<Attachment> {
     files.sort_unstable();
     let texts = files.iter().filter_map(|file| fs::read(file).ok());
     texts.filter_map(|text| serde_json::from_slice(&text).ok()).collect()
-}
-
-/// What a plugin says of name servers, as the resolver reads it.
-fn resolv_conf(dns: &Value) -> String {
-    let words = |key: &str| -> Vec<&str> {
-        dns[key].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
-    };
-    let servers = words("nameservers").into_iter().map(|server| format!("nameserver {server}\n"));
-    let lists = [
-        ("domain", Vec::from_iter(dns["domain"].as_str())),
-        ("search", words("search")),
-        ("options", words("options")),
-    ];
-    let lists = lists.into_iter().filter(|(_, words)| !words.is_empty());
-    servers.chain(lists.map(|(name, words)| format!("{name} {}\n", words.join(" ")))).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn name_servers_are_told_as_the_resolver_reads_them() {
-        let check = |dns: Value, expected: &str| assert_eq!(resolv_conf(&dns), expected);
-        check(Value::Null, "");
-        check(
-            json!({ "nameservers": ["10.0.0.1", "10.0.0.2"] }),
-            "nameserver 10.0.0.1\nnameserver 10.0.0.2\n",
-        );
-        check(json!({ "search": ["a.example", "example"] }), "search a.example example\n");
-        check(json!({ "domain": "a", "search": ["b"] }), "domain a\nsearch b\n");
-    }
 }

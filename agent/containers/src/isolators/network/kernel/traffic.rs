@@ -9,7 +9,7 @@ use protocol::v1;
 use crate::container::namespaces;
 
 /// Adds up what these interfaces of a network have carried, seen from within.
-pub(super) fn measure(
+pub(crate) fn measure(
     namespace: &Path,
     interfaces: &[String],
     statistics: &mut v1::ResourceStatistics,

@@ -1,0 +1,102 @@
+//! Flushes UDP and SCTP conntrack entries when a port mapping changes. Otherwise a client that reuses its socket would
+//! never reach the port's next task. TCP entries end with their connections.
+
+use std::io;
+use std::net::IpAddr;
+
+use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP};
+use netlink_packet_netfilter::conntrack::{
+    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoTuple, Protocol, Tuple,
+};
+use netlink_packet_netfilter::{
+    NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
+};
+use rustix::net::netlink::NETFILTER;
+
+use super::netlink::Netlink;
+
+/// One direction of a tracked flow.
+#[derive(Debug, Default)]
+struct Direction {
+    is_datagram: bool,
+    source: Option<IpAddr>,
+    destination: Option<IpAddr>,
+    port: u64,
+}
+
+/// Deletes the flows that are forwarded from these port ranges to a container with these addresses.
+pub(crate) fn flush_forwarded(ports: &[(u64, u64)], addresses: &[IpAddr]) {
+    flush(ports, |_, reply| reply.source.is_some_and(|it| addresses.contains(&it)));
+}
+
+/// Deletes the flows that reached these port ranges of the host before they were forwarded.
+pub(crate) fn flush_host_ports(ports: &[(u64, u64)]) {
+    let is_local = |address| std::net::UdpSocket::bind((address, 0)).is_ok();
+    flush(ports, |original, reply| {
+        original.destination == reply.source && original.destination.is_some_and(is_local)
+    });
+}
+
+fn flush(ports: &[(u64, u64)], is_stale: impl Fn(&Direction, &Direction) -> bool) {
+    let is_selected = |original: &Direction, reply: &Direction| {
+        original.is_datagram
+            && ports.iter().any(|(begin, end)| (*begin..=*end).contains(&original.port))
+            && is_stale(original, reply)
+    };
+    if !ports.is_empty()
+        && let Err(error) = delete(&is_selected)
+    {
+        tracing::warn!(%error, ?ports, "cannot flush conntrack entries; UDP traffic may still go to the port's previous owner");
+    }
+}
+
+fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io::Result<()> {
+    let socket = Netlink::open(Some(NETFILTER))?;
+    let request = |family, inner: ConntrackMessage| {
+        NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), inner)
+    };
+    let mut found = Vec::new();
+    let all = request(NetfilterProtoFamily::Unspec, ConntrackMessage::Get(Vec::new()));
+    socket.request(NLM_F_DUMP, all, |message| {
+        let NetfilterMessageInner::Conntrack(ConntrackMessage::New(mut flow)) = message.inner
+        else {
+            return;
+        };
+        let (mut original, mut reply) = (Direction::default(), Direction::default());
+        for part in &flow {
+            match part {
+                ConntrackAttribute::CtaTupleOrig(tuples) => original = direction(tuples),
+                ConntrackAttribute::CtaTupleReply(tuples) => reply = direction(tuples),
+                _ => {}
+            }
+        }
+        if is_selected(&original, &reply) {
+            flow.retain(|part| matches!(part, ConntrackAttribute::CtaTupleOrig(_)));
+            found.push(request(message.header.family, ConntrackMessage::Delete(flow)));
+        }
+    })?;
+    found.into_iter().try_for_each(|flow| match socket.request(NLM_F_ACK, flow, drop) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        deleted => deleted,
+    })
+}
+
+fn direction(tuples: &[Tuple]) -> Direction {
+    let mut it = Direction::default();
+    for tuple in tuples {
+        match tuple {
+            Tuple::Ip(fields) => fields.iter().for_each(|field| match field {
+                IPTuple::SourceAddress(address) => it.source = Some(*address),
+                IPTuple::DestinationAddress(address) => it.destination = Some(*address),
+                _ => {}
+            }),
+            Tuple::Proto(fields) => fields.iter().for_each(|field| match field {
+                ProtoTuple::Protocol(Protocol::Udp | Protocol::Sctp) => it.is_datagram = true,
+                ProtoTuple::DestinationPort(port) => it.port = u64::from(*port),
+                _ => {}
+            }),
+            _ => {}
+        }
+    }
+    it
+}

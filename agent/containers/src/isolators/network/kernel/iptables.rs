@@ -1,0 +1,173 @@
+//! Maintains the agent's iptables rules.
+//!
+//! The rules are in chains named `MESOLITH-<built-in chain>`, which all agents of a host share. Each has a comment
+//! that identifies its owner, so it can be deleted without any other record.
+
+use std::fmt::Write;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::fs::{MemfdFlags, memfd_create};
+
+/// Serializes the changes of all agents on the host.
+const LOCK_FILE: &str = "/run/mesolith-network.lock";
+
+/// The table and name of a built-in chain.
+type Hook = (&'static str, &'static str);
+
+/// One rule, in the syntax of `iptables-restore`.
+#[derive(Debug, Clone)]
+pub(crate) struct Rule {
+    hook: Hook,
+    text: String,
+    is_fallback: bool,
+}
+
+impl Rule {
+    /// Creates a rule that precedes the existing rules of other owners.
+    pub(crate) fn new(table: &'static str, chain: &'static str, text: String) -> Self {
+        Self { hook: (table, chain), text, is_fallback: false }
+    }
+
+    /// Places the rule after the rules of other owners.
+    pub(crate) fn fallback(self) -> Self {
+        Self { is_fallback: true, ..self }
+    }
+
+    /// Creates the rules that redirect matching connections to a host address, from other hosts and from this one.
+    pub(crate) fn forward(matches: &str, target: &str) -> [Self; 2] {
+        let text =
+            format!("{matches} -m addrtype --dst-type LOCAL -j DNAT --to-destination {target}");
+        ["PREROUTING", "OUTPUT"].map(|chain| Self::new("nat", chain, text.clone()))
+    }
+
+    /// Creates the rules that let the containers behind `interface` connect out, and be reached only on forwarded ports.
+    pub(crate) fn gateway(interface: &str) -> Vec<Self> {
+        let forwarded = "-m conntrack --ctstate RELATED,ESTABLISHED,DNAT";
+        vec![
+            // `route_localnet` would otherwise expose the host's loopback services.
+            Self::new("raw", "PREROUTING", format!("-i {interface} -d 127.0.0.0/8 -j DROP")),
+            Self::new("raw", "PREROUTING", format!("-i {interface} -s 127.0.0.0/8 -j DROP")),
+            Self::new("filter", "FORWARD", format!("-o {interface} {forwarded} -j ACCEPT")),
+            Self::new("filter", "FORWARD", format!("-o {interface} -j DROP")),
+            Self::new("filter", "FORWARD", format!("-i {interface} -j ACCEPT")).fallback(),
+        ]
+    }
+}
+
+/// Exclusive access to the host's rules.
+#[derive(Debug)]
+pub(crate) struct Firewall {
+    lock: File,
+}
+
+impl Firewall {
+    pub(crate) fn lock() -> io::Result<Self> {
+        let lock = File::options().append(true).create(true).mode(0o600).open(LOCK_FILE);
+        let lock =
+            lock.map_err(|error| io::Error::other(format!("cannot open {LOCK_FILE}: {error}")))?;
+        lock.lock()?;
+        Ok(Self { lock })
+    }
+
+    /// Replaces the rules of an owner in the calling thread's network namespace, atomically for each table.
+    pub(crate) fn replace(&self, owner: &str, rules: &[Rule]) -> io::Result<()> {
+        let saved = run(&mut Command::new(program("iptables-save")?))?;
+        let script = changes(&saved, owner, rules);
+        if script.is_empty() {
+            return Ok(());
+        }
+        let input = File::from(memfd_create("rules", MemfdFlags::CLOEXEC)?);
+        input.write_all_at(script.as_bytes(), 0)?;
+        let mut restore = Command::new(program("iptables-restore")?);
+        // The child keeps the lock if the agent is killed.
+        restore.args(["--noflush", "--wait=30"]).stdin(input).stdout(self.lock.try_clone()?);
+        run(&mut restore).map(drop)
+    }
+}
+
+impl Drop for Firewall {
+    fn drop(&mut self) {
+        let _ = self.lock.unlock();
+    }
+}
+
+/// Fails if iptables is not installed.
+pub(crate) fn check() -> io::Result<()> {
+    program("iptables-restore").map(drop)
+}
+
+/// Builds the `iptables-restore` script that turns the `saved` rules of an owner into `rules`.
+fn changes(saved: &str, owner: &str, rules: &[Rule]) -> String {
+    let owner = format!("mesolith-{}", fingerprint(owner));
+    let comment = format!("{owner}-{}", fingerprint(&format!("{rules:?}")));
+    let mut script = String::new();
+    for table in ["raw", "filter", "nat"] {
+        let section = saved.lines().skip_while(|line| line.strip_prefix('*') != Some(table));
+        let section: Vec<_> = section.take_while(|line| *line != "COMMIT").collect();
+        let has = |start: String| section.iter().any(|line| line.starts_with(&start));
+        let wanted: Vec<_> = rules.iter().filter(|rule| rule.hook.0 == table).collect();
+        let mut lines = Vec::new();
+        for chain in
+            wanted.iter().map(|rule| rule.hook.1).collect::<std::collections::BTreeSet<_>>()
+        {
+            if !has(format!(":MESOLITH-{chain} ")) {
+                lines.push(format!("-N MESOLITH-{chain}"));
+            }
+            if !has(format!("-A {chain} -j MESOLITH-{chain}")) {
+                // Operators restrict container traffic in DOCKER-USER, which must stay ahead.
+                let mut existing =
+                    section.iter().filter(|it| it.starts_with(&format!("-A {chain} ")));
+                let position =
+                    existing.position(|it| it.ends_with("-j DOCKER-USER")).map_or(1, |it| it + 2);
+                lines.push(format!("-I {chain} {position} -j MESOLITH-{chain}"));
+            }
+        }
+        let old: Vec<_> = section.iter().filter(|line| line.contains(&owner)).collect();
+        if old.len() != wanted.len() || !old.iter().all(|line| line.contains(&comment)) {
+            lines.extend(old.iter().map(|line| line.replacen("-A", "-D", 1)));
+            let inserted = wanted.iter().rev().filter(|it| !it.is_fallback).map(|it| ("-I", it));
+            let appended = wanted.iter().filter(|it| it.is_fallback).map(|it| ("-A", it));
+            lines.extend(inserted.chain(appended).map(|(verb, rule)| {
+                format!(
+                    "{verb} MESOLITH-{} -m comment --comment {comment} {}",
+                    rule.hook.1, rule.text
+                )
+            }));
+        }
+        if !lines.is_empty() {
+            let _ = writeln!(script, "*{table}\n{}\nCOMMIT", lines.join("\n"));
+        }
+    }
+    script
+}
+
+/// Hashes text for use in a comment. Clients choose container ids, so those never appear in a rule.
+fn fingerprint(text: &str) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    let number = digest.as_ref()[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+    format!("{number:016x}")
+}
+
+fn program(name: &str) -> io::Result<PathBuf> {
+    let path = std::env::var("PATH").unwrap_or_default();
+    let mut candidates =
+        path.split(':').chain(["/usr/sbin", "/sbin"]).map(|it| Path::new(it).join(name));
+    let found = candidates.find(|program| program.is_absolute() && program.exists());
+    found.ok_or_else(|| {
+        io::Error::other(format!("cannot find {name}; install the iptables package"))
+    })
+}
+
+fn run(command: &mut Command) -> io::Result<String> {
+    let output = command.output()?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let (program, cause) =
+        (command.get_program().display(), String::from_utf8_lossy(&output.stderr));
+    Err(io::Error::other(format!("{program} failed: {}", cause.trim())))
+}

@@ -1,0 +1,217 @@
+//! Creates interfaces, addresses and routes through rtnetlink.
+
+use std::fs::{self, File};
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+use ipnet::Ipv4Net;
+use netlink_packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
+use netlink_packet_route::address::{AddressAttribute, AddressMessage};
+use netlink_packet_route::link::{
+    InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoPortKind, InfoVeth, LinkAttribute,
+    LinkFlags, LinkInfo, LinkMessage,
+};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType,
+};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
+
+use super::netlink::Netlink;
+use crate::container::namespaces::in_network;
+
+pub(super) const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
+pub(super) const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
+const ETHERNET_MTU: u32 = 1500;
+
+/// The interfaces of one network namespace.
+#[derive(Debug)]
+pub(crate) struct Links(pub(super) Netlink);
+
+/// A veth pair between the host and a container.
+#[derive(Debug)]
+pub(crate) struct Veth<'a> {
+    /// The start of the host end's name, which ends with the container's address.
+    pub(crate) prefix: &'a str,
+    pub(crate) namespace: &'a Path,
+    /// The name of the container's end.
+    pub(crate) interface: &'a str,
+    pub(crate) mtu: u32,
+}
+
+impl Links {
+    pub(crate) fn of_host() -> io::Result<Self> {
+        Netlink::open(None).map(Self)
+    }
+
+    pub(crate) fn of(namespace: &Path) -> io::Result<Self> {
+        in_network(namespace, Self::of_host)
+    }
+
+    pub(super) fn change(&self, flags: u16, message: Message) -> io::Result<()> {
+        self.0.request(NLM_F_ACK | flags, message, drop)
+    }
+
+    pub(super) fn index(&self, name: &str) -> io::Result<u32> {
+        self.0.interface_index(name)
+    }
+
+    pub(crate) fn set_up(&self, name: &str) -> io::Result<()> {
+        let mut message = link(name, []);
+        (message.header.flags, message.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
+        self.change(0, Message::SetLink(message))
+    }
+
+    /// Creates an interface unless it exists, and brings it up.
+    pub(crate) fn ensure(
+        &self,
+        name: &str,
+        kind: InfoKind,
+        setting: LinkAttribute,
+    ) -> io::Result<()> {
+        let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(kind)]);
+        is_new(self.change(CREATE, Message::NewLink(link(name, [kind, setting]))))?;
+        self.set_up(name)
+    }
+
+    /// Deletes an interface if it exists.
+    pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
+        match self.change(0, Message::DelLink(link(name, []))) {
+            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Creates a veth pair for the first free address, and returns the address and the host end's name.
+    ///
+    /// Interface names are unique, so the pair itself reserves the address among all agents of the host.
+    pub(crate) fn claim_address(
+        &self,
+        veth: &Veth<'_>,
+        candidates: impl Iterator<Item = Ipv4Addr>,
+    ) -> io::Result<Option<(Ipv4Addr, String)>> {
+        let (namespace, mtu) = (File::open(veth.namespace)?, LinkAttribute::Mtu(veth.mtu));
+        for address in candidates {
+            let name = format!("{}{:08x}", veth.prefix, address.to_bits());
+            let namespace = LinkAttribute::NetNsFd(namespace.as_raw_fd());
+            let peer = link(veth.interface, [namespace, mac_address(address), mtu.clone()]);
+            let info = LinkAttribute::LinkInfo(vec![
+                LinkInfo::Kind(InfoKind::Veth),
+                LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer))),
+            ]);
+            // udev would replace a random address shortly after the container has cached it.
+            let mac = LinkAttribute::Address([[0x02, 0x6e].as_slice(), &address.octets()].concat());
+            if is_new(self.change(CREATE, Message::NewLink(link(&name, [info, mac, mtu.clone()]))))?
+            {
+                self.set_up(&name)?;
+                return Ok(Some((address, name)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds an interface to a bridge, in hairpin mode so that a container can reach its own host ports.
+    pub(crate) fn join_bridge(&self, name: &str, bridge: &str) -> io::Result<()> {
+        let controller = LinkAttribute::Controller(self.index(bridge)?);
+        self.change(0, Message::SetLink(link(name, [controller])))?;
+        let hairpin = InfoPortData::BridgePort(vec![InfoBridgePort::HairpinMode(true)]);
+        let info = vec![LinkInfo::PortKind(InfoPortKind::Bridge), LinkInfo::PortData(hairpin)];
+        self.change(0, Message::NewLink(link(name, [LinkAttribute::LinkInfo(info)])))
+    }
+
+    /// Assigns the address `local`, with a route to `peers`.
+    pub(crate) fn add_address(
+        &self,
+        name: &str,
+        local: Ipv4Addr,
+        peers: Ipv4Net,
+    ) -> io::Result<()> {
+        let mut message = AddressMessage::default();
+        message.header.family = AddressFamily::Inet;
+        message.header.prefix_len = peers.prefix_len();
+        message.header.index = self.index(name)?;
+        message.attributes = vec![AddressAttribute::Local(local.into())];
+        message.attributes.push(if peers.prefix_len() == 32 {
+            AddressAttribute::Address(peers.addr().into())
+        } else {
+            AddressAttribute::Broadcast(peers.broadcast())
+        });
+        self.change(REPLACE, Message::NewAddress(message))
+    }
+
+    /// Returns the first IPv4 address of an interface, if both exist.
+    pub(crate) fn address(&self, name: &str) -> io::Result<Option<Ipv4Net>> {
+        let Ok(index) = self.index(name) else { return Ok(None) };
+        let mut found = None;
+        self.0.request(NLM_F_DUMP, Message::GetAddress(AddressMessage::default()), |message| {
+            let Message::NewAddress(it) = message else { return };
+            for attribute in it.attributes.iter().filter(|_| it.header.index == index) {
+                if let AddressAttribute::Local(std::net::IpAddr::V4(address)) = attribute {
+                    found = found.or(Ipv4Net::new(*address, it.header.prefix_len).ok());
+                }
+            }
+        })?;
+        Ok(found)
+    }
+
+    /// Adds a default route unless there is one.
+    pub(crate) fn add_default_route(&self, gateway: Ipv4Addr) -> io::Result<()> {
+        let mut message = route(libc::RT_TABLE_MAIN, RouteType::Unicast);
+        message.attributes = vec![RouteAttribute::Gateway(RouteAddress::Inet(gateway))];
+        is_new(self.change(CREATE, Message::NewRoute(message))).map(drop)
+    }
+}
+
+/// Derives a MAC address from an IP address, so that ARP caches stay valid when the IP address is reused.
+pub(crate) fn mac_address(address: Ipv4Addr) -> LinkAttribute {
+    LinkAttribute::Address([[0x02, 0x6d].as_slice(), &address.octets()].concat())
+}
+
+/// Lists the destinations and interfaces of the host's main IPv4 routing table.
+pub(crate) fn routes() -> Vec<(Ipv4Net, String)> {
+    let table = fs::read_to_string("/proc/thread-self/net/route").unwrap_or_default();
+    let parse = |line: &str| {
+        let columns: Vec<_> = line.split_whitespace().collect();
+        let address = |column: usize| {
+            Some(Ipv4Addr::from(u32::from_str_radix(columns.get(column)?, 16).ok()?.to_ne_bytes()))
+        };
+        Some((Ipv4Net::with_netmask(address(1)?, address(7)?).ok()?, columns[0].to_owned()))
+    };
+    table.lines().filter_map(parse).collect()
+}
+
+/// Reads a numeric sysfs property of the named interface, or else of the one with the default route.
+pub(crate) fn uplink_property(name: Option<&str>, property: &str) -> Option<u32> {
+    let default = || Some(routes().into_iter().find(|(to, _)| to.prefix_len() == 0)?.1);
+    let name = name.map(str::to_owned).or_else(default)?;
+    fs::read_to_string(format!("/sys/class/net/{name}/{property}")).ok()?.trim().parse().ok()
+}
+
+/// Returns the MTU for container interfaces: the uplink's, at most that of Ethernet.
+pub(crate) fn container_mtu(uplink: Option<&str>) -> u32 {
+    uplink_property(uplink, "mtu").map_or(ETHERNET_MTU, |mtu| mtu.min(ETHERNET_MTU))
+}
+
+/// Converts the result of an exclusive creation to whether the object was created.
+pub(super) fn is_new(result: io::Result<()>) -> io::Result<bool> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+    let mut message = LinkMessage::default();
+    message.attributes.push(LinkAttribute::IfName(name.to_owned()));
+    message.attributes.extend(attributes);
+    message
+}
+
+fn route(table: u8, kind: RouteType) -> RouteMessage {
+    let mut message = RouteMessage::default();
+    message.header.address_family = AddressFamily::Inet;
+    message.header.protocol = RouteProtocol::Boot;
+    (message.header.table, message.header.kind) = (table, kind);
+    message
+}

@@ -1,0 +1,167 @@
+//! Tests of the default bridge, container DNS and Mesos-era CNI configurations. Requires root and iptables.
+
+use std::fs;
+use std::net::UdpSocket;
+use std::time::Duration;
+
+use protocol::v1;
+use protocol::v1::TaskState::TaskRunning;
+use serde_json::{Value, json};
+
+use crate::support::busybox::{self, BUSYBOX};
+use crate::support::containers::in_container;
+use crate::support::netns::{
+    HOST, PEER, client, isolated, reflect_once, responder, shell, tcp, udp, with_port,
+};
+use crate::support::networks::{ISOLATION, can_be_had};
+use crate::support::outcome::{refusal, said};
+use crate::support::{connected, poll, task};
+
+fn on(name: &str, task: v1::TaskInfo) -> v1::TaskInfo {
+    in_container(task, &json!({ "network_infos": [{ "name": name }] }))
+}
+
+fn web(id: &str, network: &str, container_port: u32) -> v1::TaskInfo {
+    let mappings = ["tcp", "udp"]
+        .map(|it| json!({ "host_port": 31000, "container_port": container_port, "protocol": it }));
+    let container = json!({ "network_infos": [{ "name": network, "port_mappings": mappings }] });
+    in_container(with_port(responder(id, "", &[80]), 31000), &container)
+}
+
+fn address(status: v1::TaskStatus) -> String {
+    status.container_status.expect("a status").network_infos[0].ip_addresses[0]
+        .ip_address()
+        .to_owned()
+}
+
+#[test]
+fn the_default_bridge_maps_ports_without_plugins() {
+    isolated(async |peer| {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        shell("ip route add 172.17.3.0/24 dev uplink");
+        let (master, mut agent) =
+            connected(work.path(), &[ISOLATION, "--network_cni_plugins_dir=/none"]).await;
+        let socket = peer.run(|| UdpSocket::bind("0.0.0.0:0")).expect("a socket");
+        master.launch(web("web", "bridge", 80)).await;
+        assert_eq!(address(master.wait_state("web", TaskRunning).await), "172.18.0.2");
+        for host in [HOST, "127.0.0.1"] {
+            assert_eq!(poll("local response", || tcp(host, 31000)), "web");
+        }
+        assert_eq!(poll("remote response", || peer.run(|| tcp(HOST, 31000))), "web");
+        assert_eq!(poll("UDP response", || udp(&socket, HOST, 31000)), "web");
+        peer.run(|| shell(&format!("ip route add default via {HOST}")));
+        assert_eq!(peer.run(|| tcp("172.18.0.2", 80)), None, "only mapped ports are exposed");
+
+        reflect_once(&peer, 7);
+        let script = [client("172.18.0.2", 80), client(HOST, 31000), client(PEER, 7)].join(" && ");
+        let output = said(&master, work.path(), on("bridge", task("client", &script))).await;
+        assert!(output.starts_with(&format!("web\nweb\n{HOST}:")), "{output}");
+
+        agent.restart();
+        master.wait_connected(2).await;
+        assert_eq!(poll("response after the restart", || tcp(HOST, 31000)), "web");
+        master.kill("web", Some(Duration::ZERO)).await;
+        let error = refusal(&master, web("invalid", "bridge", 70_000)).await;
+        assert!(error.contains("port 70000 is not between"), "{error}");
+        socket.send_to(b"?", (HOST, 31000)).expect("a datagram to the unmapped port");
+        master.launch(web("next", "bridge", 80)).await;
+        poll("UDP response of the successor", || {
+            udp(&socket, HOST, 31000).filter(|it| it == "next")
+        });
+        master.kill("next", Some(Duration::ZERO)).await;
+        poll("cleanup", || (!shell("ip link").contains("vethmb")).then_some(()));
+        assert!(!shell("iptables-save").contains("--dport 31000"));
+    });
+}
+
+#[test]
+fn a_loopback_resolver_is_replaced_or_forwarded() {
+    isolated(async |_peer| {
+        let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        let (master, mut agent) = connected(work.path(), &[ISOLATION]).await;
+        fs::write(files.path().join("stub"), "nameserver 127.0.0.53\nsearch test\n")
+            .expect("written");
+        let script = r#"exec unshare -m sh -ec 'file=$(readlink -m /etc/resolv.conf); mount -t tmpfs none /run
+            mkdir -p /run/systemd/resolve "${file%/*}"; [ -e "$file" ] || touch "$file"; mount --bind "$0/stub" "$file"
+            ln -s "$0/upstream" /run/systemd/resolve/resolv.conf; exec "$@"' "$0" "$@""#;
+        agent.restart_by(script, files.path());
+        master.wait_connected(2).await;
+        let server = UdpSocket::bind("127.0.0.53:53").expect("a name server");
+        std::thread::spawn(move || {
+            let mut query = [0; 512];
+            while let Ok((length, client)) = server.recv_from(&mut query) {
+                let record = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, 99];
+                let header = [query[0], query[1], 0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0];
+                let _ = server.send_to(&[&header, &query[12..length], &record].concat(), client);
+            }
+        });
+        let lookup =
+            task("lookup", r#"python3 -c 'import socket; print(socket.gethostbyname("db"))'"#);
+        assert_eq!(said(&master, work.path(), on("bridge", lookup)).await, "192.0.2.99\n");
+        fs::write(files.path().join("upstream"), format!("nameserver {PEER}\n")).expect("written");
+        let output =
+            said(&master, work.path(), on("bridge", task("file", "cat /etc/resolv.conf"))).await;
+        assert_eq!(output, format!("nameserver {PEER}\nsearch test\n"));
+    });
+}
+
+#[test]
+fn docker_containers_get_writable_files_and_the_default_dns() {
+    if !busybox::can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    isolated(async |_peer| {
+        let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        busybox::save_with(&json!({}), &images.path().join("tiny:1.tar"));
+        let dns =
+            json!({ "docker": [{ "network_mode": "BRIDGE", "dns": { "nameservers": [PEER] } }] });
+        let (dns, registry) = (
+            format!("--default_container_dns={dns}"),
+            format!("--docker_registry={}", images.path().display()),
+        );
+        let (master, _agent) = connected(work.path(), &[ISOLATION, &dns, &registry]).await;
+        for mode in ["BRIDGE", "HOST"] {
+            let script = ": >> /etc/hosts && : >> /etc/resolv.conf && busybox cat /etc/resolv.conf";
+            let container =
+                json!({ "type": "DOCKER", "docker": { "image": "tiny:1", "network": mode } });
+            let output =
+                said(&master, work.path(), in_container(task(mode, script), &container)).await;
+            assert_eq!(output.contains(PEER), mode == "BRIDGE", "{output}");
+        }
+    });
+}
+
+#[test]
+fn a_mesos_port_mapper_configuration_works_and_del_is_retried() {
+    if !can_be_had() {
+        return;
+    }
+    isolated(async |peer| {
+        let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        let directory = files.path().display();
+        let plugin = r#"#!/bin/sh
+            if [ $CNI_COMMAND = DEL ] && mkdir $0.failed; then echo {\"code\":11}; exit 1; fi; exec /usr/lib/cni/bridge"#;
+        shell(&format!(
+            "iptables -P FORWARD ACCEPT; cd {directory}; echo '{plugin}' > busy; chmod +x busy"
+        ));
+        let ipam = json!({ "type": "host-local", "subnet": "10.9.0.0/24", "dataDir": files.path(), "routes": [{ "dst": "0.0.0.0/0" }] });
+        let config: Value = json!({
+            "name": "old", "type": "mesos-cni-port-mapper", "chain": "MESOS", "excludeDevices": ["old0"],
+            "delegate": { "type": "busy", "bridge": "old0", "isGateway": true, "ipam": ipam },
+        });
+        fs::write(files.path().join("network"), config.to_string()).expect("written");
+        let flags = [
+            format!("--network_cni_config_dir={directory}"),
+            format!("--network_cni_plugins_dir={directory}:/usr/lib/cni"),
+        ];
+        let (master, _agent) = connected(work.path(), &[ISOLATION, &flags[0], &flags[1]]).await;
+        master.launch(web("web", "old", 80)).await;
+        assert_eq!(address(master.wait_state("web", TaskRunning).await), "10.9.0.2");
+        assert_eq!(poll("response", || peer.run(|| tcp(HOST, 31000))), "web");
+        master.kill("web", Some(Duration::ZERO)).await;
+        poll("release of the address", || {
+            (!files.path().join("old/10.9.0.2").exists()).then_some(())
+        });
+        assert!(files.path().join("busy.failed").exists());
+    });
+}
