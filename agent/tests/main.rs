@@ -33,6 +33,7 @@ mod orphans;
 mod own_groups;
 mod own_pids;
 mod pods;
+mod port_mapping;
 mod programs;
 mod protobuf;
 mod quotas;

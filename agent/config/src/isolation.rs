@@ -105,6 +105,7 @@ pub enum IsolatorKind {
     Strict,
     OwnIpc,
     Network,
+    PortMapping,
     Ports,
     OwnPids,
     Devices,
@@ -168,13 +169,12 @@ const ABSENT: [(&str, &str); 6] = [
         "filesystem/shared",
         "use 'filesystem/linux' instead, and 'filesystem/strict' for a private /tmp",
     ),
-    ("network/port_mapping", "use 'network/cni' instead"),
     ("volume/csi", "remove it; tasks with CSI volumes are rejected"),
 ];
 
 impl IsolatorKind {
     const CGROUPS: [Self; 3] = [Self::Cpu, Self::Memory, Self::Pids];
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Cpu,
         Self::Memory,
         Self::Pids,
@@ -188,6 +188,7 @@ impl IsolatorKind {
         Self::Strict,
         Self::OwnIpc,
         Self::Network,
+        Self::PortMapping,
         Self::Ports,
         Self::OwnPids,
         Self::Devices,
@@ -212,6 +213,7 @@ impl IsolatorKind {
             Self::Strict => "filesystem/strict",
             Self::OwnIpc => "namespaces/ipc",
             Self::Network => "network/cni",
+            Self::PortMapping => "network/port_mapping",
             Self::Ports => "network/ports",
             Self::OwnPids => "namespaces/pid",
             Self::Devices => "cgroups/devices",
@@ -361,8 +363,8 @@ mod tests {
         assert_eq!(flags.programs, [PathBuf::from("/opt/tape")]);
         let error = parse("cgroups/cpu,cgroups/moon").expect_err("unknown");
         assert!(error.contains("cgroups/moon") && error.contains("cgroups/pids"), "{error}");
-        let error = parse("network/port_mapping").expect_err("not here");
-        assert!(error.contains("'network/cni' instead"), "{error}");
+        let error = parse("filesystem/shared").expect_err("not here");
+        assert!(error.contains("'filesystem/linux' instead"), "{error}");
     }
 
     #[test]

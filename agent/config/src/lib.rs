@@ -1,6 +1,7 @@
 //! The agent's command-line flags, which use the Mesos names.
 
 mod access;
+pub mod bandwidth;
 pub mod dns;
 pub mod docker;
 mod executors;
@@ -332,7 +333,7 @@ mod tests {
              --firewall_rules {} --credential /i --http_credentials /h --acls {} \
              --docker_user task --default_container_info {\"type\":\"MESOS\"} \
              --effective_capabilities {\"capabilities\":[]} --bounding_capabilities {\"capabilities\":[]} \
-             --default_container_dns {} --network_bridge_subnet 10.0.0.0/24 --eth0_name e \
+             --default_container_dns {} --network_bridge_subnet 10.0.0.0/24 --eth0_name e --container_ports_isolated_range [1-2] \
              --network_cni_config_dir /n --seccomp_config_dir /s --seccomp_profile_name p --allowed_devices {\"allowed_devices\":[]} \
              --domain {\"fault_domain\":{\"region\":{\"name\":\"eu\"},\"zone\":{\"name\":\"z\"}}}",
         );

@@ -3,11 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agent_model::allocation::{Ranges, ports};
 use clap::Args;
 use ipnet::Ipv4Net;
 use protocol::duration_text;
 
+use crate::bandwidth::BandwidthFlags;
 use crate::dns::{self, ContainerDns};
+
+/// The resource that `network/port_mapping` divides among containers. It is not offered to frameworks.
+pub const EPHEMERAL_PORTS: &str = "ephemeral_ports";
 
 /// Where the networks are that containers can join (`network/cni`).
 #[derive(Debug, Clone, PartialEq, Args)]
@@ -59,6 +64,38 @@ pub struct NetworkFlags {
     /// Kill containers that listen on ports not allocated to them
     #[arg(long, env = "MESOLITH_ENFORCE_CONTAINER_PORTS")]
     pub enforce_container_ports: bool,
+
+    /// Make `network/ports` ignore ports outside the agent's `ports` resource
+    #[arg(long, conflicts_with = "container_ports_isolated_range")]
+    pub check_agent_port_range_only: bool,
+
+    /// Ports that `network/ports` checks, such as `[0-35000]`. Default: all
+    #[arg(long, value_name = "RANGES", value_parser = parse_ranges)]
+    pub container_ports_isolated_range: Option<Ranges>,
+
+    /// Number of ephemeral ports that `network/port_mapping` gives each container
+    #[arg(long, value_name = "COUNT", default_value_t = 1024, value_parser = clap::value_parser!(u16).range(16..))]
+    pub ephemeral_ports_per_container: u16,
+
+    /// Rate limits
+    #[command(flatten)]
+    pub bandwidth: BandwidthFlags,
+
+    /// Optional statistics
+    #[command(flatten)]
+    pub statistics: NetworkStatisticsFlags,
+}
+
+/// Optional statistics of containers that have a network namespace.
+#[derive(Debug, Clone, PartialEq, Args)]
+pub struct NetworkStatisticsFlags {
+    /// Report the IP, ICMP, TCP and UDP counters of each network namespace
+    #[arg(long)]
+    pub network_enable_snmp_statistics: bool,
+
+    /// Report the number of TCP connections of each network namespace
+    #[arg(long)]
+    pub network_enable_socket_statistics_summary: bool,
 }
 
 impl NetworkFlags {
@@ -69,13 +106,30 @@ impl NetworkFlags {
                 "container_ports_watch_interval",
                 duration_text::format(self.container_ports_watch_interval),
             ),
+            ("check_agent_port_range_only", self.check_agent_port_range_only.to_string()),
+            ("ephemeral_ports_per_container", self.ephemeral_ports_per_container.to_string()),
+            (
+                "network_enable_snmp_statistics",
+                self.statistics.network_enable_snmp_statistics.to_string(),
+            ),
+            (
+                "network_enable_socket_statistics_summary",
+                self.statistics.network_enable_socket_statistics_summary.to_string(),
+            ),
             ("enforce_container_ports", self.enforce_container_ports.to_string()),
             ("network_cni_metrics", self.network_cni_metrics.to_string()),
             ("network_cni_plugins_dir", self.network_cni_plugins_dir.clone()),
         ];
         let directory = self.network_cni_config_dir.as_ref().map(|path| path.display().to_string());
         let dns = self.default_container_dns.as_ref().and_then(|it| serde_json::to_string(it).ok());
+        flags.extend(self.bandwidth.shown());
+        let ranges = self.container_ports_isolated_range.as_ref().map(|ranges| {
+            let ranges: Vec<_> =
+                ranges.iter().map(|(begin, end)| format!("{begin}-{end}")).collect();
+            format!("[{}]", ranges.join(","))
+        });
         let optional = [
+            ("container_ports_isolated_range", ranges),
             ("default_container_dns", dns),
             ("eth0_name", self.eth0_name.clone()),
             ("network_bridge_subnet", self.network_bridge_subnet.map(|it| it.to_string())),
@@ -84,6 +138,11 @@ impl NetworkFlags {
         flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
         flags
     }
+}
+
+fn parse_ranges(text: &str) -> Result<Ranges, &'static str> {
+    let ranges = protocol::resource::parse(&format!("ports:{text}"), "*").map(|it| ports(&it));
+    ranges.ok().filter(|it| !it.is_empty()).ok_or("expected port ranges, such as [0-35000]")
 }
 
 fn parse_subnet(text: &str) -> Result<Ipv4Net, &'static str> {

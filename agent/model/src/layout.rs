@@ -6,8 +6,20 @@ use crate::sandbox_layout::STANDALONE;
 pub const CHECKPOINT: &str = "meta/agent.redb";
 
 /// What an agent keeps in its work directory.
-pub const TOP_LEVEL_ENTRIES: [&str; 11] =
-    [STANDALONE, FETCHED, GPUS, IMAGES, IPC, "meta", NETWORKS, RUN, "slaves", SOCKETS, "volumes"];
+pub const TOP_LEVEL_ENTRIES: [&str; 12] = [
+    STANDALONE,
+    FETCHED,
+    GPUS,
+    IMAGES,
+    IPC,
+    "meta",
+    NETWORKS,
+    PORT_MAPPING,
+    RUN,
+    "slaves",
+    SOCKETS,
+    "volumes",
+];
 
 /// The socket's directory, in the agent's work directory.
 pub const SOCKETS: &str = "socket";
@@ -20,6 +32,8 @@ pub const RUN: &str = "run";
 
 /// Directory of all this in the agent's.
 pub const NETWORKS: &str = "networks";
+/// The namespaces of `network/port_mapping`.
+pub const PORT_MAPPING: &str = "port_mapping";
 
 /// Directory of what tasks share, in the agent's.
 pub const IPC: &str = "ipc";

@@ -112,7 +112,10 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
         detected.push_str(PORTS);
     }
     let detected = resource::parse(&detected, &config.default_role)?;
-    Ok(given.into_iter().chain(detected).collect())
+    let maps_ports = config.isolation.is_named(IsolatorKind::PortMapping);
+    let is_offered =
+        |it: &Resource| !maps_ports || it.name != agent_config::network::EPHEMERAL_PORTS;
+    Ok(given.into_iter().filter(is_offered).chain(detected).collect())
 }
 
 fn write_scalar(text: &mut String, name: &str, value: u64) {

@@ -143,12 +143,15 @@ fn command(
     let mut command = Command::new(program.unwrap_or("/proc/self/exe"));
     std::os::unix::process::CommandExt::arg0(&mut command, program.unwrap_or("agent-fixture"));
     command
-        .args(["--ip", "127.0.0.1", "--port", &port.to_string()])
+        .args(["--port", &port.to_string()])
         .args(["--master", &format!("127.0.0.1:{master}")])
         .args(["--cgroups-root", cgroups_root])
         .args(flags)
         .arg("--work-dir")
         .arg(work_dir);
+    if !flags.iter().any(|flag| flag.starts_with("--ip=")) {
+        command.args(["--ip", "127.0.0.1"]);
+    }
     if !flags.iter().any(|flag| flag.starts_with("--resources")) {
         command.args(["--resources", "cpus:4;mem:4096;disk:8192"]);
     }
@@ -187,7 +190,9 @@ pub(crate) fn end_shims(work_dir: &Path) {
 /// Unmounts the namespaces and the memory that a test leaves: its directory could not be removed.
 fn unmount(work_dir: &Path) {
     let containers = |name| std::fs::read_dir(work_dir.join(name)).into_iter().flatten().flatten();
-    for container in containers("networks").chain(containers("ipc")) {
+    for container in
+        containers("networks").chain(containers("port_mapping")).chain(containers("ipc"))
+    {
         // Not every container got as far as to have one.
         for name in ["ns", "shm"] {
             let _ = umount2(&container.path().join(name), MntFlags::MNT_DETACH);

@@ -36,8 +36,10 @@ use super::log_rotation::LogRotation;
 use super::namespaces::ipc::IpcNamespace;
 use super::namespaces::pid::PidNamespace;
 use super::namespaces::uts::Hostname;
+use super::network::bandwidth::Bandwidth;
 use super::network::cni::Networks;
 use super::network::etc_files::EtcFiles;
+use super::network::port_mapping::PortMapping;
 use super::network::ports::Ports;
 use super::posix::rlimits::ResourceLimits;
 use super::posix::usage::ProcessUsage;
@@ -81,6 +83,7 @@ const ISOLATORS: &[Entry] = &[
     Entry::Optional { kind: IsolatorKind::Strict, requires: Some(IsolatorKind::FileSystem) },
     Entry::Optional { kind: IsolatorKind::OwnIpc, requires: Some(IsolatorKind::FileSystem) },
     Entry::Optional { kind: IsolatorKind::Network, requires: Some(IsolatorKind::FileSystem) },
+    Entry::Optional { kind: IsolatorKind::PortMapping, requires: None },
     Entry::Optional { kind: IsolatorKind::Ports, requires: None },
     Entry::Optional { kind: IsolatorKind::OwnPids, requires: None },
     Entry::Optional { kind: IsolatorKind::Devices, requires: None },
@@ -239,6 +242,9 @@ impl Isolation {
         if config.isolation.is_named(IsolatorKind::FileSystem) {
             context.volumes.close();
         }
+        let bandwidth = Bandwidth::new(config)
+            .map_err(|why| IsolationError { what: "rate limits".to_owned(), why })?;
+        isolators.push(Box::new(bandwidth));
         for path in config.isolation.programs() {
             let what = || format!("--isolation={}", path.display());
             let program =
@@ -323,7 +329,8 @@ fn build_optional(
         IsolatorKind::Strict => Box::new(Strict { work_dir: config.work_dir.clone() }),
         IsolatorKind::OwnIpc => Box::new(IpcNamespace::new(&config.linux, &config.work_dir)?),
         IsolatorKind::Network => Box::new(Networks::new(&config.network, &config.work_dir)?),
-        IsolatorKind::Ports => Box::new(Ports::new(&config.network, config.runtime_dir())),
+        IsolatorKind::Ports => Box::new(Ports::new(config)),
+        IsolatorKind::PortMapping => Box::new(PortMapping::new(config)?),
         IsolatorKind::Devices => Box::new(Devices::new(cgroups?, config.linux.allowed_devices())?),
         IsolatorKind::Gpus => Box::new(Gpus::new(config, cgroups?)?),
         IsolatorKind::Capabilities => Box::new(LinuxCapabilities::new(&config.linux)?),

@@ -1,7 +1,9 @@
 //! The `network/*` isolators.
 
+pub(crate) mod bandwidth;
 pub(crate) mod cni;
 pub(crate) mod etc_files;
 mod kernel;
+pub(crate) mod port_mapping;
 pub(crate) mod ports;
 mod resolver;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use agent_config::network::NetworkFlags;
+use agent_config::Config;
 use agent_model::allocation::{Allocation, Ranges, ports};
 use agent_model::container_id;
 use agent_model::exit::{Limitation, LimitedResource};
@@ -22,21 +22,35 @@ use crate::isolators::{Isolator, descriptors};
 
 /// How the kernel writes that a socket listens.
 const LISTENS: &str = "0A";
+/// The ports that an agent offers unless `--resources` names others.
+const DEFAULT_PORTS: (u64, u64) = (31_000, 32_000);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Ports {
     runtime_dir: PathBuf,
     interval: Duration,
     is_enforced: bool,
+    /// The ports that are checked. `None` means all.
+    checked: Option<Ranges>,
     /// What each outermost container asked for: all that live in it may listen there, as in Mesos.
     allowed: Arc<Mutex<HashMap<String, Ranges>>>,
 }
 
 impl Ports {
-    pub(crate) fn new(flags: &NetworkFlags, runtime_dir: PathBuf) -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (flags, runtime_dir) = (&config.network, config.runtime_dir());
+        let offered = flags.check_agent_port_range_only.then(|| {
+            let resources = protocol::resource::parse(&config.resources, "*").unwrap_or_default();
+            if resources.iter().any(|it| it.name == "ports") {
+                ports(&resources)
+            } else {
+                vec![DEFAULT_PORTS]
+            }
+        });
+        let checked = offered.or_else(|| flags.container_ports_isolated_range.clone());
         let (interval, is_enforced) =
             (flags.container_ports_watch_interval, flags.enforce_container_ports);
-        Self { runtime_dir, interval, is_enforced, allowed: Arc::default() }
+        Self { runtime_dir, interval, is_enforced, checked, allowed: Arc::default() }
     }
 
     fn allow(&self, container_id: &str, share: &Allocation) {
@@ -55,7 +69,9 @@ impl Ports {
         let ranges =
             allowed.get(container_id::outermost(container_id)).map_or(&[][..], Vec::as_slice);
         let is_allowed = |port: u16| {
-            ranges.iter().any(|(begin, end)| (*begin..=*end).contains(&u64::from(port)))
+            let has_port = |(begin, end): &(u64, u64)| (*begin..=*end).contains(&u64::from(port));
+            ranges.iter().any(has_port)
+                || self.checked.as_ref().is_some_and(|it| !it.iter().any(has_port))
         };
         let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
         let tables = tables.iter().filter_map(|table| fs::read_to_string(table).ok());

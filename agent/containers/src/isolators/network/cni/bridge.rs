@@ -60,7 +60,7 @@ pub(super) fn add(config: &Value, namespace: &Path, interface: &str) -> io::Resu
     })?;
     container.add_address(interface, address, subnet)?;
     container.set_up(interface)?;
-    container.add_default_route(gateway)?;
+    container.add_default_route(gateway, address)?;
     Ok(
         json!({ "ips": [{ "address": format!("{address}/{}", subnet.prefix_len()), "gateway": gateway }] }),
     )

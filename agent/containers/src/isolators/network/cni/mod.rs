@@ -338,7 +338,7 @@ impl Isolator for Networks {
         }
         let joined = attachments(&place).into_iter().map(|attachment| attachment.interface);
         let joined: Vec<_> = joined.filter(|interface| interface != LOOPBACK).collect();
-        if let Err(error) = traffic::measure(&place.join("ns"), &joined, statistics) {
+        if let Err(error) = traffic::measure(&place.join("ns"), &joined, &self.flags, statistics) {
             tracing::debug!(container_id, %error, "cannot read container network statistics");
         }
     }

@@ -14,7 +14,7 @@ use netlink_packet_route::link::{
     LinkFlags, LinkInfo, LinkMessage,
 };
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteType,
+    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 
@@ -155,10 +155,30 @@ impl Links {
         Ok(found)
     }
 
+    /// Selects the source address of connections to the local address `destination`.
+    pub(crate) fn set_local_source(
+        &self,
+        name: &str,
+        destination: Ipv4Addr,
+        source: Ipv4Addr,
+    ) -> io::Result<()> {
+        let mut message = route(libc::RT_TABLE_LOCAL, RouteType::Local);
+        (message.header.scope, message.header.destination_prefix_length) = (RouteScope::Host, 32);
+        message.attributes = vec![
+            RouteAttribute::Destination(RouteAddress::Inet(destination)),
+            RouteAttribute::PrefSource(RouteAddress::Inet(source)),
+            RouteAttribute::Oif(self.index(name)?),
+        ];
+        self.change(REPLACE, Message::NewRoute(message))
+    }
+
     /// Adds a default route unless there is one.
-    pub(crate) fn add_default_route(&self, gateway: Ipv4Addr) -> io::Result<()> {
+    pub(crate) fn add_default_route(&self, gateway: Ipv4Addr, source: Ipv4Addr) -> io::Result<()> {
         let mut message = route(libc::RT_TABLE_MAIN, RouteType::Unicast);
-        message.attributes = vec![RouteAttribute::Gateway(RouteAddress::Inet(gateway))];
+        message.attributes = vec![
+            RouteAttribute::Gateway(RouteAddress::Inet(gateway)),
+            RouteAttribute::PrefSource(RouteAddress::Inet(source)),
+        ];
         is_new(self.change(CREATE, Message::NewRoute(message))).map(drop)
     }
 }

@@ -4,6 +4,7 @@ pub(super) mod conntrack;
 pub(super) mod iptables;
 pub(super) mod links;
 mod netlink;
+pub(super) mod shaping;
 pub(super) mod traffic;
 
 use std::{fs, io};

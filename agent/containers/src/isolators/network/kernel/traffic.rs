@@ -4,7 +4,9 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use agent_config::network::NetworkFlags;
 use protocol::v1;
+use serde_json::json;
 
 use crate::container::namespaces;
 
@@ -12,11 +14,37 @@ use crate::container::namespaces;
 pub(crate) fn measure(
     namespace: &Path,
     interfaces: &[String],
+    flags: &NetworkFlags,
     statistics: &mut v1::ResourceStatistics,
 ) -> io::Result<()> {
-    let read = || fs::read_to_string("/proc/thread-self/net/dev");
-    add(&namespaces::in_network(namespace, read)?, interfaces, statistics);
-    Ok(())
+    let read = |name: &str| fs::read_to_string(format!("/proc/thread-self/net/{name}"));
+    namespaces::in_network(namespace, || {
+        add(&read("dev")?, interfaces, statistics);
+        if flags.statistics.network_enable_snmp_statistics {
+            statistics.net_snmp_statistics = snmp(&read("snmp")?).map(Into::into);
+        }
+        if flags.statistics.network_enable_socket_statistics_summary {
+            let text = read("sockstat")?;
+            let tcp = text.lines().find(|line| line.starts_with("TCP:")).unwrap_or_default();
+            let count =
+                |key: &str| tcp.split_whitespace().skip_while(|it| *it != key).nth(1)?.parse().ok();
+            statistics.net_tcp_active_connections = count("inuse");
+            statistics.net_tcp_time_wait_connections = count("tw");
+        }
+        Ok(())
+    })
+}
+
+/// Parses `/proc/net/snmp`, which has a line of names and a line of values per protocol. Mesos uses the same names.
+fn snmp(text: &str) -> Option<v1::SnmpStatistics> {
+    let mut all = json!({});
+    for (names, values) in text.lines().zip(text.lines().skip(1)).step_by(2) {
+        let section = format!("{}_stats", names.split_once(':')?.0.to_lowercase());
+        for (name, value) in names.split_whitespace().zip(values.split_whitespace()).skip(1) {
+            all[&section][name] = json!(value.parse::<i64>().ok()?);
+        }
+    }
+    protocol::json::from_slice(all.to_string().as_bytes()).ok()
 }
 
 /// Lines of `<interface>: <8 numbers of what was received> <8 of what was sent>`.
