@@ -36,6 +36,7 @@ mod pods;
 mod port_mapping;
 mod programs;
 mod protobuf;
+mod pulls;
 mod quotas;
 mod real_registries;
 mod recovery;

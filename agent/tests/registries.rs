@@ -135,7 +135,7 @@ fn challenge(server: &str) -> Response {
 }
 
 fn token(rules: Rules, valid: &Mutex<Vec<String>>, asked: &Asked) -> Response {
-    if asked.path != "/token?service=hub&scope=repository:a/tiny:pull" {
+    if asked.path != "/token?service=hub&scope=repository%3Aa%2Ftiny%3Apull" {
         return StatusCode::BAD_REQUEST.into_response();
     }
     let login = format!("Basic {}", BASE64_STANDARD.encode(LOGIN));

@@ -25,6 +25,16 @@ pub struct ImageFlags {
     #[arg(long, env = "MESOLITH_DOCKER_CONFIG", value_parser = parse_logins, hide_env_values = true)]
     pub docker_config: Option<DockerConfig>,
 
+    /// Directory with a subdirectory for each registry `host[:port]`, holding CAs (`*.crt`) and a client certificate
+    /// (`*.cert` and `*.key`)
+    #[arg(long, value_name = "DIR", default_value = "/etc/docker/certs.d")]
+    pub docker_certs_dir: PathBuf,
+
+    /// Comma-separated registries (`host[:port]` or CIDR) that may use unverified TLS or plain HTTP, in addition to
+    /// loopback addresses
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
+    pub docker_insecure_registries: Vec<String>,
+
     /// Remove unused images when the free fraction of the disk falls below the headroom. A file path or JSON:
     /// `{"image_disk_headroom":0.1,"image_disk_watch_interval":{"nanoseconds":3600000000000},"excluded_images":[]}`.
     /// Default: images are kept
@@ -82,7 +92,9 @@ impl ImageFlags {
         let backend = self.image_provisioner_backend;
         let backend = backend.map(|backend| format!("{backend:?}").to_lowercase());
         let optional = [
+            ("docker_certs_dir", Some(self.docker_certs_dir.display().to_string())),
             ("docker_config", config),
+            ("docker_insecure_registries", Some(self.docker_insecure_registries.join(","))),
             ("image_gc_config", gc),
             ("image_provisioner_backend", backend),
         ];

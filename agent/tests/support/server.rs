@@ -12,6 +12,8 @@ use tokio::net::TcpListener;
 /// One request.
 #[derive(Debug, Clone)]
 pub(crate) struct Asked {
+    pub(crate) method: String,
+    pub(crate) range: Option<String>,
     /// With its query.
     pub(crate) path: String,
     pub(crate) accept: String,
@@ -39,6 +41,8 @@ impl Server {
         let serve = move |request: Request| {
             let header = |name| Some(request.headers().get(name)?.to_str().ok()?.to_owned());
             let asked = Asked {
+                method: request.method().to_string(),
+                range: header(http::header::RANGE),
                 path: request.uri().to_string(),
                 accept: header(ACCEPT).unwrap_or_default(),
                 authorization: header(AUTHORIZATION),

@@ -12,14 +12,11 @@ use http_body_util::Empty;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::crypto::ring;
 
 use super::connect::connect;
+use crate::download::tls::AnyCertificate;
 use crate::download::{escape, follow};
 
 /// Redirects that one try follows.
@@ -41,7 +38,7 @@ pub(super) async fn get(
     let Ok(builder) = builder.with_safe_default_protocol_versions() else {
         return CheckResult::Nothing;
     };
-    let anybody = Arc::new(Anybody(provider));
+    let anybody = Arc::new(AnyCertificate(provider));
     let tls = builder.dangerous().with_custom_certificate_verifier(anybody).with_no_client_auth();
     // In the machine's network other ports are its neighbours'.
     let has_all_ports = network.is_some();
@@ -63,7 +60,10 @@ pub(super) async fn get(
         let Ok(response) = client.request(request).await else { break };
         let location =
             response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
-        let next = location.and_then(|location| follow(&uri, location.to_str().ok()?).ok());
+        let next = location.and_then(|location| {
+            let from = url::Url::parse(&uri.to_string()).ok()?;
+            follow(&from, location.as_bytes()).ok()?.as_str().parse::<Uri>().ok()
+        });
         match next.filter(is_own) {
             Some(next) => uri = next,
             None => return CheckResult::Status(response.status().as_u16()),
@@ -74,44 +74,4 @@ pub(super) async fn get(
 
 fn port(uri: &Uri) -> u16 {
     uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 })
-}
-
-/// Believes every certificate, as Mesos's checks do: a task is asked by its address, which no certificate names, and
-/// nothing is told to it.
-#[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for Anybody {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

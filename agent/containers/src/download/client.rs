@@ -1,178 +1,149 @@
 //! The HTTP client for downloads and image pulls, with its trusted CAs and proxy settings.
 
-use std::error::Error;
-use std::io;
-use std::pin::Pin;
+use std::path::Path;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use http::header::{HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
-use http::{Request, Response, Uri};
-use http_body_util::Empty;
-use hyper::body::Incoming;
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
-use hyper_util::client::legacy::{self, Client};
-use hyper_util::client::proxy::matcher::Matcher;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use protocol::tls::{Authorities, TlsError, TlsFlags};
-use tokio::net::TcpStream;
+use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
+use http::{HeaderValue, Method, StatusCode};
+use percent_encoding::percent_decode_str;
+use protocol::tls::{TlsError, TlsFlags};
+use reqwest::{Client, ClientBuilder, Request, Response, redirect};
+use serde_json::Value;
+use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tower::Service;
 
-/// Asks servers outside the cluster.
+use super::{DownloadError, REDIRECTS, follow, tls};
+
+/// Limits on the error body that is read, and on the part of it that is reported.
+const ERROR_BYTES: usize = 16 << 10;
+const EXPLANATION_CHARS: usize = 500;
+
+/// A client for servers outside the cluster.
 #[derive(Debug, Clone)]
 pub struct HttpClient {
-    client: Client<HttpsConnector<Way>, Empty<Bytes>>,
-    proxies: Arc<Matcher>,
-    /// How long a server may say nothing.
+    client: Result<Client, Arc<reqwest::Error>>,
+    cluster: Option<Arc<TlsFlags>>,
+    /// The longest time that a server may send nothing.
     pub stall_timeout: Duration,
 }
 
 impl HttpClient {
-    /// Proxies are those that the environment names, as for curl.
+    /// Creates a client that uses the proxies in the environment, as curl does.
     pub fn new(cluster: Option<&TlsFlags>, stall_timeout: Duration) -> Result<Self, TlsError> {
-        Ok(Self::through(Matcher::from_env(), trusted(cluster)?, stall_timeout))
+        let client = builder(tls::standard(cluster)?).build().map_err(Arc::new);
+        Ok(Self { client, cluster: cluster.cloned().map(Arc::new), stall_timeout })
     }
 
-    fn through(
-        proxies: Matcher,
-        trusted: Arc<dyn ServerCertVerifier>,
-        stall_timeout: Duration,
-    ) -> Self {
-        let tls = ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(trusted)
-            .with_no_client_auth();
-        let (proxies, mut direct) = (Arc::new(proxies), HttpConnector::new());
-        direct.enforce_http(false);
-        let way = Way { direct, proxies: Arc::clone(&proxies) };
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
-        let connector = connector.enable_http1().wrap_connector(way);
-        let client = Client::builder(TokioExecutor::new()).build(connector);
-        Self { client, proxies, stall_timeout }
+    /// Returns a client with the certificates in a registry's directory.
+    pub(crate) fn for_registry(&self, directory: &Path, is_insecure: bool) -> Result<Self, String> {
+        if !is_insecure && !directory.exists() {
+            return Ok(self.clone());
+        }
+        let config = tls::for_registry(self.cluster.as_deref(), directory, is_insecure).map_err(
+            |error| format!("cannot load the certificates in {}: {error}", directory.display()),
+        )?;
+        Ok(Self { client: builder(config).build().map_err(Arc::new), ..self.clone() })
     }
 
-    pub async fn ask(
+    /// Sends a request and follows redirects. Credentials, including those in the URL, go to their own origin only.
+    pub(crate) async fn send(&self, mut request: Request) -> Result<Response, DownloadError> {
+        let client = self.client.clone().map_err(DownloadError::Client)?;
+        let (mut origin, mut authorization) =
+            (request.url().origin(), request.headers_mut().remove(AUTHORIZATION));
+        let (method, headers) = (request.method().clone(), request.headers().clone());
+        for _ in 0..=REDIRECTS {
+            let url = request.url_mut();
+            if !url.username().is_empty() || url.password().is_some() {
+                let pair = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+                (origin, authorization) =
+                    (url.origin(), Some(basic(&percent_decode_str(&pair).collect::<Vec<_>>())));
+                let _ = (url.set_username(""), url.set_password(None));
+            }
+            let own = authorization.clone().filter(|_| url.origin() == origin);
+            request.headers_mut().extend(own.map(|value| (AUTHORIZATION, value)));
+            let response = timeout(self.stall_timeout, client.execute(request)).await;
+            let response = response.map_err(|_| DownloadError::Stalled(self.stall_timeout))??;
+            if !response.status().is_redirection() || method == Method::POST {
+                return Ok(response);
+            }
+            let location = response.headers().get(LOCATION).ok_or(DownloadError::Redirect)?;
+            request = Request::new(method.clone(), follow(response.url(), location.as_bytes())?);
+            request.headers_mut().clone_from(&headers);
+        }
+        Err(DownloadError::Circle)
+    }
+
+    /// Converts a response without the requested content to an error, with a registry's explanation if it has one.
+    pub(crate) async fn successful(&self, response: Response) -> Result<Response, DownloadError> {
+        let status = response.status();
+        if [StatusCode::OK, StatusCode::PARTIAL_CONTENT].contains(&status) {
+            return Ok(response);
+        }
+        let seconds =
+            response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+        let body = timeout(self.stall_timeout, self.read(response, ERROR_BYTES)).await;
+        let body: Value =
+            serde_json::from_slice(&body.ok().and_then(Result::ok).unwrap_or_default())
+                .unwrap_or_default();
+        let messages = body["errors"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .flat_map(|it| [&it["code"], &it["message"]]);
+        let parts =
+            messages.chain([&body["details"]]).filter_map(Value::as_str).flat_map(|it| [": ", it]);
+        let explanation = parts
+            .flat_map(str::chars)
+            .filter(|it| !it.is_control())
+            .take(EXPLANATION_CHARS)
+            .collect();
+        Err(DownloadError::Status {
+            status,
+            explanation,
+            retry_after: seconds.map(Duration::from_secs),
+        })
+    }
+
+    pub(crate) async fn chunk(
         &self,
-        mut request: Request<Empty<Bytes>>,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        // Firewalls before some servers let nobody through who has no name.
-        let name = HeaderValue::from_static(concat!("mesolith/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, name);
-        // In a tunnel, only who made it has to say who it is.
-        if request.uri().scheme_str() == Some("http")
-            && let Some(proxy) = self.proxies.intercept(request.uri())
-            && let Some(login) = proxy.basic_auth()
-        {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, login.clone());
+        response: &mut Response,
+    ) -> Result<Option<Bytes>, DownloadError> {
+        let chunk = timeout(self.stall_timeout, response.chunk()).await;
+        Ok(chunk.map_err(|_| DownloadError::Stalled(self.stall_timeout))??)
+    }
+
+    /// Reads a whole body of at most `limit` bytes.
+    pub(crate) async fn read(
+        &self,
+        mut response: Response,
+        limit: usize,
+    ) -> Result<Vec<u8>, DownloadError> {
+        let mut body = Vec::new();
+        while let Some(data) = self.chunk(&mut response).await? {
+            body.extend_from_slice(&data);
+            if body.len() > limit {
+                return Err(DownloadError::TooLarge(limit as u64));
+            }
         }
-        self.client.request(request).await
+        Ok(body)
     }
 }
 
-/// Trusts the host's CAs (or the public ones if it has none) and the cluster's CAs.
-fn trusted(cluster: Option<&TlsFlags>) -> Result<Arc<dyn ServerCertVerifier>, TlsError> {
-    let found = rustls_native_certs::load_native_certs();
-    for error in found.errors {
-        tracing::warn!(%error, "cannot load some of the host's trusted CA certificates");
-    }
-    let mut trusted = if found.certs.is_empty() {
-        Authorities::load(None, None)?
-    } else {
-        Authorities::from_certificates(found.certs)
-    };
-    if let Some(flags) = cluster.filter(|it| it.ssl_ca_file.is_some() || it.ssl_ca_dir.is_some()) {
-        trusted
-            .merge(Authorities::load(flags.ssl_ca_file.as_deref(), flags.ssl_ca_dir.as_deref())?);
-    }
-    trusted.server_verifier()
+/// Encodes `user:password` for Basic authentication.
+pub(crate) fn basic(pair: &[u8]) -> HeaderValue {
+    HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(pair)))
+        .unwrap_or(HeaderValue::from_static("Basic"))
 }
 
-/// Connects to servers, or to the proxies before them.
-#[derive(Debug, Clone)]
-struct Way {
-    direct: HttpConnector,
-    proxies: Arc<Matcher>,
-}
-
-impl Service<Uri> for Way {
-    type Response = Hop;
-    type Error = Box<dyn Error + Send + Sync>;
-    type Future = BoxFuture<'static, Result<Hop, Self::Error>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.direct.poll_ready(context).map_err(Into::into)
-    }
-
-    fn call(&mut self, server: Uri) -> Self::Future {
-        let (mut direct, proxy) = (self.direct.clone(), self.proxies.intercept(&server));
-        async move {
-            let is_plain = server.scheme_str() == Some("http");
-            let stream = match &proxy {
-                None => direct.call(server).await?,
-                Some(proxy) if is_plain => direct.call(proxy.uri().clone()).await?,
-                Some(proxy) => {
-                    let tunnel = Tunnel::new(proxy.uri().clone(), direct);
-                    let mut tunnel = match proxy.basic_auth() {
-                        Some(login) => tunnel.with_auth(login.clone()),
-                        None => tunnel,
-                    };
-                    tunnel.call(server).await?
-                }
-            };
-            Ok(Hop { stream, is_told_all: is_plain && proxy.is_some() })
-        }
-        .boxed()
-    }
-}
-
-/// A connection to a server, or to a proxy that is told whole addresses.
-#[derive(Debug)]
-struct Hop {
-    stream: TokioIo<TcpStream>,
-    is_told_all: bool,
-}
-
-impl Connection for Hop {
-    fn connected(&self) -> Connected {
-        self.stream.connected().proxy(self.is_told_all)
-    }
-}
-
-impl Read for Hop {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl Write for Hop {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        data: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, data)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
+fn builder(config: ClientConfig) -> ClientBuilder {
+    Client::builder()
+        .tls_backend_preconfigured(config)
+        .redirect(redirect::Policy::none())
+        .user_agent(concat!("mesolith/", env!("CARGO_PKG_VERSION")))
 }
 
 #[cfg(test)]
@@ -185,8 +156,8 @@ mod tests {
 
     const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-    fn get(address: &str) -> Request<Empty<Bytes>> {
-        Request::get(address).body(Empty::new()).expect("a request")
+    fn get(address: &str) -> Request {
+        Request::new(Method::GET, address.parse().expect("a URL"))
     }
 
     #[tokio::test]
@@ -214,10 +185,21 @@ mod tests {
         });
         for (ca_file, is_believed) in [(Some(&*certificate), true), (None, false)] {
             let cluster = TlsFlags { ssl_ca_file: ca_file.map(Into::into), ..TlsFlags::default() };
-            let trusted = trusted(Some(&cluster)).expect("certificates");
-            let web = HttpClient::through(Matcher::builder().build(), trusted, STALL_TIMEOUT);
-            let answer = web.ask(get(&format!("https://localhost:{port}/"))).await;
+            let web = HttpClient::new(Some(&cluster), STALL_TIMEOUT).expect("certificates");
+            let answer = web.send(get(&format!("https://localhost:{port}/"))).await;
             assert_eq!(answer.is_ok(), is_believed, "{answer:?}");
+        }
+        let web = HttpClient::new(None, STALL_TIMEOUT).expect("certificates");
+        for (name, is_insecure, expected) in
+            [("a", false, false), ("b", true, true), ("ca.crt", false, true)]
+        {
+            std::fs::copy(&certificate, files.path().join(name)).expect("copied");
+            let web = web.for_registry(files.path(), is_insecure).expect("a client");
+            assert_eq!(
+                web.send(get(&format!("https://localhost:{port}/"))).await.is_ok(),
+                expected,
+                "{name}"
+            );
         }
     }
 
@@ -225,8 +207,13 @@ mod tests {
     async fn proxies_are_told_where_it_goes_and_who_asks() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = format!("http://me:secret@{}", listener.local_addr().expect("an address"));
-        let proxies = Matcher::builder().all(proxy).no("near.example").build();
-        let web = HttpClient::through(proxies, trusted(None).expect("certificates"), STALL_TIMEOUT);
+        let proxied = builder(super::tls::standard(None).expect("certificates"))
+            .proxy(reqwest::Proxy::all(proxy).expect("a proxy"));
+        let web = HttpClient {
+            client: proxied.build().map_err(Arc::new),
+            cluster: None,
+            stall_timeout: STALL_TIMEOUT,
+        };
         for (address, expected) in [
             ("http://far.example/a", "GET http://far.example/a HTTP/1.1"),
             ("https://far.example/a", "CONNECT far.example:443 HTTP/1.1"),
@@ -237,11 +224,10 @@ mod tests {
                 let size = stream.read(&mut heard).await.expect("a request");
                 String::from_utf8_lossy(&heard[..size]).to_lowercase()
             };
-            let (answer, heard) = tokio::join!(web.ask(get(address)), hear);
+            let (answer, heard) = tokio::join!(web.send(get(address)), hear);
             assert!(answer.is_err(), "nobody answered");
             assert!(heard.starts_with(&expected.to_lowercase()), "{heard}");
             assert!(heard.contains("proxy-authorization: basic "), "{heard}");
         }
-        assert!(web.proxies.intercept(&Uri::from_static("http://near.example/a")).is_none());
     }
 }

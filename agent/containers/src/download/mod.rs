@@ -1,13 +1,17 @@
 //! HTTP client, errors and redirect handling shared by the fetcher, image pulls and checks.
 
+pub(crate) mod backoff;
 pub mod client;
+pub(crate) mod tls;
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use http::{StatusCode, Uri};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use http::StatusCode;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode, utf8_percent_encode};
 use suppaftp::FtpError;
+use url::Url;
 
 /// Maximum number of redirects that a download follows.
 pub(crate) const REDIRECTS: usize = 10;
@@ -16,17 +20,19 @@ pub(crate) const REDIRECTS: usize = 10;
 #[derive(Debug, thiserror::Error)]
 pub enum DownloadError {
     #[error("invalid URI")]
-    Uri(#[from] http::uri::InvalidUri),
+    Uri(#[from] url::ParseError),
+    #[error("cannot create the HTTP client")]
+    Client(#[source] Arc<reqwest::Error>),
     #[error("cannot connect to the server")]
-    Connect(#[from] hyper_util::client::legacy::Error),
+    Connect(#[source] reqwest::Error),
     #[error("the connection was interrupted")]
-    Read(#[from] hyper::Error),
+    Read(#[source] reqwest::Error),
     #[error("the FTP request failed")]
     Ftp(#[from] FtpError),
     #[error("the FTP data connection was interrupted")]
     Cut(#[source] io::Error),
-    #[error("the server returned {0}")]
-    Status(StatusCode),
+    #[error("the server returned {status}{explanation}")]
+    Status { status: StatusCode, explanation: String, retry_after: Option<Duration> },
     #[error("the redirect has no valid Location header")]
     Redirect,
     #[error("cannot follow a redirect to scheme {0}: only http and https are allowed")]
@@ -41,45 +47,39 @@ pub enum DownloadError {
     Slow(Duration),
 }
 
+impl From<reqwest::Error> for DownloadError {
+    fn from(mut error: reqwest::Error) -> Self {
+        // The query of a signed URL is a credential.
+        if let Some(url) = error.url_mut() {
+            url.set_query(None);
+        }
+        if error.is_connect() { Self::Connect(error) } else { Self::Read(error) }
+    }
+}
+
 /// Has what people write in addresses and must not be in one look as it must.
 pub(crate) fn escape(address: &str) -> String {
     const FORBIDDEN: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
     utf8_percent_encode(address, FORBIDDEN).to_string()
 }
 
-/// Where a redirect leads; it may leave out scheme and host.
-pub(crate) fn follow(from: &Uri, location: &str) -> Result<Uri, DownloadError> {
-    let location = &escape(location);
-    let scheme = from.scheme_str().unwrap_or("http");
-    let host = from.authority().map_or("", |authority| authority.as_str());
-    let is_letter = |it: char| it.is_ascii_alphanumeric() || "+-.".contains(it);
-    if let Some((own, rest)) =
-        location.split_once(':').filter(|(own, _)| own.chars().all(is_letter))
-    {
-        return match own.to_ascii_lowercase().as_str() {
-            own @ ("http" | "https") => Ok(format!("{own}:{rest}").parse()?),
-            own => Err(DownloadError::Scheme(own.to_owned())),
-        };
+/// Resolves the `Location` of a redirect, which may be relative and contain any bytes.
+pub(crate) fn follow(from: &Url, location: &[u8]) -> Result<Url, DownloadError> {
+    let url = from.join(&percent_encode(location, CONTROLS).to_string())?;
+    match url.scheme() {
+        "http" | "https" => Ok(url),
+        other => Err(DownloadError::Scheme(other.to_owned())),
     }
-    if location.starts_with('?') {
-        return Ok(format!("{scheme}://{host}{}{location}", from.path()).parse()?);
-    }
-    if let Some(rest) = location.strip_prefix("//") {
-        return Ok(format!("{scheme}://{rest}").parse()?);
-    }
-    if location.starts_with('/') {
-        return Ok(format!("{scheme}://{host}{location}").parse()?);
-    }
-    // RFC 3986, 5.2: servers need not know what `..` means.
-    let mut directory = from.path().rsplit_once('/').map_or("", |(directory, _)| directory);
-    let mut rest = location.as_str();
-    while let Some((step @ ("." | ".."), below)) = rest.split_once('/') {
-        if step == ".." {
-            directory = directory.rsplit_once('/').map_or("", |(above, _)| above);
-        }
-        rest = below;
-    }
-    Ok(format!("{scheme}://{host}{directory}/{rest}").parse()?)
+}
+
+/// Masks the credentials and query of a URI, valid or not, for logs and task messages.
+pub(crate) fn redact(uri: &str) -> String {
+    let Some((scheme, rest)) = uri.split_once("://") else { return uri.to_owned() };
+    let has_login = Url::parse(uri).map_or(true, |url| url.authority().contains('@'));
+    let (login, rest) =
+        rest.rsplit_once('@').filter(|_| has_login).map_or(("", rest), |(_, rest)| ("***@", rest));
+    let (rest, query) = rest.split_once('?').map_or((rest, ""), |(rest, _)| (rest, "?***"));
+    format!("{scheme}://{login}{rest}{query}")
 }
 
 /// A digest as images name their parts by it.

@@ -119,7 +119,7 @@ impl Cache {
             Ok(()) => self.files().keep(coming.key.clone(), coming.room.take()),
             // The sandbox may have the room that is not here.
             Err(ContentError::Write(error)) => {
-                tracing::warn!(uri = coming.key.1, %error, "cannot write to the fetcher cache");
+                tracing::warn!(uri = crate::download::redact(&coming.key.1), %error, "cannot write to the fetcher cache");
             }
             Err(error) => return Err(error.into()),
         }

@@ -1,25 +1,22 @@
 //! Downloads files, with redirects, stall detection and a size limit.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{Seek, Write};
 use std::time::{Duration, Instant};
 
 use agent_sys::disk_space;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD as STANDARD;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use http::header::{self, HeaderValue};
-use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Empty};
-use hyper::body::{Body, Incoming};
-use percent_encoding::percent_decode_str;
+use http::{Method, StatusCode};
+use reqwest::Request;
 use tokio::time::timeout;
+use url::Url;
 
 use super::{ContentError, ftp};
+use crate::download::DownloadError;
+use crate::download::backoff::Backoff;
 use crate::download::client::HttpClient;
-use crate::download::{DownloadError, REDIRECTS, escape, follow};
 
 /// Largest file that is downloaded. It goes to the disk as it comes.
 pub(super) const SIZE_LIMIT_BYTES: u64 = 64 << 30;
@@ -32,33 +29,56 @@ pub(super) struct Download {
     /// As the server says it.
     pub(super) size_bytes: Option<u64>,
     chunks: BoxStream<'static, Result<Bytes, DownloadError>>,
-    stall_timeout: Duration,
+    source: Box<Source>,
+}
+
+/// The state that is needed to restart a download.
+struct Source {
+    url: Url,
+    web: HttpClient,
+    backoff: Backoff,
 }
 
 impl Download {
     pub(super) async fn open(address: &str, web: &HttpClient) -> Result<Self, DownloadError> {
-        let stall_timeout = web.stall_timeout;
-        let opened = timeout(stall_timeout, open(address, web)).await;
-        let (size_bytes, chunks) = opened.map_err(|_| DownloadError::Stalled(stall_timeout))??;
-        Ok(Self { size_bytes, chunks, stall_timeout })
+        let mut source = Box::new(Source {
+            url: Url::parse(address)?,
+            web: web.clone(),
+            backoff: Backoff::default(),
+        });
+        let (size_bytes, chunks) = source.open().await?;
+        Ok(Self { size_bytes, chunks, source })
     }
 
+    /// Writes the content. An interrupted transfer starts over, because the file may have changed.
     pub(super) async fn write(mut self, mut file: File) -> Result<(), ContentError> {
-        let stalled = |_| DownloadError::Stalled(self.stall_timeout);
+        loop {
+            match self.transfer(&file).await {
+                Err(ContentError::Download(error)) => self.source.backoff.wait(error).await?,
+                result => return result,
+            }
+            self.chunks = self.source.open().await?.1;
+            file.set_len(0).and_then(|()| file.rewind()).map_err(ContentError::Write)?;
+        }
+    }
+
+    async fn transfer(&mut self, mut file: &File) -> Result<(), ContentError> {
+        let stall_timeout = self.source.web.stall_timeout;
+        let stalled = |_| DownloadError::Stalled(stall_timeout);
         let most_bytes = self.size_bytes.unwrap_or(u64::MAX).min(SIZE_LIMIT_BYTES);
         let mut size_bytes = 0;
         let mut pace = Pace::begin();
         while let Some(data) =
-            timeout(self.stall_timeout, self.chunks.try_next()).await.map_err(stalled)??
+            timeout(stall_timeout, self.chunks.try_next()).await.map_err(stalled)??
         {
             size_bytes += data.len() as u64;
             if size_bytes > most_bytes {
                 return Err(DownloadError::TooLarge(most_bytes).into());
             }
-            let written = disk_space::take(data.len(), &file).and_then(|()| file.write_all(&data));
+            let written = disk_space::take(data.len(), file).and_then(|()| file.write_all(&data));
             written.map_err(ContentError::Write)?;
-            if !pace.keeps_up(data.len(), Instant::now(), self.stall_timeout) {
-                return Err(DownloadError::Slow(self.stall_timeout).into());
+            if !pace.keeps_up(data.len(), Instant::now(), stall_timeout) {
+                return Err(DownloadError::Slow(stall_timeout).into());
             }
         }
         Ok(())
@@ -90,49 +110,41 @@ impl Pace {
     }
 }
 
-async fn open(address: &str, web: &HttpClient) -> Result<Opened, DownloadError> {
-    let uri: Uri = escape(address).parse()?;
-    if uri.scheme_str() == Some("ftp") {
-        return ftp::open(&uri).await;
-    }
-    let body = get(uri, web).await?;
-    let size_bytes = body.size_hint().exact();
-    Ok((size_bytes, body.into_data_stream().map_err(DownloadError::Read).boxed()))
-}
-
-async fn get(mut uri: Uri, web: &HttpClient) -> Result<Incoming, DownloadError> {
-    for _ in 0..=REDIRECTS {
-        let mut request = Request::new(Empty::new());
-        *request.uri_mut() = uri.clone();
-        if let Some(login) = login(&uri) {
-            request.headers_mut().insert(header::AUTHORIZATION, login);
+impl Source {
+    async fn open(&mut self) -> Result<Opened, DownloadError> {
+        loop {
+            let opened = timeout(self.web.stall_timeout, Box::pin(self.request())).await;
+            match opened.map_err(|_| DownloadError::Stalled(self.web.stall_timeout))? {
+                Ok(opened) => return Ok(opened),
+                Err(error) => self.backoff.wait(error).await?,
+            }
         }
-        let response = web.ask(request).await?;
-        if !response.status().is_redirection() {
-            let is_found = response.status() == StatusCode::OK;
-            return if is_found {
-                Ok(response.into_body())
-            } else {
-                Err(DownloadError::Status(response.status()))
-            };
-        }
-        let location = response.headers().get(header::LOCATION);
-        let location = location.and_then(|location| location.to_str().ok());
-        uri = follow(&uri, location.ok_or(DownloadError::Redirect)?)?;
     }
-    Err(DownloadError::Circle)
-}
 
-/// Who the URI says is asking: `http://user:password@host/`.
-fn login(uri: &Uri) -> Option<HeaderValue> {
-    let (login, _) = uri.authority()?.as_str().rsplit_once('@')?;
-    let login = percent_decode_str(login).collect::<Vec<u8>>();
-    HeaderValue::try_from(format!("Basic {}", STANDARD.encode(login))).ok()
+    async fn request(&self) -> Result<Opened, DownloadError> {
+        if self.url.scheme() == "ftp" {
+            return ftp::open(&self.url).await;
+        }
+        let response = self.web.send(Request::new(Method::GET, self.url.clone())).await?;
+        let response = self.web.successful(response).await?;
+        if response.status() != StatusCode::OK {
+            return Err(DownloadError::Status {
+                status: response.status(),
+                explanation: String::new(),
+                retry_after: None,
+            });
+        }
+        Ok((
+            response.content_length(),
+            response.bytes_stream().map_err(DownloadError::from).boxed(),
+        ))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::download::follow;
 
     #[test]
     fn a_byte_a_second_is_the_least() {
@@ -152,7 +164,7 @@ mod tests {
 
     #[test]
     fn redirects_may_be_relative() {
-        let from: Uri = "https://h:1/a/b".parse().expect("valid");
+        let from: Url = "https://h:1/a/b".parse().expect("valid");
         for (location, expected) in [
             ("http://x/y", "http://x/y"),
             ("//x/y", "https://x/y"),
@@ -163,11 +175,14 @@ mod tests {
             ("HTTP://x/y", "http://x/y"),
             ("?c=d:e", "https://h:1/a/b?c=d:e"),
         ] {
-            let uri = follow(&from, location).expect("valid");
+            let uri = follow(&from, location.as_bytes()).expect("valid");
             assert_eq!(uri.to_string(), expected);
         }
         for other in ["ftp://x/y", "file:///y"] {
-            assert!(matches!(follow(&from, other), Err(DownloadError::Scheme(_))), "{other}");
+            assert!(
+                matches!(follow(&from, other.as_bytes()), Err(DownloadError::Scheme(_))),
+                "{other}"
+            );
         }
     }
 }

@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use bytes::BytesMut;
 use futures::{StreamExt, stream};
-use http::Uri;
 use percent_encoding::percent_decode_str;
 use suppaftp::tokio::AsyncFtpStream;
 use suppaftp::types::{FileType, Mode};
 use tokio::io::AsyncReadExt;
+use url::Url;
 
 use super::download::Opened;
 use crate::download::DownloadError;
@@ -20,9 +20,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// Asks for the file at `ftp://[user[:password]@]host[:port]/path`; the path begins where the user does. Says how large it is,
 /// if the server does.
-pub(super) async fn open(uri: &Uri) -> Result<Opened, DownloadError> {
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let mut server = AsyncFtpStream::connect((host, uri.port_u16().unwrap_or(PORT))).await?;
+pub(super) async fn open(uri: &Url) -> Result<Opened, DownloadError> {
+    let host = uri.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    let mut server = AsyncFtpStream::connect((host, uri.port().unwrap_or(PORT))).await?;
     let is_v6 = server.get_ref().await.peer_addr().is_ok_and(|it| matches!(it.ip(), IpAddr::V6(_)));
     server.set_mode(if is_v6 { Mode::ExtendedPassive } else { Mode::Passive });
     // The server sends the file itself, and has no others connected to.
@@ -45,11 +45,9 @@ pub(super) async fn open(uri: &Uri) -> Result<Opened, DownloadError> {
     Ok((size_bytes, chunks.boxed()))
 }
 
-fn login(uri: &Uri) -> (String, String) {
-    let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let user = authority.rsplit_once('@').map_or(ANYBODY, |(user, _)| user);
-    let (user, password) = user.split_once(':').unwrap_or((user, ANYBODY));
-    (decode(user), decode(password))
+fn login(uri: &Url) -> (String, String) {
+    let user = Some(uri.username()).filter(|user| !user.is_empty());
+    (decode(user.unwrap_or(ANYBODY)), decode(uri.password().unwrap_or(ANYBODY)))
 }
 
 fn decode(text: &str) -> String {

@@ -28,6 +28,7 @@ use self::content::Content;
 pub(crate) use self::content::ContentError;
 pub use self::content::Sources;
 pub use self::hadoop::Hadoop;
+use crate::download::redact;
 use crate::storage::confined_path::ConfinedPath;
 use crate::storage::sandbox;
 
@@ -139,7 +140,7 @@ impl Fetcher {
                 Ok(archive::unpack(&name, archive, &sandbox, owner.as_ref(), &cancelled))
             };
             let unpacked = run_blocking(unpack).await.map_err(|_| stopped())?;
-            unpacked.map_err(|source| FetchError::Unpack { uri: uri.value.clone(), source })?;
+            unpacked.map_err(|source| FetchError::Unpack { uri: redact(&uri.value), source })?;
         }
         Ok(())
     }
@@ -152,7 +153,7 @@ impl Fetcher {
         owner: Option<&Credentials>,
     ) -> Result<Option<File>, FetchError> {
         let (_, digest) = digest::split(&uri.value);
-        let failed = |source| FetchError::Content { uri: uri.value.clone(), source };
+        let failed = |source| FetchError::Content { uri: redact(&uri.value), source };
         let is_archive = uri.extract() && !uri.executable() && archive::is_one(&place.path);
         let kept = if uri.cache() {
             self.cache.get(&uri.value, owner, &self.sources).await.map_err(failed)?
@@ -183,7 +184,7 @@ impl Fetcher {
 async fn check(uri: &Uri, digest: &str, mut file: File) -> Result<File, FetchError> {
     let read = run_in_turn(move || Ok((digest::of(&mut file)?, file))).await;
     let failed = |source: ContentError| FetchError::Content {
-        uri: uri.value.clone(),
+        uri: redact(&uri.value),
         source: source.into(),
     };
     let (found, file) = read.map_err(|error| failed(ContentError::Read(error)))?;
@@ -232,7 +233,7 @@ async fn run_blocking<T: Send + 'static>(
 
 fn place(uri: &Uri, sandbox: &Path) -> Result<ConfinedPath, FetchError> {
     ConfinedPath::find(sandbox, &output_name(uri)?).map_err(|error| FetchError::Content {
-        uri: uri.value.clone(),
+        uri: redact(&uri.value),
         source: Arc::new(ContentError::Write(error)),
     })
 }
@@ -251,7 +252,7 @@ fn output_name(uri: &Uri) -> Result<PathBuf, FetchError> {
     let path = uri.value.split(['?', '#']).next().unwrap_or_default();
     let path = path.split_once("://").map_or(path, |(_, rest)| rest);
     let name = path.trim_end_matches('/').rsplit_once('/').map_or("", |(_, name)| name);
-    let refused = || FetchError::Name { uri: uri.value.clone() };
+    let refused = || FetchError::Name { uri: redact(&uri.value) };
     container_id::is_name(name).then(|| PathBuf::from(name)).ok_or_else(refused)
 }
 

@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File, Metadata};
 use std::io::{self, Read, Seek};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown, symlink};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use agent_shim::container::image_root;
@@ -75,6 +75,8 @@ pub(super) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io:
         }
         if metadata.is_symlink() {
             symlink(fs::read_link(from)?, to)?;
+        } else if metadata.file_type().is_fifo() {
+            nix::unistd::mkfifo(to, nix::sys::stat::Mode::empty())?;
         } else {
             copy_file(&File::open(from)?, &File::create_new(to)?, cancelled)?;
         }
@@ -178,11 +180,10 @@ fn take_away(path: &Path) -> io::Result<()> {
 /// Gives a file or directory the owner, rights and time of another one.
 fn take_after(metadata: &Metadata, path: &Path) -> io::Result<()> {
     lchown(path, Some(metadata.uid()), Some(metadata.gid()))?;
-    if metadata.is_symlink() {
-        return Ok(());
+    if !metadata.is_symlink() {
+        fs::set_permissions(path, metadata.permissions())?;
     }
-    fs::set_permissions(path, metadata.permissions())?;
-    File::open(path)?.set_modified(metadata.modified()?)
+    layer::set_modified(path, metadata.mtime(), metadata.mtime_nsec())
 }
 
 #[cfg(test)]

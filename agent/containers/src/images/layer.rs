@@ -6,8 +6,8 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::FileTypeExt;
-use std::path::{Component, Path};
+use std::os::unix::fs::{FileTypeExt, PermissionsExt, lchown};
+use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
 use agent_model::error_text::error_chain;
@@ -16,14 +16,17 @@ use agent_sys::file::proc_fd_path;
 use agent_sys::root::Root;
 use agent_sys::{disk_space, tar_entries};
 use flate2::read::MultiGzDecoder;
+use liblzma::stream::{CONCATENATED, Stream};
 use nix::errno::Errno;
-use nix::fcntl::{AtFlags, OFlag};
-use nix::sys::stat::{Mode, SFlag, makedev, mknodat};
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag};
+use nix::sys::stat::{Mode, SFlag, UtimensatFlags, makedev, mknodat, utimensat};
+use nix::sys::time::TimeSpec;
 use nix::unistd::{UnlinkatFlags, linkat, unlinkat};
 use ring::digest::{Context, SHA256};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use tokio_util::sync::CancellationToken;
 
+use super::pax::PaxFilter;
 use super::xattrs;
 use crate::download::digest_text;
 
@@ -33,7 +36,11 @@ pub(super) const WHITEOUT: &[u8] = b".wh.";
 pub(super) const OPAQUE: &[u8] = b".wh..wh..opq";
 
 /// Directories of a layer that it does not name itself. A few bytes can stand for thousands of them.
-const UNNAMED_MAX: usize = 20_000;
+const UNNAMED_MAX: usize = 1_000_000;
+/// The memory for directories whose modification time is still to be set.
+const PENDING_BYTES_MAX: usize = 64 << 20;
+/// The memory limit of the xz decoder, twice what its highest level needs.
+const XZ_MEMORY_BYTES: u64 = 128 << 20;
 
 /// The kernel's mark on a directory that covers those of lower layers.
 const COVERS: &str = "trusted.overlay.opaque";
@@ -79,12 +86,22 @@ pub(super) fn digest_of(
 /// Undoes the compression, which the first bytes tell.
 fn plain<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut first = Vec::new();
-    archive.by_ref().take(4).read_to_end(&mut first)?;
+    archive.by_ref().take(7).read_to_end(&mut first)?;
     let kind = first.clone();
     let whole = BufReader::new(io::Cursor::new(first).chain(archive));
     match kind[..] {
         [0x1f, 0x8b, ..] => Ok(Box::new(MultiGzDecoder::new(whole))),
-        [0x28, 0xb5, 0x2f, 0xfd] => Ok(Box::new(zstd::Decoder::with_buffer(whole)?)),
+        [b'B', b'Z', b'h', _, b'1', b'A', b'Y'] => {
+            Ok(Box::new(bzip2::read::MultiBzDecoder::new(whole)))
+        }
+        [0xfd, b'7', b'z', b'X', b'Z', 0, _] => {
+            let stream = Stream::new_stream_decoder(XZ_MEMORY_BYTES, CONCATENATED)?;
+            Ok(Box::new(liblzma::read::XzDecoder::new_stream(whole, stream)))
+        }
+        // A zstd stream may begin with a skippable frame.
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+            Ok(Box::new(zstd::Decoder::with_buffer(whole)?))
+        }
         _ => Ok(Box::new(whole)),
     }
 }
@@ -92,10 +109,12 @@ fn plain<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
 /// Devices are left out: containers get their own. Links lead where they would in the layer alone.
 fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io::Result<()> {
     let root = Root::open(directory)?;
-    let mut unnamed = 0;
-    tar_entries::each(content, |entry| {
+    let disk = File::open(directory)?;
+    let (mut unnamed, mut directories, mut pending_bytes) = (0, Vec::new(), 0);
+    tar_entries::each(PaxFilter::new(content), |entry| -> io::Result<()> {
         let kind = entry.header().entry_type();
-        if kind.is_character_special() || kind.is_block_special() || kind.is_fifo() {
+        if kind.is_character_special() || kind.is_block_special() || kind.is_pax_global_extensions()
+        {
             return Ok(());
         }
         let path = entry.path()?.into_owned();
@@ -112,7 +131,10 @@ fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io
         let parent = if let Ok(found) = root.find(&above, OFlag::O_PATH | OFlag::O_DIRECTORY) {
             found
         } else {
-            unnamed += above.components().count();
+            let missing =
+                above.ancestors().take_while(|it| root.find(it, OFlag::O_PATH).is_err()).count();
+            disk_space::take(missing * disk_space::BLOCK_BYTES, &disk)?;
+            unnamed += missing;
             if unnamed > UNNAMED_MAX {
                 return Err(io::Error::other(
                     "too many files are in directories that have no entry in the layer",
@@ -124,8 +146,38 @@ fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io
             return hide_in(&parent, (&root, &above), name.as_bytes()).map_err(failed);
         }
         let is_directory = kind.is_dir() || entry.path_bytes().ends_with(b"/");
+        if is_directory && pending_bytes < PENDING_BYTES_MAX {
+            pending_bytes += path.as_os_str().len() + size_of::<(PathBuf, i64)>();
+            directories.push((above.join(name), modified(entry.header())));
+        }
         unpack_one(entry, &parent, (&root, &above, name), is_directory).map_err(failed)
-    })
+    })?;
+    // Creating a file changes the time of its directory, so these come last.
+    for (path, seconds) in directories {
+        if let Ok(found) = root.find(&path, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW)
+        {
+            set_modified(&proc_fd_path(&found).join("."), seconds, 0)?;
+        }
+    }
+    Ok(())
+}
+
+fn modified(header: &tar::Header) -> i64 {
+    header.mtime().unwrap_or(0) as i64
+}
+
+/// Sets the modification time of any kind of file, without following a final symlink.
+pub(super) fn set_modified(path: &Path, seconds: i64, nanoseconds: i64) -> io::Result<()> {
+    let time = TimeSpec::new(seconds, nanoseconds);
+    Ok(utimensat(AT_FDCWD, path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
+}
+
+fn create_fifo(header: &tar::Header, path: &Path) -> io::Result<()> {
+    nix::unistd::mkfifo(path, Mode::empty())?;
+    if nix::unistd::geteuid().is_root() {
+        lchown(path, header.uid()?.try_into().ok(), header.gid()?.try_into().ok())?;
+    }
+    fs::set_permissions(path, PermissionsExt::from_mode(header.mode()?))
 }
 
 fn unpack_one<R: Read>(
@@ -144,13 +196,22 @@ fn unpack_one<R: Read>(
     let is_renewed = is_directory && there.is_some_and(|there| there.is_char_device());
     if there.is_some_and(|there| !there.is_dir()) {
         fs::remove_file(&place)?;
+    } else if there.is_some() && !is_directory {
+        agent_sys::remove::remove(&place)?;
     }
     if entry.header().entry_type().is_hard_link() {
         let to = entry.link_name()?.unwrap_or_default();
         let to = root.find(&Path::new("/").join(to), OFlag::O_PATH | OFlag::O_NOFOLLOW)?;
         return Ok(linkat(&to, "", parent, name, AtFlags::AT_EMPTY_PATH)?);
     }
-    entry.unpack(&place)?;
+    if entry.header().entry_type().is_fifo() {
+        create_fifo(entry.header(), &place)?;
+    } else {
+        // The `tar` crate would turn a time of 0 into 1.
+        entry.set_preserve_mtime(false);
+        entry.unpack(&place)?;
+    }
+    set_modified(&place, modified(entry.header()), 0)?;
     xattrs::set(entry, &place)?;
     if is_renewed { set_opaque(root, &above.join(name)) } else { Ok(()) }
 }
@@ -308,6 +369,50 @@ mod tests {
         }
         let error = unpack(&plain[..], &digest(b"x"), &work.path().join("wrong"), true, &awaited());
         assert!(error.expect_err("another digest").to_string().contains("digest mismatch"));
+    }
+
+    #[test]
+    fn unusual_but_valid_layers_are_extracted() {
+        use std::os::unix::fs::MetadataExt;
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let mut builder = tar::Builder::new(Vec::new());
+        for (name, kind, time) in [
+            ("d", tar::EntryType::Directory, 5),
+            ("d/fifo", tar::EntryType::Fifo, 6),
+            ("x", tar::EntryType::Regular, 0),
+        ] {
+            if name == "x" {
+                let records =
+                    [("SCHILY.xattr.user.a", &b"\n\n1"[..]), ("path", &b"d/two\nlines"[..])];
+                builder.append_pax_extensions(records).expect("records");
+            }
+            let mut header = tar::Header::from_byte_slice(&archive(&[("a", "")])[..512]).clone();
+            header.set_entry_type(kind);
+            header.set_mode(0o755);
+            header.set_mtime(time);
+            builder.append_data(&mut header, name, io::empty()).expect("an entry");
+        }
+        let names: Vec<_> = (0..500).map(|it| format!("{}{it}/f", "a/".repeat(45))).collect();
+        let implicit = archive(&names.iter().map(|it| (it.as_str(), "")).collect::<Vec<_>>());
+        let plain = [builder.get_ref().clone(), implicit].concat();
+        let packed = [
+            vec![0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0],
+            zstd::encode_all(&plain[..], 0).expect("compressed"),
+        ]
+        .concat();
+        let place = work.path().join("layer");
+        unpack(&packed[..], &digest(&plain), &place, true, &awaited()).expect("extracted");
+        let files =
+            ["d", "d/fifo", "d/two\nlines"].map(|it| fs::metadata(place.join(it)).expect(it));
+        assert!(files[1].file_type().is_fifo() && place.join(&names[499]).exists());
+        assert_eq!(files.map(|it| it.mtime()), [5, 6, 0]);
+        let mut value = [0_u8; 3];
+        if getxattr(place.join("d/two\nlines"), "user.a", &mut value)
+            == Err(rustix::io::Errno::NOTSUP)
+        {
+            return agent_sys::testing::skip("requires extended attributes");
+        }
+        assert_eq!(&value, b"\n\n1");
     }
 
     #[test]

@@ -8,8 +8,12 @@ use std::path::Path;
 use agent_config::image_reference::Reference;
 use serde::Deserialize;
 
+use super::platform::{self, Platform};
 use super::store::{Blob, PulledImage};
 use super::{ImageError, failed};
+
+/// The deepest nesting of image indexes.
+pub(super) const INDEX_DEPTH: usize = 8;
 
 /// What is searched for a name.
 pub(super) fn find(directory: &Path, reference: &Reference) -> Result<PulledImage, ImageError> {
@@ -99,12 +103,6 @@ pub(super) struct Descriptor {
     pub(super) platform: Option<Platform>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(super) struct Platform {
-    pub(super) architecture: String,
-    pub(super) os: String,
-}
-
 /// An image, or a list of them for several kinds of machines.
 #[derive(Debug, Deserialize)]
 pub(super) struct Manifest {
@@ -118,17 +116,14 @@ pub(super) struct Manifest {
 impl Manifest {
     /// The one of several images that runs on this machine.
     pub(super) fn for_this_machine(&self) -> Result<&Descriptor, ImageError> {
-        let ours = match std::env::consts::ARCH {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
-        let fits = |it: &&Descriptor| {
-            it.platform.as_ref().is_none_or(|it| it.architecture == ours && it.os == "linux")
-        };
-        self.manifests
+        let ours = platform::architecture();
+        let ranked = self
+            .manifests
             .iter()
-            .find(fits)
+            .filter_map(|it| Some((platform::rank(it.platform.as_ref())?, it)));
+        ranked
+            .min_by_key(|(rank, _)| *rank)
+            .map(|(_, it)| it)
             .ok_or_else(|| ImageError::Fetch(format!("the image has no manifest for linux/{ours}")))
     }
 }
@@ -155,7 +150,10 @@ fn read_layout(layout: &Path, version: &str) -> Result<PulledImage, ImageError> 
         ImageError::Fetch(format!("{} has no image '{version}'", layout.display()))
     })?;
     let mut manifest: Manifest = serde_json::from_slice(&read(&blob(chosen)?)?)?;
-    if !manifest.manifests.is_empty() {
+    for _ in 0..INDEX_DEPTH {
+        if manifest.manifests.is_empty() {
+            break;
+        }
         manifest = serde_json::from_slice(&read(&blob(manifest.for_this_machine()?)?)?)?;
     }
     let config = manifest.config.as_ref();

@@ -12,6 +12,8 @@ mod flat;
 mod inspect;
 mod layer;
 mod local;
+mod pax;
+mod platform;
 mod prune;
 mod registry;
 mod schema1;
@@ -86,6 +88,9 @@ pub struct Image {
     #[serde(default)]
     is_flat: bool,
     pub runtime: Runtime,
+    /// The digest that its name resolved to, if it came from a registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    manifest_digest: Option<String>,
 }
 
 /// An image as a container asks for it.
@@ -206,8 +211,20 @@ impl Images {
             local::find(Path::new(registry), &reference)?
         } else {
             let logins = self.logins(logins)?;
+            let session =
+                Box::pin(registry::Session::open(&self.flags, &reference, logins, &self.web))
+                    .await?;
+            let stored = fs::read(&known)
+                .ok()
+                .and_then(|it| serde_json::from_slice::<Image>(&it).ok()?.manifest_digest);
+            if let Some(digest) = stored
+                && Box::pin(session.resolves_to(&reference.version, &digest)).await
+                && let Some(image) = self.known(&known, container_id)
+            {
+                return Ok(image);
+            }
             let missing = |digests: &[String]| self.missing(digests, container_id);
-            registry::fetch(registry, &reference, &logins, &partial.directory, &self.web, missing)
+            Box::pin(registry::fetch(&session, &reference.version, &partial.directory, missing))
                 .await?
         };
         let unpacking = Arc::clone(&self.unpacking).acquire_owned().await;
@@ -282,6 +299,8 @@ mod tests {
         let flags = ImageFlags {
             docker_registry: "/nowhere".to_owned(),
             docker_config: None,
+            docker_certs_dir: "/nowhere".into(),
+            docker_insecure_registries: Vec::new(),
             image_gc_config: None,
             image_provisioner_backend: None,
         };

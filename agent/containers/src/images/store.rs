@@ -17,6 +17,7 @@ pub(super) struct PulledImage {
     pub(super) runtime: Runtime,
     /// The lowest first, each with what it must be. What is here already need not have come.
     pub(super) layers: Vec<(Digest, Option<Blob>)>,
+    pub(super) manifest_digest: Option<String>,
 }
 
 /// What tells a layer apart from others.
@@ -77,7 +78,12 @@ impl Images {
                 .or_else(|error| if self.has(name) { Ok(()) } else { Err(error) })
                 .map_err(failed("keep", &place))?;
         }
-        let image = Image { layers: names, is_flat, runtime: fetched.runtime.clone() };
+        let image = Image {
+            layers: names,
+            is_flat,
+            runtime: fetched.runtime.clone(),
+            manifest_digest: fetched.manifest_digest.clone(),
+        };
         let draft = partial.join("name");
         fs::write(&draft, serde_json::to_vec(&image)?)
             .and_then(|()| fs::rename(&draft, known))
@@ -178,7 +184,11 @@ impl PulledImage {
             return Err(ImageError::Fetch("the image's layers do not match its config".to_owned()));
         }
         let digests = config.layers.into_iter().map(Digest::Content);
-        Ok(Self { runtime: config.runtime, layers: digests.zip(layers).collect() })
+        Ok(Self {
+            runtime: config.runtime,
+            layers: digests.zip(layers).collect(),
+            manifest_digest: None,
+        })
     }
 
     /// The same with all of its parts.

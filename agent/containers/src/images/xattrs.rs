@@ -6,12 +6,14 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{XattrFlags, lgetxattr, llistxattr, lsetxattr};
 use rustix::io::Errno;
 
-/// How archives name them (PAX records).
-const RECORD: &[u8] = b"SCHILY.xattr.";
+use super::pax::{ENCODED_XATTR, XATTR};
+
 /// Longest value, and longest list of names (`XATTR_SIZE_MAX`, `XATTR_LIST_MAX`).
 const BYTES_MAX: usize = 64 << 10;
 
@@ -23,8 +25,16 @@ fn is_kept(name: &[u8]) -> bool {
 pub(super) fn set<R: Read>(entry: &mut tar::Entry<'_, R>, path: &Path) -> io::Result<()> {
     for record in entry.pax_extensions()?.into_iter().flatten() {
         let record = record?;
-        if let Some(name) = record.key_bytes().strip_prefix(RECORD).filter(|name| is_kept(name)) {
+        let named =
+            |prefix: &[u8]| record.key_bytes().strip_prefix(prefix).filter(|name| is_kept(name));
+        if let Some(name) = named(XATTR) {
             set_one(path, name, record.value_bytes())?;
+        } else if let Some(name) = named(ENCODED_XATTR) {
+            set_one(
+                path,
+                name,
+                &BASE64_STANDARD.decode(record.value_bytes()).map_err(io::Error::other)?,
+            )?;
         }
     }
     Ok(())

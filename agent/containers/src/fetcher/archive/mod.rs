@@ -1,6 +1,6 @@
 //! Extracts archives without writing outside the sandbox.
 //!
-//! Every entry name is validated, and symlinks created by the archive are never followed.
+//! Every entry name is validated, and a symlink is followed only to a directory inside the sandbox.
 
 mod zipped;
 
@@ -21,6 +21,7 @@ use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use liblzma::read::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use tokio_util::sync::CancellationToken;
 
 use self::zipped::{ZIP_LIST_BYTES, unpack_zip};
@@ -168,7 +169,7 @@ impl Target<'_> {
             place.push(directory);
             match place.symlink_metadata() {
                 Ok(metadata) if metadata.is_dir() => {}
-                Ok(_) => return Err(escapes()),
+                Ok(_) => place = self.resolve(&place).ok_or_else(escapes)?,
                 Err(_) => {
                     self.count(entry)?;
                     create_directory(&place, entry)?;
@@ -177,6 +178,21 @@ impl Target<'_> {
         }
         place.push(name);
         Ok(place)
+    }
+
+    /// Resolves a symlink to a directory, unless any step leaves the sandbox.
+    fn resolve(&self, link: &Path) -> Option<PathBuf> {
+        let (sandbox, link) =
+            (File::open(&self.sandbox).ok()?, link.strip_prefix(&self.sandbox).ok()?);
+        let how = OpenHow::new()
+            .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+            .resolve(ResolveFlag::RESOLVE_BENEATH);
+        // The kernel requests a retry if a mount or rename races with a `..` step.
+        let mut attempts = (0..100).map(|_| openat2(&sandbox, link, how));
+        let target = attempts.find(|it| !matches!(it, Err(nix::errno::Errno::EAGAIN)))?.ok()?;
+        let (target, top) =
+            (proc_fd_path(&target).read_link().ok()?, proc_fd_path(&sandbox).read_link().ok()?);
+        Some(self.sandbox.join(target.strip_prefix(top).ok()?))
     }
 
     /// For an entry there is to be one thing more on the disk.
@@ -192,6 +208,7 @@ impl Target<'_> {
         match place.symlink_metadata() {
             // the sandbox itself, and what another entry has made
             Ok(metadata) if metadata.is_dir() => Ok(()),
+            Ok(_) if self.resolve(&place).is_some() => Ok(()),
             Ok(_) => Err(ArchiveError::Escapes(entry.display().to_string())),
             Err(_) => {
                 create_directory(&place, entry)?;
@@ -318,7 +335,8 @@ mod tests {
         let regular = tar::EntryType::Regular;
         let (directory, result) = unpack_entries(&[
             ("d/", tar::EntryType::Directory, ""),
-            ("d/e/f", regular, "content"),
+            ("current", tar::EntryType::Symlink, "d"),
+            ("current/e/f", regular, "content"),
             ("copy", tar::EntryType::Link, "d/e/f"),
             ("link", tar::EntryType::Symlink, "copy"),
             ("second", tar::EntryType::Link, "link"),

@@ -148,7 +148,7 @@ fn changes(saved: &str, owner: &str, rules: &[Rule]) -> String {
 /// Hashes text for use in a comment. Clients choose container ids, so those never appear in a rule.
 fn fingerprint(text: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
-    let number = digest.as_ref()[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+    let number = digest.as_ref()[..8].iter().fold(0_u64, |sum, byte| sum << 8 | u64::from(*byte));
     format!("{number:016x}")
 }
 

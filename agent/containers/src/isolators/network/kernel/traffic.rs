@@ -21,7 +21,7 @@ pub(crate) fn measure(
     namespaces::in_network(namespace, || {
         add(&read("dev")?, interfaces, statistics);
         if flags.statistics.network_enable_snmp_statistics {
-            statistics.net_snmp_statistics = snmp(&read("snmp")?).map(Into::into);
+            statistics.net_snmp_statistics = snmp(&read("snmp")?);
         }
         if flags.statistics.network_enable_socket_statistics_summary {
             let text = read("sockstat")?;

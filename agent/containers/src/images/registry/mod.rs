@@ -1,0 +1,87 @@
+//! Pulls images from a registry: first the manifest, then the missing layers in parallel.
+
+mod auth;
+mod endpoint;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use futures::future::try_join_all;
+use ring::digest::{SHA256, digest};
+use tokio::sync::Semaphore;
+
+pub(super) use self::session::Session;
+use super::local::{INDEX_DEPTH, Manifest};
+use super::store::{Blob, Digest, PulledImage};
+use super::{ImageError, config, schema1};
+use crate::download::digest_text;
+
+/// The number of layers that one pull downloads concurrently.
+const PARALLEL_LAYERS: usize = 6;
+
+/// Pulls a tag or digest into `partial`. `missing` selects the layers to download, given their content digests.
+pub(super) async fn fetch(
+    session: &Session,
+    version: &str,
+    partial: &Path,
+    missing: impl FnOnce(&[String]) -> Result<Vec<bool>, ImageError>,
+) -> Result<PulledImage, ImageError> {
+    let mut text = document(session, "manifests", version).await?;
+    let manifest_digest = Some(digest_text(&digest(&SHA256, &text)));
+    let mut manifest: Manifest = serde_json::from_slice(&text)?;
+    for _ in 0..INDEX_DEPTH {
+        if !manifest.manifests.is_empty() {
+            text = document(session, "manifests", &manifest.for_this_machine()?.digest).await?;
+            manifest = serde_json::from_slice(&text)?;
+        }
+    }
+    let Some(descriptor) = manifest.config else {
+        let old: schema1::Description = serde_json::from_slice(&text)
+            .map_err(|_| ImageError::Fetch("the manifest describes no image".to_owned()))?;
+        let digests = old.layers();
+        let blobs = layers(session, &digests, &[], partial).await?;
+        let layers = digests.into_iter().map(Digest::Archive).zip(blobs).collect();
+        return Ok(PulledImage { runtime: old.runtime()?, layers, manifest_digest });
+    };
+    let config = config::parse(&document(session, "blobs", &descriptor.digest).await?)?;
+    let digests: Vec<_> = manifest.layers.into_iter().map(|layer| layer.digest).collect();
+    let blobs = layers(session, &digests, &missing(&config.layers)?, partial).await?;
+    Ok(PulledImage { manifest_digest, ..PulledImage::new(config, blobs)? })
+}
+
+/// Downloads a manifest or config, and verifies it if `version` is a digest.
+async fn document(session: &Session, kind: &str, version: &str) -> Result<Vec<u8>, ImageError> {
+    let text = session.read(kind, version).await?;
+    let found = digest_text(&digest(&SHA256, &text));
+    if !version.starts_with("sha256:") || found == version {
+        return Ok(text);
+    }
+    let signed = schema1::signed(&text).filter(|it| digest_text(&digest(&SHA256, it)) == version);
+    signed.ok_or_else(|| {
+        ImageError::Fetch(format!("digest mismatch: the registry returned {found} for {version}"))
+    })
+}
+
+/// Downloads each distinct layer that is not known to be present. Extraction verifies the content.
+async fn layers(
+    session: &Session,
+    digests: &[String],
+    missing: &[bool],
+    partial: &Path,
+) -> Result<Vec<Option<Blob>>, ImageError> {
+    let slots = &Semaphore::new(PARALLEL_LAYERS);
+    let (mut downloads, mut seen) = (Vec::new(), BTreeSet::new());
+    for (number, digest) in digests.iter().enumerate() {
+        if missing.get(number) != Some(&false) && seen.insert(digest) {
+            downloads.push(async move {
+                let _slot = slots.acquire().await;
+                let file = partial.join(format!("{number}.blob"));
+                let size = session.download(digest, &file).await?;
+                Ok::<_, ImageError>((digest.clone(), Blob { file, offset: 0, size }))
+            });
+        }
+    }
+    let blobs = BTreeMap::from_iter(try_join_all(downloads).await?);
+    Ok(digests.iter().map(|digest| blobs.get(digest).cloned()).collect())
+}

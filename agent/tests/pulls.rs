@@ -1,0 +1,178 @@
+//! Tests of image pulls and fetches from unreliable or unusual servers.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, stream};
+use http::{HeaderValue, StatusCode};
+use serde_json::json;
+use tokio::sync::Barrier;
+
+use crate::support::busybox::{BUSYBOX, can_be_had, image};
+use crate::support::connected;
+use crate::support::layout::{self, SKOPEO};
+use crate::support::netns::shell;
+use crate::support::outcome::{of_image, refusal, said, with_uri};
+use crate::support::server::{Asked, Server, redirect};
+
+const ISOLATION: &str = "--isolation=filesystem/linux";
+
+/// Starts a server whose handler also receives the number of requests for the path so far.
+async fn counting(handler: impl Fn(&Asked, u32) -> Response + Send + Sync + 'static) -> Server {
+    let counts = Mutex::new(HashMap::<String, u32>::new());
+    Server::start("127.0.0.1", move |request| {
+        let count = *counts
+            .lock()
+            .expect("counts")
+            .entry(request.path.clone())
+            .and_modify(|it| *it += 1)
+            .or_insert(1);
+        handler(request, count)
+    })
+    .await
+}
+
+/// Sends the first bytes of a body and then closes the connection.
+fn interrupted(start: &[u8]) -> Response {
+    let error = stream::once(async {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        Err(std::io::Error::other("interrupted"))
+    });
+    Body::from_stream(stream::iter([Ok(start.to_vec())]).chain(error)).into_response()
+}
+
+/// Creates an image, and returns its manifest digest and a function that looks up request paths.
+fn repository(directory: &Path) -> (String, impl Fn(&Asked) -> Vec<u8> + use<>) {
+    let directory = directory.join("layout");
+    let digest = layout::add(&directory, Some("1"), "pulled")["digest"]
+        .as_str()
+        .expect("a digest")
+        .to_owned();
+    (digest.clone(), move |request: &Asked| {
+        let name = request.path.rsplit('/').next().filter(|it| *it != "1").unwrap_or(&digest);
+        layout::blob(&directory, name).unwrap_or_default()
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pulls_are_retried_resumed_parallel_and_revalidated() {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let ((digest, content), all_layers) = (repository(files.path()), Arc::new(Barrier::new(3)));
+    let server = counting(move |request, count| {
+        let (body, all_layers) = (content(request), Arc::clone(&all_layers));
+        match count {
+            _ if request.path.ends_with("limited") => {
+                let errors = json!({ "errors": [{ "message": "pull limit reached" }] }).to_string();
+                (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "3600")], errors).into_response()
+            }
+            _ if body.is_empty() => StatusCode::FORBIDDEN.into_response(),
+            1 if body[0] == b'{' => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            _ if body[0] == b'{' => {
+                ([("docker-content-digest", digest.clone())], body).into_response()
+            }
+            1 => redirect(StatusCode::FOUND, "/expired?signature=x"),
+            2 => interrupted(&body[..9]),
+            _ if request.range.as_deref() != Some("bytes=9-") => {
+                StatusCode::BAD_REQUEST.into_response()
+            }
+            _ => {
+                let rest = stream::once(async move {
+                    all_layers.wait().await;
+                    std::io::Result::Ok(body[9..].to_vec())
+                });
+                (StatusCode::PARTIAL_CONTENT, Body::from_stream(rest)).into_response()
+            }
+        }
+    })
+    .await;
+    let (master, _agent) = connected(work.path(), &[ISOLATION]).await;
+    let mut fresh = image(&format!("{}/tiny:1", server.address));
+    fresh["mesos"]["image"]["cached"] = json!(false);
+    for id in ["first", "second"] {
+        server.take_asked();
+        assert_eq!(said(&master, work.path(), of_image(id, &fresh)).await, "pulled\n");
+    }
+    assert_eq!(server.take_asked().into_iter().map(|it| it.method).collect::<Vec<_>>(), ["HEAD"]);
+    let error =
+        refusal(&master, of_image("limited", &image(&format!("{}/tiny:limited", server.address))))
+            .await;
+    assert!(error.contains("429") && error.contains("pull limit reached"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_credential_helper_unlocks_a_nested_index() {
+    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (digest, content) = repository(files.path());
+    let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    let entry = |digest: &str, variant: &str| json!({ "digest": digest, "platform": { "os": "linux", "architecture": architecture, "variant": variant } });
+    let inner = json!({ "manifests": [{ "digest": "sha256:0" }, entry("sha256:0", "v4"), entry(&digest, "")] }).to_string();
+    let inner_digest =
+        format!("sha256:{}", &shell(&format!("printf %s '{inner}' | sha256sum"))[..64]);
+    let server = Server::start("127.0.0.1", move |request| {
+        match (request.path.as_str(), request.authorization.as_deref()) {
+            ("/token?a=b&scope=repository%3Atiny%3Apull", Some("Basic YTpi")) => {
+                r#"{"token":"t"}"#.into_response()
+            }
+            ("/v2/tiny/manifests/1", Some("Bearer t")) => {
+                json!({ "manifests": [{ "digest": inner_digest }] }).to_string().into_response()
+            }
+            (path, Some("Bearer t")) if path.ends_with(&inner_digest) => {
+                inner.clone().into_response()
+            }
+            (_, Some("Bearer t")) => content(request).into_response(),
+            _ => (StatusCode::UNAUTHORIZED, [("www-authenticate", r#"Bearer realm="/token?a=b""#)])
+                .into_response(),
+        }
+    })
+    .await;
+    let helper = format!(
+        r#"[ "$1 $(cat)" = "get {}" ] && echo {{\"Username\":\"a\"\,\"Secret\":\"b\"}}"#,
+        server.address
+    );
+    let program = files.path().join("docker-credential-test");
+    shell(&format!("printf '#!/bin/sh\\n%s' '{helper}' > {0}; chmod +x {0}", program.display()));
+    let config =
+        format!("--docker_config={}", json!({ "credHelpers": { &server.address: "test" } }));
+    let (master, mut agent) = connected(work.path(), &[ISOLATION, &config]).await;
+    let name = image(&format!("{}/tiny:1", server.address));
+    let error = refusal(&master, of_image("missing", &name)).await;
+    assert!(error.contains("docker-credential-test"), "{error}");
+    agent.restart_by(r#"export PATH="$0:$PATH"; exec "$@""#, files.path());
+    master.wait_connected(2).await;
+    assert_eq!(said(&master, work.path(), of_image("found", &name)).await, "pulled\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fetches_are_retried_and_keep_credentials_private() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let server = counting(|request, count| match (request.path.split_once('?'), count) {
+        _ if request.authorization.as_deref() != Some("Basic dG9rZW46") => {
+            StatusCode::UNAUTHORIZED.into_response()
+        }
+        (Some((_, host)), _) => {
+            let location =
+                HeaderValue::from_bytes(format!("http://{host}/é").as_bytes()).expect("a header");
+            (StatusCode::FOUND, [("location", location)]).into_response()
+        }
+        (_, 1) => StatusCode::TOO_MANY_REQUESTS.into_response(),
+        (_, 2) => interrupted(b"a longer first attempt"),
+        _ => request.path.clone().into_response(),
+    })
+    .await;
+    let (master, _agent) = connected(work.path(), &[]).await;
+    let uri = format!("http://token@{0}/file?{0}", server.address);
+    assert_eq!(said(&master, work.path(), with_uri("token", "cat file", &uri)).await, "/%C3%A9");
+    let uri = format!("http://me:secret@{}/file?key=secret", server.address);
+    let error = refusal(&master, with_uri("wrong", "true", &uri)).await;
+    assert!(error.contains("401") && !error.contains("secret"), "{error}");
+}
