@@ -161,7 +161,7 @@ const OTHER_NAMES: [(&str, &[IsolatorKind]); 4] = [
 ];
 
 /// Isolators of Mesos that are not here, and what to do about it.
-const ABSENT: [(&str, &str); 6] = [
+const ABSENT: [(&str, &str); 5] = [
     ("appc/runtime", "remove it; only images of type DOCKER are supported"),
     ("cgroups/net_cls", "remove it; packets are not tagged"),
     ("cgroups/net_prio", "remove it; packets are not prioritized"),
