@@ -3,12 +3,13 @@
 //! A [`Journal`] replicates the leader's proposals through a [`Transport`] and applies them, once committed, to the
 //! [`Machine`] of every member in the same order. Entries stay readable until they are pruned.
 //!
-//! The layers, lowest first, are `types`, `storage`, `reader`, `raft` and `service`. The files are described in
+//! The layers, lowest first, are `runtime`, `types`, `storage`, `reader`, `raft` and `service`. The files are described in
 //! `docs/JOURNAL_FORMAT.md`.
 
 mod compat;
 mod raft;
 mod reader;
+pub mod runtime;
 mod service;
 mod storage;
 mod types;

@@ -1,6 +1,8 @@
 //! Applies a plan's actions, choosing their targets among the running processes.
 
-use crate::client::Habit;
+use statemachine::cluster::FeatureLevel;
+
+use crate::client::{Habit, Upkeep};
 use crate::cluster::Node;
 use crate::happening::{Happening, Place};
 use crate::plan::Action;
@@ -29,6 +31,16 @@ pub fn habit(world: &mut World, number: u8) {
     }
 }
 
+/// Restores the backup. Schedulers restart, so that no response from the lost history reaches them later.
+pub fn restore(world: &mut World) {
+    if world.quorum.restore(&mut world.nature) {
+        world.upkeep = Upkeep::default();
+        for number in 0..world.plan.shape.schedulers {
+            crash_scheduler(world, number, 500);
+        }
+    }
+}
+
 fn act(world: &mut World, action: Action) {
     match action {
         Action::CrashLeader { .. }
@@ -38,7 +50,15 @@ fn act(world: &mut World, action: Action) {
         | Action::SetClock { .. }
         | Action::FillDisk { .. }
         | Action::SlowDisk { .. }
+        | Action::TearWrite { .. }
+        | Action::SlowFsync { .. }
+        | Action::HoldFeatureLevel { .. }
         | Action::FlipBits { .. } => to_master(world, action),
+        Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
+        Action::Restore { after_ms } => {
+            world.quorum.back_up(&world.nature);
+            world.nature.after(after_ms, Happening::Restore);
+        }
         Action::IsolateLeader { .. }
         | Action::CutOneWay { .. }
         | Action::Isolate { .. }
@@ -82,7 +102,10 @@ fn to_master(world: &mut World, action: Action) {
     | Action::SetClock { pick, .. }
     | Action::FillDisk { pick, .. }
     | Action::SlowDisk { pick, .. }
-    | Action::FlipBits { pick, .. }) = action
+    | Action::FlipBits { pick, .. }
+    | Action::TearWrite { pick }
+    | Action::SlowFsync { pick, .. }
+    | Action::HoldFeatureLevel { pick, .. }) = action
     else {
         return to_leading(world, action);
     };
@@ -94,13 +117,27 @@ fn to_master(world: &mut World, action: Action) {
         Action::PauseMaster { for_ms, .. } => {
             let until = world.nature.now + for_ms;
             // a shorter one does not end a longer one, for which its timers have been put off already
-            master.paused_until = master.paused_until.max(until);
+            let mut faults = world.nature.executor.faults(id);
+            faults.paused_until = faults.paused_until.max(until);
         }
-        Action::SetClock { ahead_ms, .. } => master.ahead_ms = ahead_ms,
+        Action::SetClock { ahead_ms, .. } => world.nature.executor.faults(id).ahead_ms = ahead_ms,
         Action::FillDisk { for_ms, .. } if master.up => {
-            master.fill_disk(for_ms, &mut world.nature);
+            master.fill_disk(for_ms);
         }
-        Action::SlowDisk { for_ms, .. } => master.slow_until = world.nature.now + for_ms,
+        Action::SlowDisk { for_ms, .. } => {
+            world.nature.executor.faults(id).slow_until = world.nature.now + for_ms;
+        }
+        Action::SlowFsync { sync_ms, .. } => {
+            world.nature.executor.faults(id).sync_ms = sync_ms.into();
+        }
+        Action::TearWrite { .. } => master.tear_write(),
+        Action::HoldFeatureLevel { level, for_ms, .. } if world.nature.now == 0 => {
+            master.set_max_level(
+                u32::from(level).try_into().unwrap_or(FeatureLevel::LATEST),
+                &mut world.nature,
+            );
+            world.nature.after(for_ms, Happening::Upgrade(id));
+        }
         Action::FlipBits { down_ms, .. } => {
             crash_master(world, id, down_ms);
             world.quorum.flip(id, &mut world.nature);
@@ -194,10 +231,7 @@ fn to_agent(world: &mut World, action: Action) {
             agent.reboot(nature);
             down_ms
         }
-        Action::RetireAgent { .. } => {
-            agent.retire(nature);
-            1_000
-        }
+        Action::RetireAgent { .. } => return agent.retire(nature),
         _ => return agent.crash_executor(nature),
     };
     nature.after(down_ms, Happening::Start(Place::Agent(number)));

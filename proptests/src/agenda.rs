@@ -34,6 +34,11 @@ impl<T> Agenda<T> {
         }
     }
 
+    /// Returns the time of the next item.
+    pub fn next_at(&self) -> Option<u64> {
+        self.things.first_key_value().map(|((at_ms, _), _)| *at_ms)
+    }
+
     /// The next thing, and when it happens.
     pub fn take_next(&mut self) -> Option<(u64, T)> {
         let ((at_ms, _), thing) = self.things.pop_first()?;

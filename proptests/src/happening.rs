@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use statemachine::{
-    AgentId, Command, Directive, FrameworkId, FrameworkMessage, Session, TaskId, TaskState,
-};
+use protocol::agents::{from_agent, to_agent};
+use statemachine::{Command, FrameworkId, FrameworkMessage, Session, TaskId};
 
-use crate::cluster::{Append, Change, Message, Node};
+use crate::client::ContainerEvent;
+use crate::cluster::Node;
 
 /// A process or machine that can be cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,29 +44,18 @@ pub enum Happening {
     Flap(Place, u64),
     /// A process looks at its timers.
     Beat(Place, Life),
-    /// A leader takes what is in its inbox.
-    Turn(Node, Life),
-    /// Entries are durable at a master.
-    Synced {
-        /// Where.
+    /// The backup replaces all masters.
+    Restore,
+    /// A master restarts without a limit on the feature level.
+    Upgrade(Node),
+    /// An agent's message arrives at a master.
+    FromAgent {
+        /// The receiver.
         master: Node,
-        /// In which life.
-        life: Life,
-        /// Of the log.
-        generation: u64,
-        /// How many entries.
-        upto: usize,
-        /// The leader that waits for the news.
-        answer: Option<Append>,
-    },
-    /// A message between masters arrives.
-    Raft {
-        /// From whom.
-        from: Node,
-        /// To whom.
-        to: Node,
-        /// What.
-        message: Message,
+        /// The agent's stream.
+        session: Session,
+        /// The message.
+        message: Box<from_agent::Message>,
     },
     /// A request arrives at a master.
     Ask {
@@ -75,13 +64,7 @@ pub enum Happening {
         /// What.
         request: Box<Request>,
     },
-    /// A master is asked to change the quorum.
-    Change {
-        /// Where.
-        master: Node,
-        /// What.
-        change: Change,
-    },
+
     /// A read arrives at a master.
     Read {
         /// Where.
@@ -104,10 +87,8 @@ pub enum Happening {
         /// 202, or else.
         taken: bool,
     },
-    /// A container's process is up.
-    Running(u8, TaskName, u64),
-    /// A container's process ends.
-    Exit(u8, TaskName, u64, TaskState),
+    /// An event in a container of an agent.
+    Container(u8, String, ContainerEvent),
     /// A scheduler wants offers again.
     Revive(u8),
     /// The operator looks at the cluster.
@@ -158,14 +139,19 @@ pub enum ToClient {
     NotLeader(Option<Node>),
     /// The framework is subscribed.
     Subscribed(FrameworkId, Arc<str>),
-    /// The agent is registered, by the leader of this term.
-    Welcome(AgentId, u64),
+
     /// The request that opened the stream was refused. The stream is closed.
     Refused(Arc<str>),
     /// A message to a scheduler.
     Event(FrameworkMessage),
-    /// A directive to an agent, with the wire id of the framework that it names.
-    Directive(Directive, Option<Arc<str>>),
+    /// A message to an agent.
+    Agent(Box<to_agent::Message>),
+}
+
+impl From<to_agent::Message> for ToClient {
+    fn from(message: to_agent::Message) -> Self {
+        Self::Agent(Box::new(message))
+    }
 }
 
 impl fmt::Display for ToClient {
@@ -173,10 +159,10 @@ impl fmt::Display for ToClient {
         match self {
             Self::NotLeader(hint) => write!(f, "NotLeader, {hint:?}"),
             Self::Subscribed(id, wire_id) => write!(f, "Subscribed {id} {wire_id}"),
-            Self::Welcome(id, term) => write!(f, "Welcome {id} in term {term}"),
+
             Self::Refused(text) => write!(f, "Refused: {text}"),
             Self::Event(event) => show_event(event, f),
-            Self::Directive(directive, _) => show_directive(directive, f),
+            Self::Agent(directive) => show_directive(directive, f),
         }
     }
 }
@@ -205,27 +191,15 @@ fn show_event(event: &FrameworkMessage, f: &mut fmt::Formatter<'_>) -> fmt::Resu
     }
 }
 
-fn show_directive(directive: &Directive, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match directive {
-        Directive::Launch(task, _) => write!(f, "Launch {} as {}", task.key.task, task.launched),
-        Directive::LaunchGroup(tasks, _) => {
-            let ids: Vec<_> = tasks.iter().map(|task| &task.key.task).collect();
-            write!(f, "LaunchGroup {ids:?}")
-        }
-        Directive::Kill { task, .. } => write!(f, "Kill {task}"),
-        Directive::Acknowledge { task, .. } => write!(f, "Acknowledge {task}"),
-        Directive::Message { .. } => write!(f, "Message"),
-        Directive::ShutdownExecutor { framework, executor, .. } => {
-            write!(f, "ShutdownExecutor {executor} of {framework}")
-        }
-        Directive::ShutdownFramework { framework, .. } => {
-            write!(f, "ShutdownFramework {framework}")
-        }
-        Directive::FrameworkChanged(framework) => write!(f, "FrameworkChanged {framework}"),
-        Directive::Reconcile { tasks, .. } => write!(f, "Reconcile {tasks:?}"),
-        Directive::Leave { reason } => write!(f, "Leave: {reason}"),
-        Directive::Draining(drain) => write!(f, "Draining {}", drain.is_some()),
-        Directive::Resources { total, .. } => write!(f, "Resources {total}"),
+fn show_directive(message: &to_agent::Message, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    use to_agent::Message;
+    match message {
+        Message::Launch(it) => write!(f, "Launch {}", it.index),
+        Message::LaunchGroup(it) => write!(f, "LaunchGroup {}", it.index),
+        Message::Acknowledge(it) => write!(f, "Acknowledge {}", it.task_id),
+        Message::Resources(it) => write!(f, "Resources {}", it.index),
+        Message::FrameworkInfoChanged(_) => write!(f, "FrameworkInfoChanged"),
+        other => write!(f, "{other:?}"),
     }
 }
 
@@ -233,15 +207,9 @@ impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.command.name())?;
         match &self.command {
-            Command::Update(update) => {
-                write!(f, " {} {:?}, now {:?}", update.task, update.status.state, update.latest)
-            }
             Command::Acknowledge(acknowledge) => write!(f, " {}", acknowledge.task),
             Command::Kill(kill) => write!(f, " {}", kill.task),
-            Command::RegisterAgent(hello) => {
-                let (launch, tasks) = (hello.last_launch, hello.tasks.len());
-                write!(f, " {:?}, {tasks} tasks, launches to {launch}", hello.agent)
-            }
+
             _ => Ok(()),
         }?;
         write!(f, " on {}", self.session)

@@ -1,7 +1,6 @@
-//! Deterministic cluster simulation in one thread and virtual time. The real state machine and
-//! leader core run against models of Raft, agents and schedulers, with crashes, pauses and
-//! partitions. Invariants are checked after every event, and all work must finish once the faults
-//! stop.
+//! Deterministic cluster simulation in one thread and virtual time. The real journal, leader loop,
+//! state machine and agent core run on simulated disks, networks and containers. Invariants are checked
+//! after every event, and all work must finish once the faults stop.
 //!
 //! A [`Plan`] determines a run: the same plan gives the same trace, byte for byte.
 
@@ -11,6 +10,7 @@ pub mod bug;
 pub mod client;
 pub mod cluster;
 pub mod dice;
+pub mod executor;
 pub mod happening;
 pub mod invariants;
 pub mod nature;

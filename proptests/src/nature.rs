@@ -1,14 +1,17 @@
 //! The environment shared by simulated processes: clock, randomness, network, trace and oracle.
 
 use std::fmt;
+use std::rc::Rc;
 use std::sync::Arc;
 
+use protocol::agents::from_agent;
 use statemachine::{Session, Settings};
 
 use crate::agenda::Agenda;
 use crate::bug::Bug;
-use crate::cluster::{Membership, Node};
+use crate::cluster::Node;
 use crate::dice::Dice;
+use crate::executor::Executor;
 use crate::happening::{End, Happening, Life, Place, Request, ToClient};
 use crate::invariants::Oracle;
 use crate::network::Network;
@@ -24,6 +27,8 @@ pub struct Nature {
     pub dice: Dice,
     /// What is to come.
     pub agenda: Agenda<Happening>,
+    /// The masters' tasks.
+    pub executor: Rc<Executor>,
     /// What was.
     pub trace: Trace,
     /// Streams and cuts.
@@ -44,17 +49,20 @@ pub struct Nature {
 impl Nature {
     /// The surroundings of one run.
     pub fn new(plan: &Plan, settings: Settings, bug: Option<Bug>, trace: Trace) -> Self {
+        let executor = Rc::new(Executor::new(plan.seed, bug));
+        journal::runtime::install(Some(executor.clone()));
         Self {
             now: 0,
+            executor,
             dice: Dice::new(plan.seed),
             agenda: Agenda::default(),
             trace,
             network: Network::default(),
-            oracle: Oracle::new(Membership::founding(plan.shape.masters)),
+            oracle: Oracle::default(),
             settings: Arc::new(settings),
             bug,
             calm: false,
-            masters: (0..plan.shape.masters).collect(),
+            masters: Vec::new(),
             lives: std::collections::BTreeMap::new(),
         }
     }
@@ -106,7 +114,24 @@ impl Nature {
 
     /// Sends a request over a stream of this client.
     pub fn send(&mut self, request: Request) {
-        let session = request.session;
+        self.transmit(request.session, |master| Happening::Ask {
+            master,
+            request: Box::new(request),
+        });
+    }
+
+    /// Sends an agent's message, if the agent has a stream.
+    pub fn send_from_agent(&mut self, session: Option<Session>, message: from_agent::Message) {
+        if let Some(session) = session {
+            self.transmit(session, |master| Happening::FromAgent {
+                master,
+                session,
+                message: Box::new(message),
+            });
+        }
+    }
+
+    fn transmit(&mut self, session: Session, arrival: impl FnOnce(Node) -> Happening) {
         let Some(stream) = self.network.stream(session) else { return };
         let (client, master) = (stream.client.0, stream.master.0);
         if self.network.blocks(client, Place::Master(master)) {
@@ -114,7 +139,7 @@ impl Nature {
         }
         let at_ms = self.now + self.delay_ms();
         if let Some(at_ms) = self.network.arrival(session, End::Master, at_ms) {
-            self.agenda.plan(at_ms, Happening::Ask { master, request: Box::new(request) });
+            self.agenda.plan(at_ms, arrival(master));
         }
     }
 

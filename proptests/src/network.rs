@@ -1,10 +1,12 @@
 //! The simulated network: ordered streams, unordered messages, and one-way or two-way partitions.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use statemachine::Session;
 
 use crate::cluster::Node;
+use crate::executor::lock;
 use crate::happening::{End, Life, Place};
 
 /// A stream between a client and a master.
@@ -32,7 +34,7 @@ struct Cut {
 #[derive(Debug, Default)]
 pub struct Network {
     streams: BTreeMap<Session, Stream>,
-    cuts: BTreeMap<u64, Cut>,
+    pub(crate) cuts: Cuts,
     sessions: u64,
     cuts_made: u64,
 }
@@ -96,18 +98,18 @@ impl Network {
     /// Loses everything from one side to the other; the name to mend it by.
     pub fn cut(&mut self, from: Vec<Place>, to: Vec<Place>, both_ways: bool) -> u64 {
         self.cuts_made += 1;
-        self.cuts.insert(self.cuts_made, Cut { from, to, both_ways });
+        lock(&self.cuts.0).insert(self.cuts_made, Cut { from, to, both_ways });
         self.cuts_made
     }
 
     /// Mends a cut.
     pub fn mend(&mut self, cut: u64) {
-        self.cuts.remove(&cut);
+        lock(&self.cuts.0).remove(&cut);
     }
 
     /// Mends all cuts.
     pub fn mend_all(&mut self) {
-        self.cuts.clear();
+        lock(&self.cuts.0).clear();
     }
 
     /// Whether messages get through in both directions.
@@ -117,7 +119,17 @@ impl Network {
 
     /// Whether messages in this direction are lost.
     pub fn blocks(&self, from: Place, to: Place) -> bool {
-        self.cuts.values().any(|cut| {
+        self.cuts.blocks(from, to)
+    }
+}
+
+/// The current partitions. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cuts(Arc<Mutex<BTreeMap<u64, Cut>>>);
+
+impl Cuts {
+    pub(crate) fn blocks(&self, from: Place, to: Place) -> bool {
+        lock(&self.0).values().any(|cut| {
             cut.from.contains(&from) && cut.to.contains(&to)
                 || cut.both_ways && cut.from.contains(&to) && cut.to.contains(&from)
         })

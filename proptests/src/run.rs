@@ -19,6 +19,9 @@ const TASK_MS: u64 = 3_000;
 /// Virtual time within which nothing is left once all schedulers have gone.
 const LEAVE_MS: u64 = 60_000;
 
+/// Virtual time within which a leader serves and all members catch up once the faults are over.
+const RECOVER_MS: u64 = 30_000;
+
 /// What came of a run.
 #[derive(Debug)]
 pub struct Outcome {
@@ -41,33 +44,63 @@ pub struct Outcome {
 /// Carries out `plan`, with a planted fault if there is one; `keep` the trace or only its
 /// fingerprint.
 pub fn run(plan: &Plan, bug: Option<Bug>, keep: bool) -> Outcome {
+    run_until(plan, bug, keep, u64::MAX)
+}
+
+/// Like [`run`], but stops without a violation at virtual time `end_ms`.
+pub(crate) fn run_until(plan: &Plan, bug: Option<Bug>, keep: bool, end_ms: u64) -> Outcome {
     statemachine::mutation::plant(bug.and_then(Bug::mutation));
+    agent_core::testing::plant(bug.map(Bug::name));
     let mut world = World::new(plan, bug, Trace::new(keep));
-    let lived = panic::catch_unwind(AssertUnwindSafe(|| live(&mut world)));
+    let lived = panic::catch_unwind(AssertUnwindSafe(|| live(&mut world, end_ms)));
     if lived.is_err() {
         // whoever runs many seeds wants to know which it was; the panic itself has been printed
         world.nature.oracle.fail("nothing panics", format!("after {} ms", world.nature.now));
     }
+    for master in &mut world.quorum.masters {
+        master.crash(&mut world.nature);
+    }
+    journal::runtime::install(None);
     outcome(world)
 }
 
-fn live(world: &mut World) {
-    until(world, |world| world.nature.calm);
-    let end = world.nature.now + FINISH_MS + work_ms(world.plan.shape);
-    until(world, |world| is_finished(world) || world.nature.now > end);
-    if !is_finished(world) {
+fn live(world: &mut World, end_ms: u64) -> Option<()> {
+    let phase = |world: &mut World, limit_ms: u64, done: &dyn Fn(&World) -> bool| {
+        let limit_ms = world.nature.now.saturating_add(limit_ms).min(end_ms);
+        until(world, |world| done(world) || world.nature.now > limit_ms);
+        (world.nature.now <= end_ms).then(|| done(world))
+    };
+    phase(world, u64::MAX, &|world| world.nature.calm)?;
+    let committed = world.nature.oracle.committed();
+    let is_recovered = |world: &World| {
+        let quorum = &world.quorum;
+        let mut staying = quorum
+            .voters
+            .iter()
+            .filter(|id| quorum.change.is_none_or(|it| it.leaves != Some(**id)));
+        quorum.leader().is_some()
+            && staying.all(|id| quorum.masters[usize::from(*id)].applied() >= committed)
+    };
+    if !phase(world, RECOVER_MS, &is_recovered)? {
+        let masters: Vec<_> =
+            world.quorum.masters.iter().map(|it| (it.term(), it.applied())).collect();
+        world.nature.oracle.fail(
+            "the quorum recovers once all faults are over",
+            format!("leading terms and applied entries: {masters:?}"),
+        );
+    }
+    if !phase(world, FINISH_MS + work_ms(world.plan.shape), &is_finished)? {
         let text = unfinished(world);
         world.nature.oracle.fail("everything finishes once all faults are over", text);
     }
     for scheduler in &mut world.schedulers {
         scheduler.leaving = true;
     }
-    let started = world.nature.now;
-    until(world, |world| is_empty(world) || world.nature.now > started + LEAVE_MS);
-    if !is_empty(world) {
+    if !phase(world, LEAVE_MS, &is_empty)? {
         let text = left_over(world);
         world.nature.oracle.fail("nothing is left when all frameworks are removed", text);
     }
+    Some(())
 }
 
 /// What all tasks take, if agents run them one by one.

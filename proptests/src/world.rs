@@ -1,13 +1,13 @@
 //! The simulation's event loop.
 
 use statemachine::Settings;
+use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
-use crate::client::{Agent, Fate, Operator, Scheduler, Upkeep};
+use crate::client::{Agent, Operator, Scheduler, Upkeep};
 use crate::cluster::Quorum;
 use crate::happening::{End, Happening, Place, Request, ToClient};
-use crate::invariants::reads;
 use crate::nature::Nature;
 use crate::plan::Plan;
 use crate::trace::Trace;
@@ -44,15 +44,16 @@ impl World {
         let shape = plan.shape;
         let agents = (0..shape.agents).map(|number| {
             let (cpus, mem) = (nature.dice.between(3, 8), nature.dice.between(1024, 4096));
-            Agent::new(number, format!("cpus:{cpus};mem:{mem};disk:1000;ports:[31000-31100]"))
+            Agent::new(number, &format!("cpus:{cpus};mem:{mem};disk:1000;ports:[31000-31100]"))
         });
         let agents = agents.collect();
         let schedulers = (0..shape.schedulers)
             .map(|number| Scheduler::new(number, shape.tasks, &mut nature))
             .collect();
+        let quorum = Quorum::new(shape.masters, &mut nature);
         let mut world = Self {
             nature,
-            quorum: Quorum::new(shape.masters, bug),
+            quorum,
             agents,
             schedulers,
             operator: Operator::default(),
@@ -65,7 +66,7 @@ impl World {
 
     fn start_all(&mut self) {
         for place in self.places() {
-            let delay_ms = self.nature.dice.below(200);
+            let delay_ms = self.nature.dice.between(1, 200);
             self.nature.after(delay_ms, Happening::Start(place));
         }
         self.nature.after(0, Happening::Act(0));
@@ -82,16 +83,22 @@ impl World {
 
     /// Lets the next thing happen; false if there is none.
     pub fn step(&mut self) -> bool {
+        let Some(next_ms) = self.nature.agenda.next_at() else { return false };
+        self.nature.now = self.nature.executor.advance(next_ms);
+        self.quorum.run(&mut self.nature);
+        if self.nature.now < next_ms {
+            return true;
+        }
         let Some((at_ms, happening)) = self.nature.agenda.take_next() else { return false };
-        self.nature.now = at_ms;
         if let Some(master) = master_of(&happening) {
-            let until = self.quorum.masters[usize::from(master)].paused_until;
+            let until = self.nature.executor.faults(master).paused_until;
             if until > at_ms {
                 self.nature.agenda.plan(until, happening);
                 return true;
             }
         }
         self.happen(happening);
+        self.quorum.run(&mut self.nature);
         true
     }
 
@@ -107,6 +114,10 @@ impl World {
                 let leader = self.quorum.leader().map(|leader| leader.id);
                 self.operator.beat(leader, &mut self.nature);
                 self.upkeep.beat(&mut self.quorum, &mut self.nature);
+                self.quorum.check_level(&mut self.nature);
+                if self.quorum.is_settled(&self.nature) {
+                    self.look();
+                }
             }
             Happening::Revive(number) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
@@ -120,55 +131,29 @@ impl World {
                     scheduler.answered(call, taken, &mut self.nature);
                 }
             }
-            Happening::Running(agent, task, run) => {
-                let agent = &mut self.agents[usize::from(agent)];
-                agent.process(&task, run, Fate::Running, &mut self.nature);
-            }
-            Happening::Exit(agent, task, run, end) => {
-                let agent = &mut self.agents[usize::from(agent)];
-                agent.process(&task, run, Fate::Ended(end), &mut self.nature);
-            }
-            Happening::Turn(..)
-            | Happening::Read { .. }
-            | Happening::Synced { .. }
-            | Happening::Raft { .. }
-            | Happening::Change { .. }
-            | Happening::Ask { .. } => self.at_master(happening),
-        }
-    }
-
-    fn at_master(&mut self, happening: Happening) {
-        let nature = &mut self.nature;
-        let alive = |master: u8, quorum: &Quorum| quorum.masters[usize::from(master)].up;
-        let same = |master: u8, life: u32, quorum: &Quorum| {
-            alive(master, quorum) && quorum.masters[usize::from(master)].life == life
-        };
-        match happening {
-            Happening::Turn(id, life) if same(id, life, &self.quorum) => {
-                self.quorum.turn(id, nature);
-            }
-            Happening::Synced { master, life, generation, upto, answer }
-                if same(master, life, &self.quorum) =>
-            {
-                self.quorum.synced(master, (generation, upto), answer, nature);
-            }
-            Happening::Raft { from, to, message } if alive(to, &self.quorum) => {
-                self.quorum.raft(from, to, message, nature);
+            Happening::Container(agent, id, event) => {
+                self.agents[usize::from(agent)].process(&id, event, &mut self.nature);
             }
             Happening::Ask { master, request } => self.ask(master, *request),
-            Happening::Change { master, change } => {
-                self.quorum.masters[usize::from(master)].begin_change(change);
+            Happening::FromAgent { master, session, message } => {
+                self.quorum.masters[usize::from(master)].receive(
+                    session,
+                    *message,
+                    &mut self.nature,
+                );
             }
             Happening::Read { master, known } => {
-                if let Some(index) = self.quorum.masters[usize::from(master)].read(nature) {
-                    nature.oracle.judge(reads::answered(master, index, known));
-                }
+                self.quorum.masters[usize::from(master)].read(known, &self.nature);
             }
-            _ => {}
+            Happening::Upgrade(master) => {
+                self.quorum.masters[usize::from(master)]
+                    .set_max_level(FeatureLevel::LATEST, &mut self.nature);
+            }
+            Happening::Restore => act::restore(self),
         }
     }
 
-    /// Somebody asks one of the masters for the state.
+    /// A client asks one of the masters for the state.
     fn read(&mut self) {
         let Some(master) = self.nature.dice.pick(&self.nature.masters).copied() else { return };
         let (delay_ms, known) = (self.nature.delay_ms(), self.nature.oracle.reads.known());
@@ -214,12 +199,9 @@ impl World {
     fn beat(&mut self, place: Place, life: u32) {
         match place {
             Place::Master(id) => {
-                let master = &self.quorum.masters[usize::from(id)];
+                let master = &mut self.quorum.masters[usize::from(id)];
                 if master.up && master.life == life {
-                    self.quorum.beat(id, &mut self.nature);
-                    if self.quorum.is_settled(&self.nature) {
-                        self.look();
-                    }
+                    master.beat(&mut self.nature);
                 }
             }
             Place::Agent(number) => {
@@ -308,15 +290,18 @@ impl World {
         self.nature.note(format_args!("calm"));
         self.nature.calm = true;
         self.nature.network.mend_all();
+        self.quorum.calm();
         let now = self.nature.now;
         for master in &mut self.quorum.masters {
-            master.full_until = master.full_until.min(now);
-            master.slow_until = master.slow_until.min(now);
-            if master.paused_until > now {
+            master.fill_disk(0);
+            master.set_max_level(FeatureLevel::LATEST, &mut self.nature);
+            let mut faults = self.nature.executor.faults(master.id);
+            faults.slow_until = 0;
+            if faults.paused_until > now {
                 // it goes on from now, with all that was put off, and is not yet settled
                 let is_its = |it: &Happening| master_of(it) == Some(master.id);
-                self.nature.agenda.bring_forward(master.paused_until, now, is_its);
-                master.paused_until = now;
+                self.nature.agenda.bring_forward(faults.paused_until, now, is_its);
+                faults.paused_until = now;
             }
         }
         for place in self.places() {
@@ -328,12 +313,11 @@ impl World {
 /// The master whose doing this is; it waits while that one is paused.
 fn master_of(happening: &Happening) -> Option<u8> {
     match happening {
-        Happening::Turn(id, _) | Happening::Beat(Place::Master(id), _) => Some(*id),
-        Happening::Synced { master, .. }
+        Happening::Beat(Place::Master(id), _) => Some(*id),
+        Happening::FromAgent { master, .. }
         | Happening::Ask { master, .. }
-        | Happening::Change { master, .. }
         | Happening::Read { master, .. } => Some(*master),
-        Happening::Raft { to, .. } => Some(*to),
+
         _ => None,
     }
 }

@@ -4,3 +4,14 @@ pub mod decide;
 pub mod history;
 pub mod outlet;
 pub mod state;
+#[cfg(feature = "simulation")]
+pub mod testing;
+
+#[cfg(feature = "simulation")]
+use testing::planted;
+
+/// Returns whether a mutation test has planted this bug: never, so the compiler removes the bug's branch.
+#[cfg(not(feature = "simulation"))]
+const fn planted(_bug: &str) -> bool {
+    false
+}

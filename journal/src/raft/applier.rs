@@ -1,11 +1,12 @@
 //! Runs the state machine on its own thread. Jobs see the state and its applied index together.
 
 use std::io;
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
 use tokio::sync::oneshot;
 
+use crate::runtime;
 use crate::types::machine::Machine;
 use crate::types::raft::{LogId, StoredMembership};
 
@@ -21,17 +22,26 @@ type Job = Box<dyn FnOnce(&mut AppliedState) + Send>;
 /// A handle on the thread; clones share it. The thread ends when the last is gone. Callers wait for
 /// their answers, so that no more jobs wait than there are callers.
 #[derive(Clone)]
-pub(crate) struct Applier(mpsc::Sender<Job>);
+pub(crate) struct Applier {
+    jobs: mpsc::Sender<Job>,
+    state: Arc<Mutex<AppliedState>>,
+}
 
 impl Applier {
     pub(crate) fn spawn(machine: Box<dyn Machine>) -> io::Result<Self> {
         let (sender, jobs) = mpsc::channel::<Job>();
         let membership = StoredMembership::default();
-        let mut state = AppliedState { machine, applied: None, membership };
-        thread::Builder::new()
-            .name("journal-machine".into())
-            .spawn(move || jobs.into_iter().for_each(|job| job(&mut state)))?;
-        Ok(Self(sender))
+        let state = Arc::new(Mutex::new(AppliedState { machine, applied: None, membership }));
+        let applier = Self { jobs: sender, state: state.clone() };
+        if !runtime::is_simulated() {
+            thread::Builder::new().name("journal-machine".into()).spawn(move || {
+                for job in jobs {
+                    let Ok(mut state) = state.lock() else { return };
+                    job(&mut state);
+                }
+            })?;
+        }
+        Ok(applier)
     }
 
     /// Runs `job` on the thread, after those that were sent before.
@@ -39,13 +49,16 @@ impl Applier {
         &self,
         job: impl FnOnce(&mut AppliedState) -> T + Send + 'static,
     ) -> io::Result<T> {
+        let gone = || io::Error::other("the state machine thread panicked");
+        if runtime::is_simulated() {
+            return self.state.lock().map(|mut state| job(&mut state)).map_err(|_| gone());
+        }
         let (sender, receiver) = oneshot::channel();
         let job: Job = Box::new(move |state| {
             // nobody waits any more when the caller was cancelled
             let _ = sender.send(job(state));
         });
-        let gone = || io::Error::other("the state machine thread panicked");
-        self.0.send(job).map_err(|_| gone())?;
+        self.jobs.send(job).map_err(|_| gone())?;
         receiver.await.map_err(|_| gone())
     }
 }

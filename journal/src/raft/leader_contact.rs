@@ -7,6 +7,7 @@ use openraft::raft::AppendEntriesRequest;
 
 use crate::raft::network::{PeerRequest, opened};
 use crate::raft::status::MemberStatus;
+use crate::runtime;
 use crate::storage::identity::Identity;
 use crate::types::raft::{TypeConfig, Vote};
 
@@ -31,13 +32,13 @@ impl LeaderContact {
         let known = self.lock();
         let (_, node, at) = known.leader?;
         let member = known.members.iter().find(|member| member.node == node);
-        let member = member.filter(|_| at.elapsed() < COUNTS_FOR)?;
+        let member = member.filter(|_| runtime::elapsed(at) < COUNTS_FOR)?;
         Some((node, member.address.clone()))
     }
 
     /// Whether any leader was heard lately.
     pub(crate) fn any_lately(&self) -> bool {
-        self.lock().leader.is_some_and(|(_, _, at)| at.elapsed() < COUNTS_FOR)
+        self.lock().leader.is_some_and(|(_, _, at)| runtime::elapsed(at) < COUNTS_FOR)
     }
 
     /// Everyone, as of the last run.
@@ -70,7 +71,7 @@ impl LeaderContact {
         let mut known = self.lock();
         // what an earlier leader sends late says nothing
         if vote.committed && known.leader.is_none_or(|(newest, _, _)| newest <= term) {
-            known.leader = Some((term, node, Instant::now()));
+            known.leader = Some((term, node, runtime::now()));
         }
     }
 

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::raft::Raft;
 use crate::raft::role::MemberRole;
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::types::error::Report;
 
 use crate::types::lease::{Lease, READ_LEASE};
@@ -73,12 +74,14 @@ pub(crate) async fn watch(
             }
         };
         tokio::select! {
+            biased;
             (leadership, reason) = observed => publisher.publish(leadership, reason),
             _ = closed.changed() => continue,
         }
         // Silence does not change the metrics, so it has to be polled for.
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(core.config.heartbeat_ms)) => {}
+            biased;
+            () = runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)) => {}
             _ = closed.changed() => {}
             changed = metrics.changed() => if changed.is_err() {
                 return ExitReason::Failed("openraft terminated".into());
@@ -127,7 +130,7 @@ async fn as_leader(
     let is_published = *publisher.leadership.borrow() == leader;
     let is_alone = membership.voter_ids().all(|id| id == now.id);
     let limit = core.config.quorum_timeout() + 6 * run.replica.store.commit_latency();
-    let checked = Instant::now();
+    let checked = runtime::now();
     let confirmed = match now.last_quorum_acked.map(|at| at.elapsed()) {
         _ if is_published && is_alone => Some(checked),
         Some(age) if is_published => checked.checked_sub(age).filter(|_| age < limit),
@@ -163,9 +166,9 @@ async fn as_follower(
 
 /// Waits for a majority's acknowledgement and for this term's first entry to be applied. Returns when it asked.
 async fn confirm(raft: &Raft, limit: Duration) -> Option<Instant> {
-    let asked = Instant::now();
+    let asked = runtime::now();
     let read = raft.ensure_linearizable(ReadPolicy::ReadIndex);
-    matches!(tokio::time::timeout(limit, read).await, Ok(Ok(_))).then_some(asked)
+    matches!(runtime::timeout(limit, read).await, Ok(Ok(_))).then_some(asked)
 }
 
 /// Returns whether no other member can have been elected leader yet.
@@ -173,7 +176,8 @@ pub(crate) fn holds_read_lease(core: &JournalContext, raft: &Raft) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     let voters = || now.membership_config.voter_ids();
-    let is_fresh = now.last_quorum_acked.is_some_and(|at| at.elapsed() < READ_LEASE);
+    let is_fresh = now.last_quorum_acked.is_some_and(|at| at.elapsed() < READ_LEASE)
+        || runtime::planted("StaleReads");
     // A leader that removes itself transfers its leadership, too.
     let is_leaving = core.transfer_term.load(Ordering::SeqCst) == now.current_term
         || voters().all(|id| id != now.id);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
@@ -13,6 +13,7 @@ use openraft::{ChangeMembers, Instant as _, ReadPolicy};
 use crate::raft::Raft;
 use crate::raft::run::JournalContext;
 use crate::raft::status::MemberStatus;
+use crate::runtime;
 use crate::types::member::Member;
 use crate::types::raft::{StoredMembership, TypeConfig};
 
@@ -67,7 +68,7 @@ pub(crate) async fn form(raft: &Raft, members: BTreeMap<u64, Member>) -> Change 
 /// Asks a quorum whether this node leads, and waits until it has applied what it may read.
 pub(crate) async fn read_index(raft: &Raft) -> Result<u64, ChangeError> {
     let read = raft.ensure_linearizable(ReadPolicy::ReadIndex);
-    let read = tokio::time::timeout(READ_TIMEOUT, read).await;
+    let read = runtime::timeout(READ_TIMEOUT, read).await;
     match read.map_err(|_| ChangeError::TooLate("no majority responded", READ_TIMEOUT))? {
         Ok(read) => Ok(read.log_id().index),
         Err(RaftError::APIError(_)) => Err(not_leader(raft)),
@@ -145,8 +146,7 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
         return Ok(());
     }
     // openraft rejects writes from here on, so an unreachable target would cause an outage.
-    if !matches!(tokio::time::timeout(READ_TIMEOUT, await_heartbeat(raft, node)).await, Ok(Ok(())))
-    {
+    if !matches!(runtime::timeout(READ_TIMEOUT, await_heartbeat(raft, node)).await, Ok(Ok(()))) {
         return Err(ChangeError::Invalid(format!("node {node} is unreachable")));
     }
     let term = raft.metrics().borrow_watched().current_term;
@@ -173,7 +173,7 @@ async fn learn(raft: &Raft, node: u64, member: Member) -> Change {
         }
         _ => {}
     }
-    let added = tokio::time::timeout(CHANGE_TIMEOUT, raft.add_learner(node, member, true)).await;
+    let added = runtime::timeout(CHANGE_TIMEOUT, raft.add_learner(node, member, true)).await;
     let late = ChangeError::TooLate("the new member did not catch up", CHANGE_TIMEOUT);
     answer(added.map_err(|_| late)?)?;
     await_heartbeat(raft, node).await
@@ -183,13 +183,13 @@ async fn learn(raft: &Raft, node: u64, member: Member) -> Change {
 /// counts for the lease, and openraft refuses all proposals while a quorum's last word is old: a lone
 /// leader, which needed nobody's word before, would be out of its term at once.
 async fn await_heartbeat(raft: &Raft, node: u64) -> Change {
-    let asked = Instant::now();
+    let asked = runtime::now();
     let triggered = raft.trigger().heartbeat().await;
     triggered.map_err(|error| ChangeError::Stopped(error.to_string()))?;
     let heard = |metrics: &RaftMetrics<TypeConfig>| {
         let answers = metrics.heartbeat.as_ref();
         let answered = answers.and_then(|answers| answers.get(&node).copied().flatten());
-        answered.is_some_and(|at| at.elapsed() <= asked.elapsed())
+        answered.is_some_and(|at| at.elapsed() <= runtime::elapsed(asked))
     };
     let wait = raft.wait(Some(CHANGE_TIMEOUT));
     let heard = wait.metrics(heard, "a heartbeat response").await;
@@ -199,7 +199,7 @@ async fn await_heartbeat(raft: &Raft, node: u64) -> Change {
 
 async fn change(raft: &Raft, members: ChangeMembers<u64, Member>) -> Change {
     let changed = raft.change_membership(members, false);
-    let changed = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
+    let changed = runtime::timeout(CHANGE_TIMEOUT, changed).await;
     let late = ChangeError::TooLate("no majority committed the change", CHANGE_TIMEOUT);
     answer(changed.map_err(|_| late)?)
 }

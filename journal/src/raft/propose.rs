@@ -1,6 +1,6 @@
 //! Queues and pipelines proposals, and reports the outcome of each exactly once.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::raft::Raft;
 use crate::raft::run::RaftInstance;
+use crate::runtime;
 use crate::types::format::MAX_PROPOSAL_BYTES;
 use crate::types::gate::{Sequence, TermGate};
 use crate::types::raft::{CallbackResponder, Payload, TypeConfig};
@@ -58,7 +59,7 @@ impl Proposals {
         lease: Duration,
     ) -> Self {
         let (queue, receiver) = mpsc::channel(MAX_PROPOSALS_WAITING);
-        tokio::spawn(forward(receiver, (current, lease), gate.clone()));
+        runtime::spawn(forward(receiver, (current, lease), gate.clone()));
         Self { queue, gate }
     }
 
@@ -108,7 +109,7 @@ async fn forward(
 
 /// Waits for an acknowledgement if openraft's lease is about to expire: it would reject the proposal, which ends the term.
 async fn await_quorum(raft: &Raft, lease: Duration) {
-    let (until, mut metrics) = (Instant::now() + lease / 4, raft.metrics());
+    let (until, mut metrics) = (runtime::now() + lease / 4, raft.metrics());
     let is_confirmed = |now: &RaftMetrics<TypeConfig>| {
         let lately = now.last_quorum_acked.is_some_and(|at| at.elapsed() < lease / 4 * 3);
         lately
@@ -116,8 +117,8 @@ async fn await_quorum(raft: &Raft, lease: Duration) {
             || now.membership_config.membership().voter_ids().count() < 2
     };
     while !is_confirmed(&metrics.borrow_watched()) {
-        let left = until.saturating_duration_since(Instant::now());
-        let changed = tokio::time::timeout(left, metrics.changed()).await;
+        let left = until.saturating_duration_since(runtime::now());
+        let changed = runtime::timeout(left, metrics.changed()).await;
         if !matches!(changed, Ok(Ok(()))) {
             return;
         }

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::raft::network::{Connection, Network, PeerRequest, PeerResponse};
+use crate::runtime;
 
 use crate::storage::history::{self, Segment};
 use crate::storage::snapshot;
@@ -155,7 +156,7 @@ impl Repairer {
         base: Hash,
         range: RangeInclusive<u64>,
     ) -> Result<Vec<Entry>, OpenError> {
-        let deadline = Instant::now() + self.retry_timeout;
+        let deadline = runtime::now() + self.retry_timeout;
         loop {
             let mut refusal = "no other member is known".to_string();
             for peer in peers {
@@ -164,13 +165,13 @@ impl Repairer {
                     Err(error) => refusal = error.to_string(),
                 }
             }
-            if peers.is_empty() || Instant::now() >= deadline {
+            if peers.is_empty() || runtime::now() >= deadline {
                 let (first, last) = range.into_inner();
                 let what =
                     format!("cannot fetch entries {first} to {last} from any peer: {refusal}");
                 return Err(OpenError::damaged(path, what));
             }
-            tokio::time::sleep(PAUSE).await;
+            runtime::sleep(PAUSE).await;
         }
     }
 }

@@ -9,6 +9,7 @@ use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 
 use crate::raft::applier::{AppliedState, Applier};
+use crate::runtime;
 use crate::storage::snapshot::{Header, SnapshotFile, Snapshots};
 use crate::storage::store::LogStore;
 use crate::types::error::Report;
@@ -57,12 +58,12 @@ impl Replica {
         let snapshots = self.snapshots.clone();
         let header = Header { mark, packed: true, membership };
         let write = move || snapshots.write(&header, &*source);
-        let written = tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??;
+        let written = runtime::spawn_blocking(write).await.map_err(io::Error::other)??;
         // a snapshot that is newer than the log on this disk would be taken for one of a peer
         self.store.note_committed(applied);
         self.store.flush().await?;
         let snapshots = self.snapshots.clone();
-        let keep = tokio::task::spawn_blocking(move || snapshots.keep(written));
+        let keep = runtime::spawn_blocking(move || snapshots.keep(written));
         keep.await.map_err(io::Error::other)?.map(drop)
     }
 
@@ -190,7 +191,7 @@ impl RaftStateMachine<TypeConfig> for Replica {
             io::Error::other(error)
         })?;
         let snapshots = self.snapshots.clone();
-        let keep = tokio::task::spawn_blocking(move || snapshots.keep(snapshot));
+        let keep = runtime::spawn_blocking(move || snapshots.keep(snapshot));
         keep.await.map_err(io::Error::other)??;
         self.applied.send_replace(index);
         Ok(())

@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use crate::raft::applier::Applier;
 use crate::raft::leader_contact::LeaderContact;
@@ -22,6 +21,7 @@ use crate::raft::network::{Network, PeerHealth, PeerResponse, SnapshotResult, to
 use crate::raft::propose::{Completion, Outcome, Proposals};
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::raft::status::{MemberStatus, Status};
+use crate::runtime;
 use crate::service::backup::{self, BackupScope, BackupSource};
 use crate::service::maintenance;
 use crate::service::readiness::ReadinessCheck;
@@ -56,7 +56,7 @@ pub struct Journal {
 /// What is let go of when the journal is shut down.
 struct ShutdownHandles {
     signal: watch::Sender<bool>,
-    supervisor: Mutex<Option<JoinHandle<()>>>,
+    supervisor: Mutex<Option<runtime::JoinHandle<()>>>,
     lock: Mutex<Option<File>>,
 }
 
@@ -131,7 +131,7 @@ impl Journal {
         let (leadership_sender, leadership) = watch::channel(Leadership::Electing);
         let lease = Lease::new();
         let (signal, closing) = watch::channel(false);
-        let supervisor = tokio::spawn(supervise(
+        let supervisor = runtime::spawn(supervise(
             core.clone(),
             current_sender,
             LeadershipPublisher { leadership: leadership_sender, lease: lease.clone() },
@@ -265,7 +265,7 @@ impl Journal {
             let _ = run.replica.store.flush().await;
         }
         let dir = self.core.config.dir.clone();
-        let opened = tokio::task::spawn_blocking(move || BackupSource::open(&dir, scope)).await;
+        let opened = runtime::spawn_blocking(move || BackupSource::open(&dir, scope)).await;
         opened.map_err(io::Error::other).map_err(OpenError::io(self.core.dir()))?
     }
 

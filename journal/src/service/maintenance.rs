@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::raft::election;
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::service::retention::{Pruner, prunes_on_low_space, shortfall};
 use crate::service::scrub::scrub;
 use crate::storage::space::{DiskSpace, allocate_reserve, mark_auto_prune};
@@ -21,9 +22,10 @@ const SNAPSHOT_RATIO: u64 = 4;
 /// Runs the background tasks of one Raft instance until it is aborted.
 pub(crate) async fn run_tasks(core: Arc<JournalContext>, run: RaftInstance) {
     // Elections get a task of their own, so that file operations here cannot delay a heartbeat.
-    let mut elections = tokio::task::JoinSet::new();
+
     let (election_core, election_run) = (core.clone(), run.clone());
-    elections.spawn(async move { election::drive(&election_core, &election_run).await });
+    let elections = async move { election::drive(&election_core, &election_run).await };
+    let _elections = runtime::AbortOnDrop(runtime::spawn(elections));
     tokio::join!(maintain(&core, &run), scrub(&core, &run));
 }
 
@@ -45,7 +47,7 @@ async fn maintain(core: &JournalContext, run: &RaftInstance) {
                 interval = RETRY_INTERVAL;
             }
         }
-        tokio::time::sleep(interval).await;
+        runtime::sleep(interval).await;
     }
 }
 
@@ -57,9 +59,9 @@ fn check_space(
     let space = DiskSpace::of(core.dir())?;
     let min_free_bytes = space.low_mark(&core.config, core.snapshots.newest_bytes());
     if space.free < space.warning_mark(min_free_bytes)
-        && warned_at.is_none_or(|at| at.elapsed() > WARNING_INTERVAL)
+        && warned_at.is_none_or(|at| runtime::elapsed(at) > WARNING_INTERVAL)
     {
-        *warned_at = Some(Instant::now());
+        *warned_at = Some(runtime::now());
         let outlook = if prunes_on_low_space(core) {
             "the oldest history is pruned below min_free_bytes"
         } else {

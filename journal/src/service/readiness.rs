@@ -7,6 +7,7 @@ use tokio::sync::Mutex;
 use crate::raft::leadership::Leadership;
 use crate::raft::network::{MALFORMED, PeerRequest, PeerResponse};
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::storage::space::DiskSpace;
 
 /// How long a result is reused, which bounds the traffic that checks cause between members.
@@ -25,14 +26,15 @@ impl ReadinessCheck {
         leadership: Leadership,
     ) -> Readiness {
         let mut latest = self.0.lock().await;
-        if let Some((_, result)) = latest.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+        if let Some((_, result)) = latest.as_ref().filter(|(at, _)| runtime::elapsed(*at) < MAX_AGE)
+        {
             return result.clone();
         }
         let limit = core.config.quorum_timeout();
-        let result = tokio::time::timeout(limit, check(core, run, leadership)).await;
+        let result = runtime::timeout(limit, check(core, run, leadership)).await;
         let result =
             result.unwrap_or_else(|_| Err(format!("no majority responded within {limit:?}")));
-        *latest = Some((Instant::now(), result.clone()));
+        *latest = Some((runtime::now(), result.clone()));
         result
     }
 }

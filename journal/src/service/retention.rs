@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use openraft::storage::RaftLogStorage;
 
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::service::scrub::{closed, repair_all};
 use crate::storage::history::{self, Segment, range_in_name};
 use crate::storage::space::{DiskSpace, allocated_bytes, release_reserve};
@@ -68,7 +69,7 @@ impl Pruner {
     fn select(&mut self, core: &JournalContext, segments: &[&Segment]) -> io::Result<Option<u64>> {
         let Some(snapshot) = core.snapshots.newest() else { return Ok(None) };
         let snapshot = snapshot.header.mark.index;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = runtime::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let by_policy = last_expired(&core.config.retention, segments, snapshot, now);
         let needed_bytes = shortfall(core)?;
         if needed_bytes == 0 {
@@ -173,8 +174,7 @@ async fn archive_up_to(
         }
         Ok::<_, io::Error>((segments, damaged))
     };
-    let (segments, damaged) =
-        tokio::task::spawn_blocking(copy).await.map_err(io::Error::other)??;
+    let (segments, damaged) = runtime::spawn_blocking(copy).await.map_err(io::Error::other)??;
     for (path, error) in damaged {
         if reported.insert(path) {
             tracing::error!(%error, "cannot archive a corrupt segment; keeping it in place");
@@ -212,7 +212,7 @@ async fn thin_snapshots(core: &JournalContext, begin: (u64, u64), closed: u64) -
         };
         snapshots.thin(begin, closed, since)
     };
-    tokio::task::spawn_blocking(thin).await.map_err(io::Error::other)?
+    runtime::spawn_blocking(thin).await.map_err(io::Error::other)?
 }
 
 /// Only what lies behind the snapshot at index `snapshot` may go.

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::storage::history::{self, range_in_name};
 use crate::types::error::{OpenError, Report};
 
@@ -18,16 +19,16 @@ const ROUND_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) async fn scrub(core: &JournalContext, run: &RaftInstance) {
     loop {
         for path in closed(run).unwrap_or_default() {
-            let began = Instant::now();
+            let began = runtime::now();
             repair_all(run, [path]).await;
-            tokio::time::sleep(PAUSE_SHARE * began.elapsed()).await;
+            runtime::sleep(PAUSE_SHARE * runtime::elapsed(began)).await;
         }
         let snapshots = core.snapshots.clone();
-        let checked = tokio::task::spawn_blocking(move || snapshots.set_damaged_aside()).await;
+        let checked = runtime::spawn_blocking(move || snapshots.set_damaged_aside()).await;
         if let Err(error) = checked.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "cannot verify snapshots");
         }
-        tokio::time::sleep(ROUND_PAUSE).await;
+        runtime::sleep(ROUND_PAUSE).await;
     }
 }
 

@@ -13,6 +13,7 @@ use crate::raft::leadership::{self, ExitReason, Leadership, LeadershipPublisher}
 use crate::raft::membership;
 use crate::raft::role::MemberRole;
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::service::maintenance;
 use crate::service::retention;
 use crate::storage::identity::rename_durably;
@@ -35,9 +36,10 @@ pub(crate) async fn supervise(
         let Some(run) = current.borrow().clone() else {
             return;
         };
-        let maintenance = tokio::spawn(maintenance::run_tasks(core.clone(), run.clone()));
+        let maintenance = runtime::spawn(maintenance::run_tasks(core.clone(), run.clone()));
         let watch = leadership::watch(&core, &run, &publisher, &mut role);
         let ended = tokio::select! {
+            biased;
             ended = watch => Some(ended),
             _ = closing.wait_for(|closing| *closing) => None,
         };
@@ -103,7 +105,8 @@ async fn recover(
     let mut wait = retry.wait;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(wait) => {}
+            biased;
+            () = runtime::sleep(wait) => {}
             _ = closing.wait_for(|closing| *closing) => return None,
         }
         match try_recover(core, &retry.unwritten, retry.whole).await {

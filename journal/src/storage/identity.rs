@@ -1,6 +1,5 @@
 //! The `identity` file, which binds a data directory to one member of one cluster, and durable file operations.
 
-use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -9,6 +8,7 @@ use std::sync::{PoisonError, RwLock};
 
 use serde::{Deserialize, Serialize};
 
+use crate::runtime;
 use crate::storage::store::{RealDisk, Tail};
 use crate::types::error::OpenError;
 use crate::types::format::FORMAT;
@@ -178,11 +178,7 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn random_hex() -> String {
-    rand::random::<[u8; 16]>().iter().fold(String::with_capacity(32), |mut hex, byte| {
-        // writing to a String cannot fail
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    format!("{:016x}{:016x}", runtime::random(), runtime::random())
 }
 
 /// Keeps others out of a journal's own directory: what is journalled may be secret. One that belongs to somebody else is as

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::runtime;
 use crate::types::error::OpenError;
 use crate::types::subject::Subjects;
 
@@ -101,11 +102,15 @@ impl Config {
         let deadline = self.rpc_timeout().as_millis() as u64;
         let config = openraft::Config {
             cluster_name: "journal".into(),
-            heartbeat_interval: deadline - 2,
+            heartbeat_interval: if runtime::planted("ShortHeartbeatDeadline") {
+                40
+            } else {
+                deadline - 2
+            },
             election_timeout_min: deadline - 1,
             election_timeout_max: deadline,
             enable_elect: false,
-            enable_leader_restore: Some(false),
+            enable_leader_restore: Some(runtime::planted("LeaderResumesTerm")),
             enable_pre_vote: Some(true),
             max_payload_entries: MAX_ENTRIES_PER_FRAME,
             snapshot_policy: openraft::SnapshotPolicy::Never,

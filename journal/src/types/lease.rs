@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::runtime;
+
 /// After a message from its leader, and after its own start, a voter neither votes nor campaigns for this long.
 /// Every release uses this value, so it holds in a mixed quorum and is not configurable.
 pub(crate) const VOTE_GUARD: Duration = Duration::from_millis(200);
@@ -25,12 +27,12 @@ pub struct Lease {
 impl Lease {
     /// One that does not hold.
     pub fn new() -> Self {
-        Self { start: Instant::now(), until_ms: Arc::new(AtomicU64::new(0)) }
+        Self { start: runtime::now(), until_ms: Arc::new(AtomicU64::new(0)) }
     }
 
     /// Whether a quorum has confirmed this node recently enough.
     pub fn holds(&self) -> bool {
-        self.holds_at(Instant::now())
+        self.holds_at(runtime::now())
     }
 
     /// A quorum confirmed this node `at` that time: it is believed for so `long`.

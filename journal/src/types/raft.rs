@@ -9,6 +9,7 @@ use openraft::raft::responder::Responder;
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
 
+use crate::runtime;
 use crate::types::gate::ProposalId;
 use crate::types::member::Member;
 
@@ -27,7 +28,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = openraft::EntryPayload<Self::D, Self::NodeId, Self::Node>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = openraft::impls::TokioRuntime;
+    type AsyncRuntime = runtime::RaftRuntime;
     type Responder<T>
         = CallbackResponder<T>
     where

@@ -1,7 +1,8 @@
 //! The leader's clock: starts at wall-clock time and then advances monotonically.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, UNIX_EPOCH};
 
+use journal::runtime;
 use statemachine::Time;
 
 /// How far the wall clock may be behind the journal before an operator should know.
@@ -24,18 +25,18 @@ impl Clock {
                 "system clock is behind the journal; continuing from the journal's last timestamp"
             );
         }
-        Self { base: wall.max(journal), started: Instant::now() }
+        Self { base: wall.max(journal), started: runtime::now() }
     }
 
     /// Now.
     pub(crate) fn now(&self) -> Time {
-        self.base.after_ms(self.started.elapsed().as_millis() as u64)
+        self.base.after_ms(runtime::elapsed(self.started).as_millis() as u64)
     }
 }
 
 /// What the machine's clock says.
 pub(crate) fn wall() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    let since = runtime::wall_clock().duration_since(UNIX_EPOCH);
     Time(since.map_or(0, |since| since.as_millis() as u64))
 }
 

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use journal::{Journal, Leadership, Outcome};
+use journal::{Journal, Leadership, Outcome, runtime};
 use statemachine::cluster::{FeatureLevel, Lead, RaiseFeatureLevel};
 use statemachine::{Batch, Command, EventNumber, Settings, Time};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::MissedTickBehavior;
 
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
 use super::deferred::DeferredReconciliations;
@@ -73,7 +72,7 @@ pub(crate) async fn lead(mut shell: Shell) {
                 let told = shell.outgoing.send(Outgoing::Lost).await;
                 tracing::info!(term, "leadership has ended");
                 if *leadership.borrow() == current {
-                    let _ = tokio::time::timeout(RETRY, leadership.changed()).await;
+                    let _ = runtime::timeout(RETRY, leadership.changed()).await;
                 }
                 ended.is_ok() && told.is_ok()
             }
@@ -95,6 +94,7 @@ impl Shell {
     async fn wait(&mut self, leadership: &mut Watch) -> bool {
         loop {
             tokio::select! {
+                biased;
                 changed = leadership.changed() => return changed.is_ok(),
                 // dropping a request tells its caller that nobody decides
                 request = self.requests.recv() => if request.is_none() { return false },
@@ -114,7 +114,7 @@ impl Shell {
         let (features, journal) = (self.features.clone(), self.journal.clone());
         let (level, term_start) = (state.cluster.feature_level, state.cluster.events);
         // Raising the level first keeps ids unique after a restore of a backup from the initial level.
-        let probed = tokio::time::timeout(FIRST_PROBE_TIMEOUT, features.probe(&journal, level));
+        let probed = runtime::timeout(FIRST_PROBE_TIMEOUT, features.probe(&journal, level));
         let raised = probed.await.ok().and_then(Result::ok);
         let mut upgrade = Box::pin(features.next_level(&journal, raised.unwrap_or(level)));
         let (done, mut outcomes) = mpsc::channel(WINDOW_BATCHES + 1);
@@ -132,8 +132,7 @@ impl Shell {
         reign
             .turn(std::iter::once(lead).chain(raised.map(|level| raise(level, term_start))))
             .await?;
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = Box::pin(runtime::sleep(Duration::ZERO));
         let mut deferred = DeferredReconciliations::new(&self.settings);
         let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
         loop {
@@ -151,7 +150,8 @@ impl Shell {
                     reign.turn([raise(level, term_start)]).await?;
                     upgrade.set(features.next_level(&journal, level));
                 }
-                _ = tick.tick(), if !reign.core.is_full() => {
+                () = &mut tick, if !reign.core.is_full() => {
+                    tick.set(runtime::sleep(TICK));
                     reign.core.follow_whitelist(self.whitelist.as_ref());
                     let due = deferred.take_due(reign.core.state(), reign.clock.now());
                     if !due.is_empty() || reign.core.is_due(reign.clock.now()) {
@@ -240,7 +240,7 @@ impl LeaderTerm {
         &mut self,
         inputs: impl IntoIterator<Item = Input<ReplyTo>>,
     ) -> Result<(), Closed> {
-        let (proposal, release) = self.core.turn(self.clock.now(), rand::random(), inputs);
+        let (proposal, release) = self.core.turn(self.clock.now(), runtime::random(), inputs);
         if let Some(proposal) = proposal {
             let (done, sequence) = (self.done.clone(), proposal.sequence);
             let (meter, began) = (self.meter.clone(), Instant::now());
@@ -251,6 +251,9 @@ impl LeaderTerm {
                 // there is room for the whole window; a leader that is gone does not listen
                 let _ = done.try_send((sequence, outcome));
             });
+            if runtime::planted("SendBeforeCommit") {
+                self.committed(sequence).await?;
+            }
         }
         match release {
             Some(release) => self.release(release).await,

@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use journal::runtime::{planted, sleep, timeout};
 use journal::{Identity, Journal, MemberStatus};
 use protocol::quorum::{self, IdentifyRequest};
 use protocol::rpc::{self, ConnectOptions};
 use statemachine::cluster::FeatureLevel;
 use tokio::sync::{Mutex, MutexGuard};
-use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::replica::Reader;
@@ -29,6 +29,15 @@ pub(crate) struct FeatureGate {
     /// The highest level that this master has proposed. Probes and membership changes hold the lock, so no
     /// member can join between a probe and the commit of its result.
     proposed: Arc<Mutex<FeatureLevel>>,
+    #[cfg(feature = "simulation")]
+    pub(crate) simulated_peers: Option<Arc<dyn SimulatedPeers>>,
+}
+
+/// Replaces the `Identify` RPC in a simulation.
+#[cfg(feature = "simulation")]
+pub trait SimulatedPeers: std::fmt::Debug + Send + Sync {
+    /// Returns the identity of the master at `address`, if it is reachable.
+    fn identify(&self, address: &str) -> Option<quorum::Identity>;
 }
 
 /// Keeps the feature level from rising while a master is added to the quorum.
@@ -38,7 +47,14 @@ pub(crate) struct JoinGuard<'a>(MutexGuard<'a, FeatureLevel>);
 impl FeatureGate {
     pub(crate) fn new(maximum: Option<FeatureLevel>, options: ConnectOptions) -> Self {
         let maximum = maximum.unwrap_or(FeatureLevel::LATEST);
-        Self { maximum, options, committed: Arc::default(), proposed: Arc::default() }
+        Self {
+            maximum,
+            options,
+            committed: Arc::default(),
+            proposed: Arc::default(),
+            #[cfg(feature = "simulation")]
+            simulated_peers: None,
+        }
     }
 
     /// Connects the gate to the committed state.
@@ -74,11 +90,23 @@ impl FeatureGate {
         let mut proposed = self.proposed.try_lock().map_err(|_| "a master is joining")?;
         let members = journal.members().await.map_err(|error| error.to_string())?;
         let own = journal.identity().node;
-        let peers = members.iter().filter(|member| member.node != own);
+        let peers =
+            members.iter().filter(|member| member.node != own && !planted("LevelRaisedEarly"));
         let levels = try_join_all(peers.map(|peer| self.probe_peer(peer, current))).await?;
         let level = levels.into_iter().fold(self.maximum, Ord::min);
         *proposed = level.max(*proposed);
         Ok(level)
+    }
+
+    async fn identify(&self, address: &str) -> Result<Option<quorum::Identity>, String> {
+        #[cfg(feature = "simulation")]
+        if let Some(peers) = &self.simulated_peers {
+            return Ok(peers.identify(address));
+        }
+        let channel = rpc::channel(address, &self.options).map_err(|error| error.to_string())?;
+        let mut client = rpc::quorum_client(channel);
+        let response = timeout(PROBE_TIMEOUT, client.identify(IdentifyRequest {})).await;
+        Ok(response.ok().and_then(Result::ok).map(tonic::Response::into_inner))
     }
 
     async fn probe_peer(
@@ -87,11 +115,8 @@ impl FeatureGate {
         current: FeatureLevel,
     ) -> Result<FeatureLevel, String> {
         let address = &peer.address;
-        let channel = rpc::channel(address, &self.options).map_err(|error| error.to_string())?;
-        let mut client = rpc::quorum_client(channel);
-        let response = timeout(PROBE_TIMEOUT, client.identify(IdentifyRequest {})).await;
-        let identity = response.ok().and_then(Result::ok).map(tonic::Response::into_inner);
-        let identity = identity.filter(|it| it.incarnation == peer.incarnation);
+        let identity =
+            self.identify(address).await?.filter(|it| it.incarnation == peer.incarnation);
         let level =
             advertised(&identity.ok_or_else(|| format!("master {address} is unreachable"))?);
         if level <= current {

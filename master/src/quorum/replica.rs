@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use journal::runtime::planted;
 use journal::{ApplyError, Committed, Machine, SnapshotSource};
 use statemachine::{Batch, State};
 use tokio::sync::broadcast;
@@ -117,7 +118,9 @@ impl Machine for Replica {
         } else {
             let batch = Batch::decode(&entry.payload);
             let batch = batch.map_err(|error| ApplyError(error.to_string()))?;
-            batch.apply(&mut self.current.state);
+            if !(planted("ReplicaSkipsEvents") && entry.index.is_multiple_of(10)) {
+                batch.apply(&mut self.current.state);
+            }
         }
         self.current.index = entry.index;
         self.unpublished.push(entry.clone());
@@ -133,7 +136,11 @@ impl Machine for Replica {
     }
 
     fn snapshot(&self) -> Box<dyn SnapshotSource> {
-        Box::new(self.current.clone())
+        let mut captured = self.current.clone();
+        if planted("SnapshotIncomplete") {
+            captured.state.deadlines.clear();
+        }
+        Box::new(captured)
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {

@@ -125,7 +125,7 @@ fn registered(master: &Master, state: &State, (session, term): (Session, u64), a
     direct(master, session, to_agent::Message::Welcome(welcome));
 }
 
-fn refused(reason: &Rejection) -> to_agent::Message {
+pub(crate) fn refused(reason: &Rejection) -> to_agent::Message {
     let gone = matches!(reason, Rejection::AgentGone(_));
     let shutdown =
         gone || matches!(reason, Rejection::AgentUnknown(_) | Rejection::AgentDismissed(_));
@@ -165,7 +165,7 @@ fn dispatch(master: &Master, state: &State, effect: Effect) {
     }
 }
 
-fn directive_message(state: &State, directive: Directive) -> to_agent::Message {
+pub(crate) fn directive_message(state: &State, directive: Directive) -> to_agent::Message {
     let wire_id = |framework: FrameworkId| {
         let framework = state.frameworks.get(&framework);
         framework.map_or_else(String::new, |framework| framework.wire_id.to_string())

@@ -1,10 +1,11 @@
 //! Mutation tests: plausible bugs, planted one at a time, that the simulation must detect.
 //!
-//! Those in `mutation` alter the real state machine's output. The others are switches in the models
-//! of Raft, the master and the agent, and test only the invariant checkers.
+//! Those in `mutation` alter the real state machine's output. Most others are branches in the journal, the
+//! master and the agent core, behind `planted("Name")`, which is constant `false` in shipped builds.
 
 mod hunt;
 mod mutation;
+mod plans;
 
 pub use hunt::{Caught, Hunt, SHAPE};
 
@@ -19,6 +20,13 @@ macro_rules! bugs {
         impl Bug {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            /// Returns the name by which production code refers to it.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
 
             /// How the invariants begin that may show it; an empty text stands for any.
             pub fn shown_by(self) -> &'static [&'static str] {
@@ -36,49 +44,29 @@ bugs! {
     SendBeforeCommit: "effects follow the commit";
     /// Calls are answered with 202 as they arrive.
     AnswerOnReceipt: "an accepted launch is in the journal";
-    /// A leader that lost its term goes on with its old working state when it leads again.
-    WorkingStateKept: "";
-    /// A leader decides before it has folded what its predecessor decided.
-    DecidesTooEarly: "the applied state" | "effects follow the commit";
-    /// A batch that the journal refused is left out, and the term goes on.
-    HoleInTerm: "the applied state" | "an accepted launch";
-    /// A leader counts its own disk as a majority.
-    CommitWithoutMajority: "committed entries" | "replicas are equal";
-    /// Followers vote for candidates that lack entries they have.
-    VoteForShorterLog: "committed entries" | "replicas are equal";
     /// A member forgets in a crash in which term it has voted.
     VoteForgotten: "a term has one leader" | "committed entries";
     /// Followers confirm entries before they are durable.
     AnswerBeforeSync: "committed entries" | "replicas are equal";
-    /// Followers take entries without looking at the one before them.
-    GapsUnnoticed: "committed entries" | "replicas are equal";
-    /// Followers cut their log back to where an old message ends.
-    CutByOldNews: "committed entries" | "replicas are equal";
-    /// Half an entry that a crash left is taken for a whole one.
-    TornEntryTaken: "committed entries" | "an entry decodes" | "replicas are equal";
-    /// Entries are read without a look at their hashes.
-    DamageTaken: "committed entries" | "an entry decodes" | "replicas are equal";
     /// A member with a full disk confirms what it could not write.
     FullDiskConfirmed: "committed entries" | "replicas are equal";
-    /// Other members take the place of some at once, without a majority of the old ones.
-    JointSkipped: "committed entries" | "replicas are equal" | "a term has one leader";
-    /// What a new member has counts for a majority before it has its vote.
-    LearnersCount: "committed entries" | "replicas are equal";
-    /// Whoever is there is counted as a voter in an election, removed or not.
-    RemovedVote: "committed entries" | "replicas are equal" | "a term has one leader";
-    /// A snapshot lacks the last batch before it.
-    SnapshotWithoutLastBatch: "a snapshot is the state";
-    /// A replica leaves out acknowledgements when it folds.
+    /// Commits to the tail are not synced.
+    SyncSkipped: "a master restarts" | "committed entries";
+    /// A restarted leader resumes its term.
+    LeaderResumesTerm: "a term has one leader" | "committed entries";
+    /// Heartbeats time out after 40 ms, so a round trip of 45 ms leaves the cluster without a leader.
+    ShortHeartbeatDeadline: "the quorum recovers";
+    /// The leader raises the feature level without probing its peers.
+    LevelRaisedEarly: "every member supports";
+    /// A snapshot omits part of the state.
+    SnapshotIncomplete: "a snapshot is the state";
+    /// A replica skips every tenth entry.
     ReplicaSkipsEvents: "replicas are equal" | "the applied state";
     /// A leader answers reads however long its majority has been silent.
     StaleReads: "reads are never stale" | "decisions are never stale";
     // deadlines
     /// Deadlines are forgotten at a change of leader, on every replica.
     DeadlinesForgotten: "deadlines";
-    /// Ticks are decided for a time that has not come.
-    TicksEarly: "deadlines" | "the applied state";
-    /// The leader takes its clock as it is, even when it is behind the journal.
-    ClockNotHeld: "time in the journal";
     /// A framework that is away is over at once, whatever its failover timeout.
     FailoverTimeoutLost: "deadlines fire once and never early";
     /// An agent that is away is unreachable at once.
@@ -121,8 +109,6 @@ bugs! {
     /// A new leader does not know which agents are gone.
     GoneForgotten: "operator settings";
     // tasks and their updates
-    /// An acknowledgement is answered with 202 and then dropped.
-    AcknowledgementDropped: "everything finishes";
     /// The master acknowledges updates to agents before their framework has.
     AcknowledgedByMaster: "no update is acknowledged" | "every update";
     /// An update is sent once more when it is acknowledged.
@@ -131,8 +117,6 @@ bugs! {
     EndLost: "everything finishes";
     /// A task that runs is said to be staging.
     StateGoesBack: "task states only move forward";
-    /// Questions about tasks are not answered.
-    QuestionsUnanswered: "everything finishes";
     /// An agent that is back is not told again whom to kill.
     KillsNotOwed: "everything finishes";
     /// A launch is sent to the agent once only: it is not owed to a new stream.
@@ -142,8 +126,6 @@ bugs! {
     /// What a framework that is over has not stopped running is taken to be free (gaps 51).
     LingeringForgotten: "no agent runs more than it has";
     // streams
-    /// The end of an old stream disconnects the new one.
-    OldStreamEndsNew: "open streams";
     /// The end of a stream is not noticed.
     StreamEndUnheard: "closed streams";
     /// Calls are taken from schedulers that others have replaced.
@@ -151,11 +133,13 @@ bugs! {
     /// A framework that was removed may subscribe again.
     FrameworkReturns: "removal is permanent" | "lingering";
     // agents
-    /// An agent forgets in a crash how far it has taken launches. Masters repeat only those of which they have heard nothing.
+    /// Restored masters do not adopt an agent, and the agent deletes the volumes that they omit.
+    VolumeLostAfterRestore: "only DESTROY";
+    /// An agent launches its running tasks again after a restart.
     LaunchesForgotten: "no task is launched twice" | "nothing is left";
-    /// An agent forgets unacknowledged updates in a crash.
+    /// An agent does not resend unacknowledged updates after it reconnects.
     UpdatesForgotten: "everything finishes" | "nothing is left" | "every update";
-    /// An agent leaves out what a newer update has overtaken.
+    /// An agent applies a duplicate acknowledgement to the next update.
     UpdateSkipped: "every update reaches its framework";
     /// An agent does not take over what it finds running when it starts.
     ContainersForgotten: "no agent runs more than it has";

@@ -115,7 +115,7 @@ impl Bug {
 
     /// What else an event does.
     fn fold(self) -> Option<Fold> {
-        self.forgets().or_else(|| self.confuses())
+        self.forgets().or_else(|| self.confuses()).or_else(|| self.misdirects())
     }
 
     /// What is lost with a leader.
@@ -153,6 +153,30 @@ impl Bug {
                     state.gone_agents.clear();
                     let left = state.deadlines.iter().filter(|(_, deadline)| !is_gone(deadline));
                     state.deadlines = left.copied().collect();
+                }
+            },
+            _ => return None,
+        })
+    }
+
+    /// Alters the directives to agents.
+    fn misdirects(self) -> Option<Fold> {
+        Some(match self {
+            Self::LaunchesNotOwed => |_, event, _, effects| {
+                if matches!(event, Event::AgentReregistered(_)) {
+                    effects.retain(|it| {
+                        !matches!(
+                            directive(it),
+                            Some(Directive::Launch(..) | Directive::LaunchGroup(..))
+                        )
+                    });
+                }
+            },
+            Self::AcknowledgedByMaster => |_, event, state, effects| {
+                if let Event::TaskUpdated(it) = event {
+                    effects.extend(
+                        state.tasks.get(&it.key).and_then(|task| acknowledgement(state, task)),
+                    );
                 }
             },
             _ => return None,
@@ -241,6 +265,19 @@ fn told_again(state: &State, task: &Task) -> Option<Effect> {
         status: task.statuses.last().filter(is_acknowledged)?.clone(),
     });
     Some(Effect::Framework { to: task.key.framework, session, message })
+}
+
+fn acknowledgement(state: &State, task: &Task) -> Option<Effect> {
+    let directive = Directive::Acknowledge {
+        framework: state.frameworks.get(&task.key.framework)?.wire_id.clone(),
+        task: task.key.task.clone(),
+        update: task.statuses.last()?.update?,
+    };
+    Some(Effect::Agent {
+        to: task.agent,
+        session: state.agents.get(&task.agent)?.session()?,
+        directive,
+    })
 }
 
 fn is_offers(effect: &Effect) -> bool {

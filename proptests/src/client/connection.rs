@@ -49,6 +49,11 @@ impl Connection {
         self.session.filter(|_| self.welcomed_at.is_some_and(|at| at <= since))
     }
 
+    /// Returns the stream, even before the leader has responded.
+    pub fn session(&self) -> Option<Session> {
+        self.session
+    }
+
     /// Whether this is the stream.
     pub fn is(&self, session: Session) -> bool {
         self.session == Some(session)

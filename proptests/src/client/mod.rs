@@ -9,7 +9,7 @@ mod upkeep;
 
 pub use agent::Agent;
 pub use connection::Connection;
-pub use container::{Container, Containers, Fate};
+pub use container::{Container, ContainerEvent, Containers, Fate};
 pub use operator::Operator;
 pub use scheduler::{Habit, Scheduler};
 pub use upkeep::Upkeep;

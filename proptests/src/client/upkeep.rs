@@ -29,8 +29,7 @@ impl Upkeep {
 
     /// Does what the plan says, unless a change is under way.
     pub fn act(&mut self, action: Action, quorum: &mut Quorum, nature: &mut Nature) {
-        let members = nature.oracle.membership();
-        let voters: Vec<_> = members.configs.iter().flatten().copied().collect();
+        let voters = quorum.voters.clone();
         let chosen = |pick: u8| voters.get(usize::from(pick) % voters.len().max(1)).copied();
         if let Action::HandOver { pick } = action {
             if let Some(to) = chosen(pick) {
@@ -49,13 +48,14 @@ impl Upkeep {
                 Some(Change { joins: None, leaves: chosen(pick) })
             }
             Action::ReplaceMaster { pick, lost } => chosen(pick).map(|old| {
-                if lost && can_lose(old, quorum, nature) {
+                if lost && quorum.is_redundant() {
                     quorum.masters[usize::from(old)].end(nature);
                 }
                 Change { joins: Some(join(quorum, nature)), leaves: Some(old) }
             }),
             _ => None,
         };
+        quorum.change = self.change;
     }
 
     /// Asks for what is not done yet, and stops those that have left.
@@ -69,7 +69,7 @@ impl Upkeep {
             !is_over
         });
         let Some(change) = self.change else { return };
-        if change.is_done(&nature.oracle.membership()) {
+        if quorum.change.is_none() {
             nature.note(format_args!("the operator sees that {change:?} is done"));
             self.change = None;
             let left = change.leaves.filter(|old| nature.masters.contains(old));
@@ -77,12 +77,7 @@ impl Upkeep {
             self.removed.extend(until);
             return;
         }
-        let Some(master) = quorum.leader().map(|leader| leader.id) else { return };
-        nature.note(format_args!("the operator asks master {master} for {change:?}"));
-        if calm || !nature.dice.chance(100) {
-            let delay_ms = nature.delay_ms();
-            nature.after(delay_ms, Happening::Change { master, change });
-        }
+        quorum.retry_change(nature);
     }
 }
 
@@ -91,13 +86,4 @@ fn join(quorum: &mut Quorum, nature: &mut Nature) -> Node {
     let id = quorum.add(nature);
     nature.after(0, Happening::Start(Place::Master(id)));
     id
-}
-
-/// Whether the others have all that was decided and can go on without this one: a majority with whole disks.
-fn can_lose(node: Node, quorum: &Quorum, nature: &Nature) -> bool {
-    let is_sound = |other: Node| {
-        let is_there = other != node && nature.masters.contains(&other);
-        is_there && quorum.masters[usize::from(other)].member.damaged().is_empty()
-    };
-    nature.oracle.membership().common(is_sound) == Some(true)
 }

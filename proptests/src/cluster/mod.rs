@@ -1,17 +1,25 @@
-//! Simulated masters: the real state machine on a model of Raft.
+//! Simulated masters: the real journal, replica and leader loop on a simulated disk and network.
 
-mod entry;
-mod leader;
+mod disk;
+mod frontend;
 mod master;
-mod member;
-mod membership;
+mod process;
 mod quorum;
 mod replica;
+mod transport;
 
-pub use entry::Entry;
-pub use leader::{Leader, Output};
+pub use frontend::Output;
 pub use master::{CLUSTER, EPOCH_MS, Master};
-pub use member::{Append, Appended, Member, Message, Node, Progress, Role};
-pub use membership::{Change, Membership, Next};
 pub use quorum::Quorum;
-pub use replica::Replica;
+
+/// Number of a master in the simulation. As text, it is also the master's address.
+pub type Node = u8;
+
+/// A membership change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The new voter.
+    pub joins: Option<Node>,
+    /// The voter to remove.
+    pub leaves: Option<Node>,
+}

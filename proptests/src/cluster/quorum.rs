@@ -1,303 +1,260 @@
-//! Message delivery, elections and leadership among the simulated masters.
+//! All masters and their data directories: formation, membership changes, corruption, backup and restore.
 
-use super::{Append, Appended, Master, Membership, Message, Node, Role};
-use crate::bug::Bug;
-use crate::happening::{Happening, Place};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, mpsc};
+
+use journal::testing::{damage, files};
+use journal::{BackupScope, Config, Identity};
+use statemachine::cluster::FeatureLevel;
+use tempfile::TempDir;
+
+use super::disk::SimulatedDisk;
+use super::process::{Process, Report, Reporter, change_membership};
+use super::transport::{Link, PeerNetwork};
+use super::{CLUSTER, Change, Master, Node};
+use crate::executor::lock;
+use crate::happening::Life;
 use crate::nature::Nature;
 
-/// Between two looks of a master at its timers; also how often a leader lets its peers hear.
-const BEAT_MS: u64 = 50;
-/// A follower that hears of no leader for this long, and up to twice as long, stands for election.
-const ELECTION_MS: u64 = 150;
-/// A follower that has heard of a leader votes for no other for this long, and neither does one that has just started:
-/// it may have heard of one before.
-pub(super) const CONTENT_MS: u64 = 2 * ELECTION_MS;
-
-/// A leader whose majority has answered at once for this long has no excuse.
+/// A leader that has committed promptly for this long must meet its deadlines.
 const SETTLED_MS: u64 = 3_000;
 
 /// All masters.
 #[derive(Debug)]
 pub struct Quorum {
-    /// By number.
+    /// By number, including those that were removed.
     pub masters: Vec<Master>,
+    /// The voters after the last completed change.
+    pub voters: Vec<Node>,
+    /// The membership change in progress.
+    pub change: Option<Change>,
+    /// The process that is executing it.
+    attempt: Option<(Node, Life)>,
+    /// The backup that is waiting to be restored, and how far its master had applied.
+    backup: Option<(PathBuf, u64)>,
+    /// Whether history is pruned at once, so that a lagging member needs a snapshot.
+    prunes: bool,
+    network: Arc<Mutex<PeerNetwork>>,
+    sender: mpsc::Sender<(Node, Report)>,
+    reports: mpsc::Receiver<(Node, Report)>,
+    root: TempDir,
 }
 
 impl Quorum {
-    /// Masters that were never started.
-    pub fn new(count: u8, bug: Option<Bug>) -> Self {
-        let founder = |id| Master::new(id, Some(Membership::founding(count)), bug);
-        Self { masters: (0..count).map(founder).collect() }
+    pub(crate) fn new(count: u8, nature: &mut Nature) -> Self {
+        let (sender, reports) = mpsc::channel();
+        let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+        let mut quorum = Self {
+            masters: Vec::new(),
+            voters: Vec::new(),
+            change: None,
+            attempt: None,
+            backup: None,
+            prunes: nature.dice.chance(400),
+            network: Arc::default(),
+            sender,
+            reports,
+            root: root.expect("a temporary directory"),
+        };
+        lock(&quorum.network).cuts = nature.network.cuts.clone();
+        quorum.voters = (0..count).map(|_| quorum.add(nature)).collect();
+        let founders: BTreeMap<_, _> = (0..count).map(|id| quorum.member(id)).collect();
+        for master in &mut quorum.masters {
+            master.process.founders = Some(founders.clone());
+        }
+        quorum
     }
 
-    /// One more master, which is to join; its number.
-    pub fn add(&mut self, nature: &mut Nature) -> Node {
+    fn member(&self, id: Node) -> (u64, journal::Member) {
+        let master = &self.masters[usize::from(id)];
+        (master.process.config.node, master.member.clone())
+    }
+
+    fn next_dir(&self) -> PathBuf {
+        self.root.path().join(self.masters.len().to_string())
+    }
+
+    /// Creates a master with an empty journal.
+    pub(crate) fn add(&mut self, nature: &mut Nature) -> Node {
+        let dir = self.next_dir();
+        let mut identity = Identity::load_or_create(&dir).expect("a new directory");
+        identity.join(&dir, self.masters.len() as u64 + 1, CLUSTER).expect("a new identity");
+        self.insert(identity, nature)
+    }
+
+    fn insert(&mut self, identity: Identity, nature: &mut Nature) -> Node {
         let id = self.masters.len() as Node;
-        self.masters.push(Master::new(id, None, nature.bug));
+        // Heartbeats dominate the cost of a run. Small limits exercise snapshots, segments and reads from disk.
+        let mut config = Config {
+            heartbeat_ms: 150,
+            snapshot_entries: 100,
+            segment_bytes: 32 << 10,
+            cache_bytes: 8 << 10,
+            prune_on_low_space: Some(false),
+            ..Config::new(self.next_dir(), identity.node)
+        };
+        config.retention.max_bytes = self.prunes.then_some(0);
+        let process = Process {
+            config,
+            founders: None,
+            max_level: FeatureLevel::LATEST,
+            disk: SimulatedDisk::default(),
+            link: Link::new(self.network.clone(), id),
+            reporter: Reporter(id, self.sender.clone()),
+        };
+        self.masters.push(Master::new(id, identity.incarnation, process));
         nature.masters.push(id);
         id
     }
 
-    /// The master that leads the newest term.
-    pub fn leader(&self) -> Option<&Master> {
-        self.masters.iter().filter(|it| it.leads()).max_by_key(|it| it.member.term)
+    /// Runs the masters' tasks and handles their reports until nothing more happens at this instant.
+    pub fn run(&mut self, nature: &mut Nature) {
+        loop {
+            nature.executor.run();
+            let Ok((id, report)) = self.reports.try_recv() else { return };
+            if let Report::MembershipChanged(result) = &report {
+                self.attempt = None;
+                if let Some(change) = self.change.take_if(|_| result.is_ok()) {
+                    self.voters.retain(|id| Some(*id) != change.leaves);
+                    self.voters.extend(change.joins);
+                    let members = self.masters[usize::from(id)]
+                        .services
+                        .iter()
+                        .flat_map(|it| it.journal.status().members);
+                    let voters: Vec<_> =
+                        members.filter(|it| it.voter).map(|it| it.address).collect();
+                    nature.note(format_args!("the voters are [{}]", voters.join(", ")));
+                }
+            }
+            self.masters[usize::from(id)].handle(report, nature);
+        }
     }
 
-    /// Whether a leader decides, and has for some time, with a majority that answers at once.
+    /// Returns the master that serves in the newest term.
+    pub fn leader(&self) -> Option<&Master> {
+        self.masters.iter().filter(|it| it.term().is_some()).max_by_key(|it| it.term())
+    }
+
+    /// Returns whether the leader has been undisturbed for some time.
     pub fn is_settled(&self, nature: &Nature) -> bool {
         self.leader().is_some_and(|leader| {
-            leader.paused_until + SETTLED_MS < nature.now
-                && leader.settled_since + SETTLED_MS < nature.now
-                && leader.leader.is_some()
+            nature.executor.faults(leader.id).paused_until.max(leader.settled_since) + SETTLED_MS
+                < nature.now
         })
     }
 
-    /// A master looks at its timers.
-    pub fn beat(&mut self, id: Node, nature: &mut Nature) {
-        let master = &mut self.masters[usize::from(id)];
-        let life = master.life;
-        nature.after(BEAT_MS, Happening::Beat(Place::Master(id), life));
-        if !master.damaged.is_empty() {
-            return self.mend(id, nature);
-        }
-        match master.member.role {
-            Role::Leader(_) => {
-                let heard_at = master.member.majority_heard_at(nature.now).unwrap_or_default();
-                if nature.now > heard_at + 6 * BEAT_MS || master.leader.is_none() {
-                    master.settled_since = nature.now;
-                }
-                // a real leader is slow to find out too: long enough to decide much in vain
-                if nature.now > heard_at + 20 * BEAT_MS {
-                    let term = master.member.term;
-                    return master.step_down(term, None, nature);
-                }
-                if master.member.is_agreed() && !master.member.may_lead() {
-                    // it was removed, and has seen to it that the others know
-                    let term = master.member.term;
-                    return master.step_down(term, None, nature);
-                }
-                if master.leader.is_some() {
-                    master.turn(nature);
-                    master.change_members(nature);
-                }
-                self.replicate(id, nature);
-            }
-            Role::Follower { heard_at, .. } => {
-                let patience_ms = nature.dice.between(ELECTION_MS, 2 * ELECTION_MS);
-                if nature.now > heard_at + patience_ms {
-                    self.campaign(id, false, nature);
-                }
-            }
+    /// Checks that the feature level is one that every voter allows.
+    pub fn check_level(&self, nature: &mut Nature) {
+        let level = nature.oracle.state().cluster.feature_level;
+        let mut staying =
+            self.voters.iter().filter(|id| self.change.is_none_or(|it| it.leaves != Some(**id)));
+        if let Some(id) =
+            staying.find(|id| self.masters[usize::from(**id)].process.max_level < level)
+        {
+            nature.oracle.fail(
+                "every member supports the feature level",
+                format!("master {id} does not allow level {level}"),
+            );
         }
     }
 
-    /// The leader hands over to another voter.
-    pub fn hand_over(&mut self, to: Node, nature: &mut Nature) {
-        let Some(id) = self.leader().map(|leader| leader.id).filter(|id| *id != to) else { return };
-        let master = &mut self.masters[usize::from(id)];
-        if master.member.membership().votes(to) {
-            nature.note(format_args!("master {id} hands over to master {to}"));
-            master.hands_over = true;
-            let (term, length) = (master.member.term, master.member.log.len());
-            send(id, to, Message::TakeOver { term, length }, nature);
-        }
+    /// Adds latency between masters for the rest of the run.
+    pub fn set_round_trip(&self, round_trip_ms: u64) {
+        lock(&self.network).round_trip_ms = round_trip_ms;
     }
 
-    /// Flips a bit of a committed entry of a master's log, if another one has it whole.
-    pub fn flip(&mut self, id: Node, nature: &mut Nature) {
-        let committed = nature.oracle.committed().min(self.masters[usize::from(id)].member.synced);
-        let at = nature.dice.below(committed as u64) as usize;
-        let pick = nature.dice.roll();
-        let members = nature.oracle.membership();
-        // one that is lost for good votes until another has taken its place, and its copy is lost with it
-        let is_kept = |it: Node| members.votes(it) && nature.masters.contains(&it);
-        let mut others = self.masters.iter().filter(|it| it.id != id && is_kept(it.id));
-        if at < committed && others.any(|it| it.damaged.is_empty() && it.member.is_whole(at)) {
-            nature.note(format_args!("entry {} of master {id} is corrupted", at + 1));
-            self.masters[usize::from(id)].member.log[at].flip(pick);
-        }
+    /// Stops resetting connections, and discards a backup that was not restored.
+    pub fn calm(&mut self) {
+        lock(&self.network).is_calm = true;
+        self.backup = None;
     }
 
-    /// A master gets the entries that it found damaged from others that have them whole.
-    fn mend(&mut self, id: Node, nature: &mut Nature) {
-        let mut damaged = std::mem::take(&mut self.masters[usize::from(id)].damaged);
-        damaged.retain(|at| {
-            let wanted = self.masters[usize::from(id)].member.log.get(*at).map(|it| it.hash);
-            let mut others = self.masters.iter().filter(|it| it.id != id && it.up);
-            let found = others.find_map(|other| {
-                let entry = other.member.log.get(*at).filter(|it| Some(it.hash) == wanted)?;
-                let is_near = nature.network.connects(Place::Master(id), Place::Master(other.id));
-                (is_near && other.member.is_whole(*at)).then(|| entry.clone())
-            });
-            let Some(entry) = found else { return true };
-            nature.note(format_args!("master {id} repairs entry {}", at + 1));
-            self.masters[usize::from(id)].member.log[*at] = entry;
-            false
+    /// Requests a leadership transfer.
+    pub fn hand_over(&self, to: Node, nature: &Nature) {
+        let Some((id, services)) = self.leader().and_then(|it| Some((it.id, it.services.clone()?)))
+        else {
+            return;
+        };
+        let (node, _) = self.member(to);
+        nature.executor.spawn_in(id, async move {
+            let _ = services.journal.transfer(node).await;
         });
-        self.masters[usize::from(id)].damaged = damaged;
     }
 
-    /// A leader decides, and sends the outcome on.
-    pub fn turn(&mut self, id: Node, nature: &mut Nature) {
-        if self.masters[usize::from(id)].turn(nature) {
-            self.replicate(id, nature);
-        }
-    }
-
-    /// Entries have become durable at a master.
-    pub fn synced(
-        &mut self,
-        id: Node,
-        (generation, upto): (u64, usize),
-        answer: Option<Append>,
-        nature: &mut Nature,
-    ) {
-        let master = &mut self.masters[usize::from(id)];
-        if generation != master.member.generation {
+    /// Sends the pending membership change to the leader, unless an attempt is still running.
+    pub fn retry_change(&mut self, nature: &Nature) {
+        let is_running =
+            self.masters.iter().any(|it| it.up && self.attempt == Some((it.id, it.life)));
+        let (Some(change), Some(leader), false) = (self.change, self.leader(), is_running) else {
             return;
-        }
-        master.member.sync(upto);
-        master.advance(nature);
-        let answer = answer.filter(|to| to.term == master.member.term);
-        if let Some(Append { leader, term, sent_at }) = answer {
-            let appended = Message::Appended { term, upto, matched: true, sent_at };
-            send(id, leader, appended, nature);
-        }
-    }
-
-    /// A message between masters has arrived.
-    pub fn raft(&mut self, from: Node, to: Node, message: Message, nature: &mut Nature) {
-        let master = &mut self.masters[usize::from(to)];
-        if !master.takes_part(nature.now) {
-            return;
-        }
-        match message {
-            Message::Append { term, sent_at, .. } if term < master.member.term => {
-                let term = master.member.term;
-                let refused = Message::Appended { term, upto: 0, matched: false, sent_at };
-                send(to, from, refused, nature);
-            }
-            Message::Append { term, before, before_term, entries, committed, sent_at } => {
-                master.step_down(term, Some(from), nature);
-                let appended = master.member.take((before, before_term), entries, committed);
-                let (upto, matched) = match appended {
-                    Appended::Refused(upto) => (upto, false),
-                    Appended::Taken(upto) => (upto, true),
-                };
-                let is_full = master.full_until > nature.now;
-                let at_once = !matched || is_full || nature.has(Bug::AnswerBeforeSync);
-                if at_once {
-                    send(to, from, Message::Appended { term, upto, matched, sent_at }, nature);
-                }
-                if matched && !is_full {
-                    let answer = Append { leader: from, term, sent_at };
-                    master.plan_sync(upto, Some(answer).filter(|_| !at_once), nature);
-                }
-                master.advance(nature);
-            }
-            Message::Appended { term, .. } if term > master.member.term => {
-                master.step_down(term, None, nature);
-            }
-            Message::Appended { term, upto, matched, sent_at } if term == master.member.term => {
-                master.member.answered(from, upto, matched, sent_at);
-                master.advance(nature);
-            }
-            Message::Appended { .. } => {}
-            Message::TakeOver { term, length } => {
-                if term != master.member.term || matches!(master.member.role, Role::Leader(_)) {
-                    return;
-                }
-                if length <= master.member.synced {
-                    return self.campaign(to, true, nature);
-                }
-                // the last entries are still on their way, or to its disk
-                let message = Message::TakeOver { term, length };
-                nature.after(10, Happening::Raft { from, to, message });
-            }
-        }
-    }
-
-    fn replicate(&mut self, id: Node, nature: &mut Nature) {
-        for peer in 0..self.masters.len() as Node {
-            let master = &mut self.masters[usize::from(id)];
-            if master.hands_over && master.member.has_all(peer) {
-                // nobody is to hear of a leader that wants to be none
-                continue;
-            }
-            if let Some(message) = master.append_for(peer, nature.now) {
-                send(id, peer, message, nature);
-            }
-        }
-    }
-
-    /// An election, held in an instant: who can be asked answers by the rules, after a round of
-    /// pre-votes that leaves terms alone (Raft 9.6). If the leader `hands_over`, its followers need not wait until they have
-    /// not heard of it for a while.
-    fn campaign(&mut self, id: Node, hands_over: bool, nature: &mut Nature) {
-        let master = &self.masters[usize::from(id)];
-        if !master.takes_part(nature.now) || !master.member.may_lead() {
-            return;
-        }
-        let candidate = &master.member;
-        let members = candidate.membership();
-        let is_asked = |it: &&Master| {
-            (members.votes(it.id) || nature.has(Bug::RemovedVote)) && can_vote(it, id, nature)
         };
-        let is_free = |it: &&Master| hands_over || !is_content(it, nature.now);
-        let reached: Vec<_> = self.masters.iter().filter(is_asked).filter(is_free).collect();
-        let terms = reached.iter().map(|it| it.member.term);
-        let term = terms.fold(candidate.term, u64::max) + 1;
-        let last = (candidate.term_at(candidate.log.len()), candidate.log.len());
-        let others = reached.iter().filter(|it| it.member.grants(term, last));
-        let voters: Vec<_> = [id].into_iter().chain(others.map(|it| it.id)).collect();
-        let is_elected = if nature.has(Bug::RemovedVote) {
-            members.configs.iter().all(|config| voters.len() > config.len() / 2)
-        } else {
-            members.common(|node| voters.contains(&node)) == Some(true)
-        };
-        if !is_elected {
+        let Some(services) = leader.services.clone() else { return };
+        let (joins, leaves) =
+            (change.joins.map(|id| self.member(id)), change.leaves.map(|id| self.member(id).0));
+        let reporter = leader.process.reporter.clone();
+        nature.executor.spawn_in(leader.id, async move {
+            let result = Box::pin(change_membership(&services.journal, joins, leaves)).await;
+            reporter.send(Report::MembershipChanged(result));
+        });
+        self.attempt = Some((leader.id, leader.life));
+    }
+
+    /// Returns whether a majority with intact data would remain after the loss of any one disk.
+    pub fn is_redundant(&self) -> bool {
+        self.voters.len() >= 3
+            && self.change.is_none()
+            && !self.masters.iter().any(|it| it.is_corrupt)
+    }
+
+    /// Flips a bit in one of a master's segments, if peers can repair it.
+    pub fn flip(&mut self, id: Node, nature: &mut Nature) {
+        let segments = files(&self.masters[usize::from(id)].process.config.dir, "history-");
+        if !self.prunes
+            && self.is_redundant()
+            && let Some(path) = nature.dice.pick(&segments)
+        {
+            nature.note(format_args!("a segment of master {id} is corrupted"));
+            damage(path);
+            self.masters[usize::from(id)].is_corrupt = true;
+        }
+    }
+
+    /// Copies the leader's directory. Below level 2, a restore is not expected to be safe.
+    pub(crate) fn back_up(&mut self, nature: &Nature) {
+        let is_possible =
+            self.backup.is_none() && !nature.oracle.state().cluster.feature_level.is_initial();
+        let Some(leader) = self.leader().filter(|it| is_possible && !it.is_corrupt && it.id < 100)
+        else {
             return;
+        };
+        let dir = self.next_dir().with_extension("backup");
+        fs::create_dir(&dir).expect("a new directory");
+        for file in files(&leader.process.config.dir, "") {
+            fs::copy(&file, dir.join(file.file_name().unwrap_or_default())).expect("a copy");
         }
-        nature.note(format_args!("master {id} is elected for term {term} by {voters:?}"));
-        nature.oracle.elected(term, id);
-        for voter in &voters {
-            self.masters[usize::from(*voter)].step_down(term, Some(id), nature);
+        self.backup = Some((dir, leader.applied() as u64));
+    }
+
+    /// Replaces all masters with one that is restored from the backup. Returns whether there was a backup.
+    pub fn restore(&mut self, nature: &mut Nature) -> bool {
+        let Some((backup, applied)) = self.backup.take() else { return false };
+        for master in &mut self.masters {
+            master.end(nature);
         }
-        let master = &mut self.masters[usize::from(id)];
-        master.member.lead(term, nature.now);
-        let upto = master.member.propose(std::sync::Arc::from([]));
-        master.plan_sync(upto, None, nature);
-        self.replicate(id, nature);
+        let address = self.masters.len().to_string();
+        match journal::restore(&backup, &self.next_dir(), &address, BackupScope::Full) {
+            Ok(recovery) => {
+                nature
+                    .note(format_args!("the backup of entry {} is restored", recovery.last_index));
+                nature.oracle.rewind(applied.min(recovery.last_index));
+                let id = self.insert(recovery.identity, nature);
+                (self.voters, self.change) = (vec![id], None);
+                self.masters[usize::from(id)].start(nature);
+            }
+            Err(error) => nature.oracle.fail("a backup can be restored", format!("{error:?}")),
+        }
+        true
     }
-}
-
-/// Whether a master leads, or has heard of a leader lately.
-fn is_content(master: &Master, now: u64) -> bool {
-    match master.member.role {
-        Role::Leader(_) => true,
-        Role::Follower { heard_at, .. } => now < heard_at + CONTENT_MS,
-    }
-}
-
-/// Whether a master can be asked for its vote.
-fn can_vote(master: &Master, candidate: Node, nature: &Nature) -> bool {
-    let (there, back) = (Place::Master(candidate), Place::Master(master.id));
-    master.id != candidate
-        && master.takes_part(nature.now)
-        && master.paused_until <= nature.now
-        && nature.network.connects(there, back)
-}
-
-fn send(from: Node, to: Node, message: Message, nature: &mut Nature) {
-    let blocked = nature.network.blocks(Place::Master(from), Place::Master(to));
-    let lost = !nature.calm && nature.dice.chance(5);
-    if blocked || lost {
-        return;
-    }
-    if !nature.calm && nature.dice.chance(10) {
-        let delay_ms = nature.delay_ms();
-        nature.after(delay_ms, Happening::Raft { from, to, message: message.clone() });
-    }
-    let delay_ms = nature.delay_ms();
-    nature.after(delay_ms, Happening::Raft { from, to, message });
 }

@@ -5,112 +5,95 @@
 //! Equal states are made to share memory, which speeds up later comparisons.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use statemachine::State;
+use journal::Committed;
+use statemachine::{EventNumber, State};
 
 use super::{Violation, demand};
-use crate::cluster::{Entry, Membership, Node};
+use crate::cluster::Node;
+use crate::happening::Life;
 
-/// How many states are remembered. A replica that is further behind is compared again once it has caught up.
+/// How many states are retained. A replica that is further behind is compared once it has caught up.
 const STATES_MAX: usize = 2_000;
+/// Followers share no memory with the oracle, so their state is compared only at every so many entries.
+const COMPARE_EVERY: u64 = 8;
 
 /// The committed history.
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
-    entries: Vec<Entry>,
-    /// After each of the newest entries.
+    pub(super) entries: BTreeMap<u64, Committed>,
+    /// The state after each of the newest entries.
     states: BTreeMap<usize, State>,
+    /// The entry that ends with each event.
+    indexes: BTreeMap<EventNumber, usize>,
     state: State,
-    proposed: BTreeMap<(usize, u64), State>,
-    leaders: BTreeMap<u64, Node>,
-    membership: Arc<Membership>,
+    leaders: BTreeMap<u64, (Node, Life)>,
 }
 
 impl Agreement {
-    pub(super) fn new(founding: Membership) -> Self {
-        Self { membership: Arc::new(founding), ..Self::default() }
-    }
-
     pub(super) fn state(&self) -> &State {
         &self.state
     }
 
-    pub(super) fn membership(&self) -> Arc<Membership> {
-        self.membership.clone()
-    }
-
     pub(super) fn length(&self) -> usize {
-        self.entries.len()
+        self.entries.last_key_value().map_or(0, |(index, _)| *index as usize)
     }
 
-    pub(super) fn proposed(&mut self, index: usize, term: u64, working: State) {
-        self.proposed.insert((index, term), working);
-    }
-
-    /// A replica is the first to fold this entry, which leads to `state`: it is history now.
-    pub(super) fn extend(&mut self, entry: &Entry, state: State) -> Result<(), Violation> {
-        self.entries.push(entry.clone());
-        if let Some(members) = &entry.members {
-            self.membership = members.clone();
-        }
-        let index = self.entries.len();
-        let working = self.proposed.remove(&(index, entry.term));
-        self.proposed.retain(|(at, _), _| *at > index);
-        let is_equal = working.as_ref().is_none_or(|working| *working == state);
-        self.state = working.filter(|_| is_equal).unwrap_or(state);
-        self.states.insert(index, self.state.clone());
+    /// Adds a committed entry and the state after it.
+    pub(super) fn extend(&mut self, entry: &Committed, state: State) {
+        self.entries.insert(entry.index, entry.clone());
+        self.indexes.entry(state.cluster.events).or_insert(entry.index as usize);
+        self.states.insert(entry.index as usize, state.clone());
+        self.state = state;
         if self.states.len() > STATES_MAX {
             self.states.pop_first();
         }
-        demand(is_equal, "the applied state equals the leader's working state", || {
-            format!("the leader of term {} decided entry {index} on another state", entry.term)
+    }
+
+    pub(super) fn elected(&mut self, term: u64, leader: (Node, Life)) -> Result<(), Violation> {
+        let first = *self.leaders.entry(term).or_insert(leader);
+        demand(first == leader, "a term has one leader", || {
+            format!("processes {first:?} and {leader:?} lead term {term}")
         })
     }
 
-    pub(super) fn elected(&mut self, term: u64, leader: Node) -> Result<(), Violation> {
-        let Some(other) = self.leaders.insert(term, leader) else { return Ok(()) };
-        demand(false, "a term has one leader", || {
-            format!("masters {other} and {leader} lead term {term}")
-        })
+    /// Finds the committed entry that leads to a state on which effects are based.
+    pub(super) fn index_of(&self, state: &State) -> Result<usize, Violation> {
+        let (events, invariant) = (state.cluster.events, "effects follow the commit");
+        let index = self.indexes.get(&events).copied().unwrap_or_default();
+        demand(index > 0, invariant, || format!("event {events} is not committed"))?;
+        self.compare(index, state, invariant).map(|()| index)
     }
 
-    pub(super) fn released(&self, index: usize, term: Option<u64>) -> Result<(), Violation> {
-        let committed = index.checked_sub(1).and_then(|at| self.entries.get(at));
-        let held = index == 0 || term.is_some() && committed.map(|entry| entry.term) == term;
-        demand(held, "effects follow the commit", || {
-            format!("entry {index} of term {term:?}; {} are committed", self.entries.len())
-        })
-    }
-
-    /// A replica has folded entry `index`, which led it to `state`.
+    /// Checks an entry that a replica has applied after entry `previous`.
     pub(super) fn applied(
         &self,
-        index: usize,
-        entry: &Entry,
-        state: &mut State,
+        previous: u64,
+        entry: &Committed,
+        state: &State,
     ) -> Result<(), Violation> {
-        let known = &self.entries[index - 1];
-        demand(known == entry, "committed entries are never lost or replaced", || {
-            format!("entry {index} of term {} was another one, of term {}", entry.term, known.term)
-        })?;
-        self.compare(index, state, "replicas are equal at an index")
+        let index = entry.index;
+        let expected = self.entries.range(previous + 1..).next().map(|(_, entry)| entry);
+        let is_new = expected.is_none() && previous as usize == self.length();
+        demand(
+            is_new || expected == Some(entry),
+            "committed entries are never lost or replaced",
+            || format!("entry {index} of term {} follows entry {previous}", entry.term),
+        )?;
+        if index.is_multiple_of(COMPARE_EVERY) {
+            self.compare(index as usize, state, "replicas are equal at an index")?;
+        }
+        Ok(())
     }
 
-    /// A replica has started from a snapshot.
-    pub(super) fn restored(&self, index: usize, state: &mut State) -> Result<(), Violation> {
-        self.compare(index, state, "a snapshot is the state")
-    }
-
-    fn compare(
+    pub(super) fn compare(
         &self,
         index: usize,
-        state: &mut State,
+        state: &State,
         invariant: &'static str,
     ) -> Result<(), Violation> {
-        let Some(known) = self.states.get(&index) else { return Ok(()) };
-        demand(state == known, invariant, || format!("states differ at entry {index}"))?;
-        state.clone_from(known);
-        Ok(())
+        demand(self.states.get(&index).is_none_or(|known| known == state), invariant, || {
+            format!("states differ at entry {index}")
+        })
     }
 }

@@ -51,6 +51,9 @@ impl Deadlines {
                 }
                 self.running.remove(&waits);
             }
+            Event::FrameworkAdopted(it) => {
+                self.running.insert(Waits::Framework(it.id), it.until);
+            }
             Event::FrameworkResubscribed(back) => self.stops(Waits::Framework(back.id)),
             Event::AgentDisconnected(gone) => {
                 self.running.insert(Waits::Agent(gone.id), fact.at.after_ms(AGENT_TIMEOUT_MS));

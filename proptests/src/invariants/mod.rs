@@ -15,13 +15,14 @@ mod returns;
 pub mod streams;
 mod turns;
 pub mod updates;
+pub mod volumes;
 mod wishes;
 
-use std::sync::Arc;
-
+use journal::Committed;
 use statemachine::{Batch, Event, State, Time};
 
-use crate::cluster::{EPOCH_MS, Entry, Membership, Node, Output};
+use crate::cluster::{EPOCH_MS, Node, Output};
+use crate::happening::Life;
 
 pub use statemachine::invariants::Violation;
 
@@ -63,6 +64,8 @@ pub struct Oracle {
     pub quiet: quiet::Quiet,
     /// What readers have to see.
     pub reads: reads::Reads,
+    /// Volumes that may be deleted.
+    pub volumes: volumes::Volumes,
     returns: returns::Returns,
     turns: turns::Turns,
     agreement: agreement::Agreement,
@@ -70,9 +73,17 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Nothing has happened yet in a cluster of these masters.
-    pub fn new(founding: Membership) -> Self {
-        Self { agreement: agreement::Agreement::new(founding), ..Self::default() }
+    /// Discards the history after entry `last`, as a restore does. Observations on the agents' hosts remain.
+    pub fn rewind(&mut self, last: u64) {
+        let Self { violation, events, launches, streams, mut updates, volumes, agreement, .. } =
+            std::mem::take(self);
+        updates.acknowledged.clear();
+        *self = Self { violation, launches, streams, updates, volumes, ..Self::default() };
+        for (index, entry) in agreement.entries.range(..=last) {
+            let after = self.check(entry, *index as usize);
+            self.agreement.extend(entry, after);
+        }
+        self.events = events;
     }
 
     /// The committed state, as the first replica folded it.
@@ -83,11 +94,6 @@ impl Oracle {
     /// How many entries are history.
     pub fn committed(&self) -> usize {
         self.agreement.length()
-    }
-
-    /// Who takes part in the quorum, as far as that is committed.
-    pub fn membership(&self) -> Arc<Membership> {
-        self.agreement.membership()
     }
 
     /// Something is wrong; only the first counts.
@@ -102,21 +108,22 @@ impl Oracle {
         }
     }
 
-    /// A leader has proposed an entry, and believes that it leads to `working`.
-    pub fn proposed(&mut self, index: usize, term: u64, working: State) {
-        self.agreement.proposed(index, term, working);
+    /// Returns the committed entry that leads to the state of a release.
+    pub fn index_of(&mut self, state: &State) -> usize {
+        self.agreement.index_of(state).unwrap_or_else(|violation| {
+            self.judge(Err(violation));
+            0
+        })
     }
 
     /// A master has won an election.
-    pub fn elected(&mut self, term: u64, leader: Node) {
+    pub fn elected(&mut self, term: u64, leader: (Node, Life)) {
         let finding = self.agreement.elected(term, leader);
         self.judge(finding);
     }
 
-    /// Something was sent that rests on everything up to `index`, the entry there being of `term`.
-    pub fn released(&mut self, index: usize, term: Option<u64>, output: &Output) {
-        let finding = self.agreement.released(index, term);
-        self.judge(finding);
+    /// Something was sent that rests on everything up to `index`.
+    pub fn released(&mut self, index: usize, output: &Output) {
         self.judge(self.updates.sent(output, index, self.state()));
         self.reads.told(index);
         if let Output::Answer(call, taken) = output {
@@ -128,20 +135,24 @@ impl Oracle {
         }
     }
 
-    /// A replica has folded entry `index`.
-    pub fn applied(&mut self, index: usize, entry: &Entry, state: &mut State) {
-        if index > self.agreement.length() {
-            let after = self.check(entry, index);
-            let finding = self.agreement.extend(entry, after);
-            self.judge(finding);
+    /// Checks an entry that a replica has applied after entry `previous`.
+    pub fn applied(&mut self, previous: u64, entry: &Committed, state: &State) {
+        self.judge(self.agreement.applied(previous, entry, state));
+        let index = entry.index as usize;
+        if index > self.agreement.length() && self.violation.is_none() {
+            if self.check(entry, index) != *state {
+                self.fail(
+                    "the applied state equals the leader's working state",
+                    format!("states differ at entry {index}"),
+                );
+            }
+            self.agreement.extend(entry, state.clone());
         }
-        let finding = self.agreement.applied(index, entry, state);
-        self.judge(finding);
     }
 
     /// A replica has started from a snapshot.
-    pub fn restored(&mut self, index: usize, state: &mut State) {
-        let finding = self.agreement.restored(index, state);
+    pub fn restored(&mut self, index: usize, state: &State) {
+        let finding = self.agreement.compare(index, state, "a snapshot is the state");
         self.judge(finding);
     }
 
@@ -152,10 +163,10 @@ impl Oracle {
     }
 
     /// Folds an entry for the first time, and looks at every event of it.
-    fn check(&mut self, entry: &Entry, index: usize) -> State {
+    fn check(&mut self, entry: &Committed, index: usize) -> State {
         let mut after = self.agreement.state().clone();
         let Ok(batch) = Batch::decode(&entry.payload) else { return after };
-        if batch.at < after.cluster.now {
+        if batch.at < after.cluster.now && !batch.records.is_empty() {
             let text = format!("{} after {}", batch.at, after.cluster.now);
             self.fail("time in the journal never runs backwards", text);
         }

@@ -16,7 +16,7 @@ pub struct Updates {
     made: BTreeMap<TaskName, Vec<UpdateId>>,
     confirmed: BTreeSet<UpdateId>,
     /// Since which entry the journal knows it.
-    acknowledged: BTreeMap<UpdateId, usize>,
+    pub(super) acknowledged: BTreeMap<UpdateId, usize>,
 }
 
 impl Updates {

@@ -59,6 +59,37 @@ pub enum Action {
         /// Until it starts again.
         down_ms: u64,
     },
+    /// A master loses power in the middle of its next commit, and restarts.
+    TearWrite {
+        /// Which master.
+        pick: u8,
+    },
+    /// A master's disk is slow for the rest of the run.
+    SlowFsync {
+        /// Which master.
+        pick: u8,
+        /// Time added to every sync.
+        sync_ms: u8,
+    },
+    /// The network between masters is slow for the rest of the run.
+    Latency {
+        /// Time added to every round trip.
+        round_trip_ms: u8,
+    },
+    /// The leader is backed up. Later all masters are lost, and the backup is restored.
+    Restore {
+        /// Age of the backup at the restore.
+        after_ms: u64,
+    },
+    /// A founder runs with `--max-feature-level` until it is upgraded. Takes effect only at time 0.
+    HoldFeatureLevel {
+        /// Which master.
+        pick: u8,
+        /// Its highest level.
+        level: u8,
+        /// Time until the upgrade.
+        for_ms: u64,
+    },
     /// The leader is cut off from the other masters, but not from its clients.
     IsolateLeader {
         /// For how long.
@@ -247,7 +278,9 @@ impl Action {
             | Self::DrainAgent { for_ms, .. }
             | Self::DeactivateAgent { for_ms, .. }
             | Self::SetQuota { for_ms, .. }
-            | Self::Suppress { for_ms, .. } => for_ms,
+            | Self::Suppress { for_ms, .. }
+            | Self::HoldFeatureLevel { for_ms, .. }
+            | Self::Restore { after_ms: for_ms } => for_ms,
             Self::SetClock { ahead_ms, .. } => ahead_ms,
             Self::MaintainMachine { notice_ms, for_ms, .. } => notice_ms.max(for_ms),
             Self::RetireAgent { .. }
@@ -261,6 +294,9 @@ impl Action {
             | Self::MarkAgentGone { .. }
             | Self::WeighRole { .. }
             | Self::AddMaster
+            | Self::TearWrite { .. }
+            | Self::SlowFsync { .. }
+            | Self::Latency { .. }
             | Self::RemoveMaster { .. }
             | Self::ReplaceMaster { .. }
             | Self::HandOver { .. } => 0,

@@ -21,6 +21,14 @@ impl Plan {
             let pick = dice.below(256) as u8;
             steps.insert(at as usize, Step { after_ms, action: of_masters(pick, &mut dice) });
         }
+        if dice.chance(300) {
+            let action = Action::HoldFeatureLevel {
+                pick: dice.roll() as u8,
+                level: dice.between(1, 2) as u8,
+                for_ms: while_ms(&mut dice),
+            };
+            steps.insert(0, Step { after_ms: 0, action });
+        }
         Self { seed, shape, steps }
     }
 }
@@ -46,7 +54,7 @@ fn ahead_ms(dice: &mut Dice) -> u64 {
 
 fn action(dice: &mut Dice) -> Action {
     let pick = dice.below(256) as u8;
-    match dice.below(30) {
+    match dice.below(35) {
         0..4 => Action::CrashLeader { down_ms: while_ms(dice) },
         4 => Action::CrashMaster { pick, down_ms: while_ms(dice) },
         5 => Action::CrashMasters { down_ms: while_ms(dice) },
@@ -70,6 +78,10 @@ fn action(dice: &mut Dice) -> Action {
         26 => Action::SlowDisk { pick, for_ms: while_ms(dice) },
         27 => Action::FlipBits { pick, down_ms: while_ms(dice) },
         28 => Action::Flap { pick, for_ms: while_ms(dice) },
+        29 | 30 => Action::TearWrite { pick },
+        31 => Action::SlowFsync { pick, sync_ms: dice.between(20, 250) as u8 },
+        32 => Action::Latency { round_trip_ms: dice.between(20, 250) as u8 },
+        33 => Action::Restore { after_ms: dice.between(500, 10_000) },
         _ => Action::Suppress { pick, for_ms: while_ms(dice) },
     }
 }

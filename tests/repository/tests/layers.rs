@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
         "agent/shim",
         "allocator cgroups container executable runtime_directory switchboard exec_in_container fork_server supervisor entry",
     ),
-    ("journal", "types storage reader raft service"),
+    ("journal", "runtime types storage reader raft service"),
     ("protocol/libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),
 ];
@@ -60,6 +60,6 @@ fn no_layer_imports_a_higher_one() {
 
 #[test]
 fn a_wrong_order_is_detected() {
-    let found = violations("journal", "storage types reader raft service");
+    let found = violations("journal", "runtime storage types reader raft service");
     assert!(found.iter().any(|violation| violation.ends_with("imports types")), "{found:?}");
 }

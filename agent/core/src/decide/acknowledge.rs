@@ -14,7 +14,9 @@ impl Transition<'_> {
         let key = TaskKey { framework_id, task_id };
         let oldest = self.state.tasks.get(&key).and_then(|task| task.unacknowledged.first());
         let is_end = oldest.is_some_and(|status| status.state().is_terminal());
-        if oldest.and_then(|status| status.uuid.as_deref()) != Some(uuid.as_ref()) {
+        if oldest.and_then(|status| status.uuid.as_deref()) != Some(uuid.as_ref())
+            && !(crate::planted("UpdateSkipped") && oldest.is_some())
+        {
             return;
         }
         let executor_id = self.state.tasks.get(&key).and_then(|task| task.executor_id.clone());

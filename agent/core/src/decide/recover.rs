@@ -52,6 +52,10 @@ impl Transition<'_> {
         }
         self.live.executors.entry(key.clone()).or_default();
         match found {
+            _ if crate::planted("LaunchesForgotten") => self.launch_again(key, container_id),
+            _ if crate::planted("ContainersForgotten") => {
+                self.container_exited(key, container_id, &Exit::default());
+            }
             RecoveredContainer::Gone(exit) => self.container_exited(key, container_id, &exit),
             // Somebody has emptied the runtime directory.
             RecoveredContainer::NeverRan if self.has_run(key, container_id) => {

@@ -21,7 +21,9 @@ impl Transition<'_> {
             return;
         }
         if index > self.state.last_directive_index {
-            self.retain_undestroyed(&mut resources);
+            if !crate::planted("VolumeLostAfterRestore") {
+                self.retain_undestroyed(&mut resources);
+            }
             let (after, staying) = self.volumes_after(&resources);
             if self.live.shortage.is_some() {
                 return self.postpone(resources, &staying);

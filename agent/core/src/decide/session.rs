@@ -131,7 +131,7 @@ impl Transition<'_> {
         self.say_farewell();
         self.tell_estimate();
         let owed: Vec<TaskKey> = self.state.tasks.keys().cloned().collect();
-        for task in owed {
+        for task in owed.into_iter().filter(|_| !crate::planted("UpdatesForgotten")) {
             self.live.retries.insert(task.clone(), UPDATE_RETRY_FIRST);
             self.send_oldest(&task);
         }

@@ -44,7 +44,8 @@ impl Transition<'_> {
     /// Says that nothing of a framework runs, if that is so and the leader waits to hear it.
     pub(super) fn tell_stopped(&mut self, framework_id: &str) {
         let is_over = self.state.executors_of(framework_id).all(|(_, executor)| executor.has_ended);
-        if is_over && self.live.stopping.remove(framework_id) {
+        if (is_over || crate::planted("StoppedTooEarly")) && self.live.stopping.remove(framework_id)
+        {
             let framework_id = framework_id.to_owned();
             self.send(from_agent::Message::FrameworkStopped(FrameworkStopped { framework_id }));
         }

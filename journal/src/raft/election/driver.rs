@@ -1,25 +1,28 @@
 //! The background task that sends heartbeats, probes a silent leader and starts elections.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::{Instant as _, ServerState};
-use tokio::time::{sleep, timeout};
 
 use super::timer::Latency;
 use super::{current_vote, probe, release_leader};
 use crate::raft::network::{Connection, PeerRequest, PeerResponse};
 use crate::raft::run::{JournalContext, RaftInstance};
+use crate::runtime;
 use crate::types::lease::VOTE_GUARD;
 use crate::types::raft::{TypeConfig, Vote};
 
-/// Maximum interval between two checks of the election timer.
-const POLL: Duration = Duration::from_millis(40);
+/// Returns the maximum interval between two checks of the election timer.
+fn poll_interval(core: &JournalContext) -> Duration {
+    Duration::from_millis(core.config.heartbeat_ms.clamp(40, 150))
+}
 
 /// Runs until openraft stops; the supervisor reports why it did.
 pub(crate) async fn drive(core: &JournalContext, run: &RaftInstance) {
     tokio::select! {
+        biased;
         _ = send_heartbeats(core, run) => {}
         _ = campaign(core, run) => {}
         () = probe_leader(core, run) => {}
@@ -34,19 +37,19 @@ async fn send_heartbeats(
         if run.raft.is_leader() {
             run.raft.trigger().heartbeat().await?;
         }
-        sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
+        runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
     }
 }
 
 async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
     let mut vote = current_vote(&run.raft).await?;
     loop {
-        let wait = check_timer(core, run, &mut vote).await?.min(POLL);
-        let before = Instant::now();
-        sleep(wait).await;
-        if before.elapsed() > wait + VOTE_GUARD {
+        let wait = check_timer(core, run, &mut vote).await?.min(poll_interval(core));
+        let before = runtime::now();
+        runtime::sleep(wait).await;
+        if runtime::elapsed(before) > wait + VOTE_GUARD {
             // This process was paused: heartbeats may be waiting in its sockets.
-            sleep(VOTE_GUARD).await;
+            runtime::sleep(VOTE_GUARD).await;
         }
     }
 }
@@ -66,14 +69,14 @@ async fn check_timer(
     });
     let (vote, state, voters, may_campaign) = read.await?;
     let mut timer = run.server.elections.0.lock().await;
-    let now = Instant::now();
+    let now = runtime::now();
     timer.latency = Latency {
         disk: run.replica.store.commit_latency(),
         network: core.network.peers.round_trip(),
     };
     let is_undecided = timer.leader.is_none_or(|it| it.leader_id.term < vote.leader_id.term);
     if std::mem::replace(last_vote, vote) != vote && is_undecided {
-        timer.election_started(rand::random(), now);
+        timer.election_started(runtime::jitter(), now);
     }
     // A leader supports itself only while a majority does; afterwards it must be free to vote.
     let acknowledged = run.raft.metrics().borrow_watched().last_quorum_acked;
@@ -82,7 +85,7 @@ async fn check_timer(
         timer.leader_contact(vote, now);
     }
     if state == ServerState::Leader || !may_campaign {
-        return Ok(POLL);
+        return Ok(poll_interval(core));
     }
     let leader = timer.leader.map(|vote| vote.leader_id.voted_for);
     let rank = voters.iter().filter(|id| **id < node && Some(**id) != leader).count();
@@ -103,7 +106,7 @@ async fn check_timer(
     }
     release_leader(&run.raft, vote).await?;
     run.raft.trigger().elect(true).await?;
-    Ok(POLL)
+    Ok(poll_interval(core))
 }
 
 /// Asks a leader that has missed two heartbeats whether it still leads.
@@ -113,18 +116,18 @@ async fn probe_leader(core: &JournalContext, run: &RaftInstance) {
     let timer = &run.server.elections.0;
     let mut peer: Option<(Vote, Connection)> = None;
     loop {
-        sleep(POLL).await;
+        runtime::sleep(poll_interval(core)).await;
         let (leader, contact) = {
             let timer = timer.lock().await;
             (timer.leader.filter(|_| !timer.leader_gone), timer.contact)
         };
-        let Some(leader) = leader.filter(|_| contact.elapsed() > overdue) else { continue };
+        let Some(leader) = leader.filter(|_| runtime::elapsed(contact) > overdue) else { continue };
         if peer.as_ref().is_none_or(|(vote, _)| *vote != leader) {
             peer = core.connect(run, leader.leader_id.voted_for).map(|it| (leader, it));
         }
         let Some((_, connection)) = &peer else { continue };
         let request = PeerRequest::PreVote(probe());
-        let is_gone = match timeout(limit, connection.exchange(&request)).await {
+        let is_gone = match runtime::timeout(limit, connection.exchange(&request)).await {
             Ok(Ok(PeerResponse::Vote(response))) => response.vote != leader,
             Ok(_) => true,
             Err(_) => false,

@@ -7,7 +7,7 @@ mod driver;
 mod timer;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::RaftState;
 use openraft::errors::Fatal;
@@ -18,6 +18,7 @@ pub(crate) use driver::drive;
 use timer::ElectionTimer;
 
 use crate::raft::Raft;
+use crate::runtime;
 use crate::types::config::Config;
 use crate::types::raft::{TypeConfig, Vote};
 use crate::types::transport::TransportError;
@@ -35,18 +36,18 @@ impl Elections {
     pub(crate) fn new(config: &Config) -> Self {
         let (min, max) = config.election_ms;
         let timeout = (Duration::from_millis(min), Duration::from_millis(max));
-        Self(Arc::new(Mutex::new(ElectionTimer::new(timeout, rand::random(), Instant::now()))))
+        Self(Arc::new(Mutex::new(ElectionTimer::new(timeout, runtime::jitter(), runtime::now()))))
     }
 
     /// Records a leader's message. Must complete before openraft receives the message.
     pub(crate) async fn leader_contact(&self, vote: Vote) {
-        self.0.lock().await.leader_contact(vote, Instant::now());
+        self.0.lock().await.leader_contact(vote, runtime::now());
     }
 
     /// Returns whether a leader is known and presumed alive.
     pub(crate) async fn has_leader(&self) -> bool {
         let timer = self.0.lock().await;
-        timer.leader.is_some() && timer.supports_leader(Instant::now())
+        timer.leader.is_some() && timer.supports_leader(runtime::now())
     }
 
     /// Handles a peer's vote request.
@@ -72,14 +73,14 @@ impl Elections {
         let (candidate, its_log) = (request.vote.leader_id.voted_for, request.last_log_id);
         let mut response = raft.pre_vote(request).await.map_err(rejection)?;
         // On a slow network pre-votes cross. Granting both would split the vote, so the lower node ID wins a tie.
-        if timer.is_campaigning(Instant::now())
+        if timer.is_campaigning(runtime::now())
             && *raft.node_id() < candidate
             && its_log == response.last_log_id
         {
             response.vote_granted = false;
         }
         if response.vote_granted {
-            timer.defer(Instant::now());
+            timer.defer(runtime::now());
         }
         Ok(response)
     }
@@ -91,7 +92,7 @@ fn probe() -> VoteRequest<TypeConfig> {
 }
 
 async fn admit(timer: &ElectionTimer, raft: &Raft) -> Result<(), TransportError> {
-    if timer.supports_leader(Instant::now()) {
+    if timer.supports_leader(runtime::now()) {
         return Err(rejection("the current leader is presumed alive"));
     }
     let vote = current_vote(raft).await.map_err(rejection)?;

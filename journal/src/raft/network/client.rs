@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -22,6 +22,7 @@ use super::message::{
     AppendResult, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode,
     encode,
 };
+use crate::runtime;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::store::WeakLog;
@@ -105,7 +106,7 @@ impl Connection {
         ask: &PeerRequest,
         limit: Duration,
     ) -> Result<PeerResponse, TransportError> {
-        let answer = tokio::time::timeout(limit, self.exchange(ask)).await;
+        let answer = runtime::timeout(limit, self.exchange(ask)).await;
         answer.unwrap_or_else(|_| Err(TransportError(format!("no response within {limit:?}"))))
     }
 
@@ -116,11 +117,11 @@ impl Connection {
             _ => None,
         };
         let request = self.address.seal(encode(ask)?.into(), hash)?;
-        let (node, sent) = (self.address.node, Instant::now());
+        let (node, sent) = (self.address.node, runtime::now());
         let answer = self.peer.ask(request).await;
         self.peers.record(node, &answer);
         if answer.is_ok() && matches!(ask, PeerRequest::PreVote(_)) {
-            self.peers.record_round_trip(node, sent.elapsed());
+            self.peers.record_round_trip(node, runtime::elapsed(sent));
         }
         decode(&answer?)
     }
@@ -223,8 +224,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let sending = self.send_snapshot(vote, &snapshot.snapshot);
         tokio::select! {
+            biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = tokio::time::timeout(option.hard_ttl(), sending) => match sent {
+            sent = runtime::timeout(option.hard_ttl(), sending) => match sent {
                 Ok(Ok(response)) => Ok(response),
                 Ok(Err(error)) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
                 Err(_) => {

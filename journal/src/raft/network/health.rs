@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::runtime;
 use crate::types::transport::TransportError;
 
 /// Bounds how far one late response extends the time allowed for an election.
@@ -23,7 +24,7 @@ struct PeerState {
 
 impl PeerHealth {
     pub(super) fn expect_response(&self, node: u64) {
-        self.lock().entry(node).or_default().waiting_since.get_or_insert_with(Instant::now);
+        self.lock().entry(node).or_default().waiting_since.get_or_insert_with(runtime::now);
     }
 
     /// Records the result of a request, and logs a change of reachability.
@@ -48,14 +49,15 @@ impl PeerHealth {
     pub(crate) fn unreachable_for(&self, node: u64, timeout: Duration) -> Option<Duration> {
         let peers = self.lock();
         let peer = peers.get(&node)?;
-        Some(peer.waiting_since?.elapsed()).filter(|waited| peer.has_failed || *waited > timeout)
+        Some(runtime::elapsed(peer.waiting_since?))
+            .filter(|waited| peer.has_failed || *waited > timeout)
     }
 
     /// Returns whether the peer's reachability changed.
     fn update(&self, node: u64, has_failed: bool) -> bool {
         let mut peers = self.lock();
         let peer = peers.entry(node).or_default();
-        peer.waiting_since = has_failed.then(|| peer.waiting_since.unwrap_or_else(Instant::now));
+        peer.waiting_since = has_failed.then(|| peer.waiting_since.unwrap_or_else(runtime::now));
         std::mem::replace(&mut peer.has_failed, has_failed) != has_failed
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 
+use crate::runtime;
 use crate::storage::identity::private;
 use crate::storage::snapshot::{SnapshotFile, Snapshots};
 use crate::types::transport::{Frames, TransportError};
@@ -21,7 +22,7 @@ pub(super) fn chunks(
     snapshot: &SnapshotFile,
 ) -> impl Stream<Item = Result<Bytes, TransportError>> + Send + use<> {
     futures::stream::try_unfold(snapshot.raw(), |mut from| async move {
-        let read = tokio::task::spawn_blocking(move || {
+        let read = runtime::spawn_blocking(move || {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
             from.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
             Ok((chunk, from))
@@ -50,13 +51,13 @@ async fn write(path: &Path, frames: &mut Frames) -> Result<SnapshotFile, Transpo
     let file = private().truncate(true).open(path);
     let mut file = file.map_err(|error| failed("create", &error))?;
     loop {
-        let next = tokio::time::timeout(CHUNK_TIMEOUT, frames.next()).await;
+        let next = runtime::timeout(CHUNK_TIMEOUT, frames.next()).await;
         let next = next
             .map_err(|_| TransportError("timed out waiting for the next snapshot chunk".into()))?;
         let Some(chunk) = next.transpose()? else {
             break;
         };
-        let written = tokio::task::spawn_blocking(move || {
+        let written = runtime::spawn_blocking(move || {
             file.write_all(&chunk)?;
             Ok::<_, io::Error>(file)
         });
@@ -64,7 +65,7 @@ async fn write(path: &Path, frames: &mut Frames) -> Result<SnapshotFile, Transpo
         file = written.map_err(|error| failed("write", &error))?;
     }
     let path = PathBuf::from(path);
-    let check = tokio::task::spawn_blocking(move || {
+    let check = runtime::spawn_blocking(move || {
         file.sync_all()?;
         let snapshot = SnapshotFile::open(&path)?;
         snapshot.verify()?;

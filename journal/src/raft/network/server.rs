@@ -22,6 +22,7 @@ use crate::raft::election::Elections;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::membership;
 use crate::raft::replica::Replica;
+use crate::runtime;
 use crate::storage::identity::{Identity, read};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::space::DiskSpace;
@@ -104,7 +105,7 @@ impl Server {
 
     async fn entries(&self, start: u64, end: u64) -> Result<PeerResponse, TransportError> {
         let store = self.replica.store.clone();
-        let read = tokio::task::spawn_blocking(move || store.read_for_peer(start..end)).await;
+        let read = runtime::spawn_blocking(move || store.read_for_peer(start..end)).await;
         let entries = read.map_err(|error| TransportError(error.to_string()))?;
         entries.map(answer).map_err(|error| TransportError(error.to_string()))
     }

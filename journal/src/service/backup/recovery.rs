@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use openraft::EntryPayload;
 
 use super::{BackupError, BackupScope, BackupSource, StagingDir, reject_backup};
 use crate::raft::repair::members;
 use crate::reader::Reader;
+use crate::runtime;
 use crate::service::journal::lock;
 use crate::storage::identity::{Identity, random_hex};
 use crate::storage::snapshot;
@@ -108,7 +109,7 @@ pub fn recover(dir: &Path, address: &str) -> Result<Recovery, BackupError> {
 /// Chooses a term above every term of the lost history, which clients may have seen. Those terms are unknown, but
 /// elections average less than one a second, so the clock outruns them, even if one backup is restored twice.
 fn next_term(known: u64) -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = runtime::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_secs().saturating_sub(TERM_EPOCH).max(known + 1)
 }
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::PoisonError;
 
 use super::log::LogStore;
+use crate::runtime;
 use crate::types::entry::Entry;
 use crate::types::error::ReadError;
 use crate::types::format::Mark;
@@ -18,7 +19,7 @@ impl LogStore {
     /// are less than `enough` bytes of them.
     pub(crate) async fn close(&self, end: u64, limit: u64, enough: u64) -> io::Result<bool> {
         let store = self.clone();
-        let close = tokio::task::spawn_blocking(move || store.close_some(end, limit, enough));
+        let close = runtime::spawn_blocking(move || store.close_some(end, limit, enough));
         let Some((ends, bytes)) = close.await.map_err(io::Error::other)?? else {
             return Ok(false);
         };

@@ -3,6 +3,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::runtime;
+
 /// Commits that take longer are logged.
 const SLOW: Duration = Duration::from_millis(250);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -20,15 +22,21 @@ struct Samples {
 }
 
 impl CommitLatency {
+    /// Returns the start of the commit in progress, which is now if there was none.
+    pub(super) fn begin(&self) -> Instant {
+        *self.lock().running_since.get_or_insert_with(runtime::now)
+    }
+
     /// Runs `commit` and records its duration.
     pub(super) fn measure<T>(&self, commit: impl FnOnce() -> T) -> T {
-        let started = Instant::now();
-        self.lock().running_since = Some(started);
+        let started = self.begin();
         let result = commit();
-        let (duration, mut samples) = (started.elapsed(), self.lock());
+        let (duration, mut samples) = (runtime::elapsed(started), self.lock());
         samples.running_since = None;
         samples.recent = duration.max(samples.recent / 2);
-        if duration > SLOW && samples.warned_at.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
+        if duration > SLOW
+            && samples.warned_at.is_none_or(|at| runtime::elapsed(at) > WARNING_INTERVAL)
+        {
             samples.warned_at = Some(started);
             drop(samples);
             tracing::warn!(?duration, "slow fsync on the journal's disk delays every write");
@@ -39,7 +47,7 @@ impl CommitLatency {
     /// Returns the recent commit latency, including that of a commit in progress.
     pub(super) fn estimate(&self) -> Duration {
         let samples = self.lock();
-        let running = samples.running_since.map_or(Duration::ZERO, |at| at.elapsed());
+        let running = samples.running_since.map_or(Duration::ZERO, |at| runtime::elapsed(at));
         samples.recent.max(running).min(ESTIMATE_MAX)
     }
 

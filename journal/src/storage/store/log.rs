@@ -19,6 +19,7 @@ use super::queue::{Completion, Operation, Queue};
 use super::state::State;
 use super::tail::{Disk, Tail, with_remedy};
 use super::writer::Writer;
+use crate::runtime;
 use crate::storage::history::{History, Segment};
 use crate::storage::identity::Identity;
 use crate::types::chain::Hash;
@@ -112,7 +113,8 @@ impl LogStore {
         }
         let queue = Arc::new(Queue::default());
         let writer = Writer::start(&tail, &tail_state, member, queue.clone(), fault)?;
-        let (state, writer) = (Mutex::new(state), Mutex::new(Some(writer)));
+        let (state, writer) = (Mutex::new(state), Mutex::new(writer));
+        let open = queue.open.clone();
         Ok(Self(Arc::new(Shared {
             state,
             queue,
@@ -122,7 +124,7 @@ impl LogStore {
             repairing: tokio::sync::Mutex::default(),
             closing: Mutex::default(),
             writer,
-            open: Arc::new(()),
+            open,
         })))
     }
 
@@ -226,7 +228,7 @@ impl LogStore {
             if open.strong_count() == 0 {
                 return;
             }
-            tokio::time::sleep(CLOSE_POLL).await;
+            runtime::sleep(CLOSE_POLL).await;
         }
     }
 
@@ -359,6 +361,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             callback.io_completed(result);
         });
+        if runtime::planted("AnswerBeforeSync") {
+            done(Ok(()));
+            self.0.queue.push(Operation::Append(records, Box::new(drop)));
+            return Ok(());
+        }
         self.0.queue.push(Operation::Append(records, done));
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::latency::CommitLatency;
@@ -54,6 +54,11 @@ pub(crate) struct Queue {
     waiting: Mutex<PendingOperations>,
     changed: Condvar,
     pub(super) latency: CommitLatency,
+    /// Has references until both the log and its writer have closed the tail.
+    pub(super) open: Arc<()>,
+    /// Wakes a simulated writer, which cannot block.
+    #[cfg(feature = "simulation")]
+    pub(super) ready: tokio::sync::Notify,
 }
 
 #[derive(Default)]
@@ -80,7 +85,7 @@ impl Queue {
             return;
         }
         waiting.operations.push_back(operation);
-        self.changed.notify_all();
+        self.wake_writer();
     }
 
     /// Everything that waits, in order; waits at most `idle` for something to come. `None` when the
@@ -104,7 +109,13 @@ impl Queue {
     /// No more operations come; those that wait are still written.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
+        self.wake_writer();
+    }
+
+    fn wake_writer(&self) {
         self.changed.notify_all();
+        #[cfg(feature = "simulation")]
+        self.ready.notify_one();
     }
 
     fn lock(&self) -> MutexGuard<'_, PendingOperations> {

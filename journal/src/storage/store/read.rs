@@ -10,6 +10,7 @@ use openraft::OptionalSend;
 use openraft::storage::RaftLogReader;
 
 use super::log::LogStore;
+use crate::runtime;
 use crate::storage::history::{Segment, read_batch};
 
 use crate::types::entry::Entry;
@@ -141,7 +142,7 @@ impl LogStore {
 
     async fn read_on_thread(&self, range: Range<u64>) -> io::Result<Result<Vec<Entry>, ReadError>> {
         let store = self.clone();
-        let read = tokio::task::spawn_blocking(move || store.read_disk(range));
+        let read = runtime::spawn_blocking(move || store.read_disk(range));
         read.await.map_err(io::Error::other)
     }
 
@@ -154,7 +155,7 @@ impl LogStore {
     ) -> Result<bool, OpenError> {
         let _one = self.0.repairing.lock().await;
         let file = path.to_path_buf();
-        let read = tokio::task::spawn_blocking(move || Segment::open(&file)?.verify());
+        let read = runtime::spawn_blocking(move || Segment::open(&file)?.verify());
         let (Ok(Err(error)), Some(repairer)) = (read.await, &self.0.repairer) else {
             return Ok(false);
         };
@@ -185,7 +186,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             match self.read(start..end, MAX_FRAME_BYTES).await {
                 Err(error) if self.0.repairer.is_some() => {
                     tracing::error!(%error, start, "cannot read entries for a follower");
-                    tokio::time::sleep(READ_RETRY).await;
+                    runtime::sleep(READ_RETRY).await;
                 }
                 result => return result,
             }

@@ -13,6 +13,7 @@ use super::queue::{Completion, Operation, Queue};
 use super::readers::Readers;
 use super::tail::{READERS, Tail, TailState};
 use super::written::WriteMarker;
+use crate::runtime;
 use crate::storage::identity::Identity;
 use crate::types::error::OpenError;
 use crate::types::fault::Fault;
@@ -45,7 +46,7 @@ impl Writer {
         member: Identity,
         queue: Arc<Queue>,
         fault: Fault,
-    ) -> Result<JoinHandle<()>, OpenError> {
+    ) -> Result<Option<JoinHandle<()>>, OpenError> {
         let (tail, path) = (tail.clone(), tail.path());
         let written = WriteMarker::open(path, state).map_err(OpenError::io(path))?;
         let readers = path.with_file_name(READERS);
@@ -53,8 +54,13 @@ impl Writer {
         // a new one, or that of an older version
         let unnamed = Some(member.incarnation).filter(|_| state.incarnation.is_none());
         let writer = Self { tail, queue, fault, readers, written, unnamed };
+        #[cfg(feature = "simulation")]
+        if runtime::is_simulated() {
+            runtime::spawn(writer.simulate());
+            return Ok(None);
+        }
         let builder = thread::Builder::new().name("journal-writer".into());
-        builder.spawn(move || writer.run()).map_err(OpenError::io(path))
+        builder.spawn(move || writer.run()).map(Some).map_err(OpenError::io(path))
     }
 
     /// Writes until the queue is closed and empty.
@@ -75,6 +81,22 @@ impl Writer {
         }
     }
 
+    /// Does the work of [`run`](Self::run) as a task, in virtual time.
+    #[cfg(feature = "simulation")]
+    async fn simulate(mut self) {
+        let mut committed = None;
+        while let Some(mut operations) = self.queue.take(Duration::ZERO) {
+            let limit = if committed.is_some() { COMMITTED_IDLE } else { IDLE };
+            let idle = operations.is_empty()
+                && runtime::timeout(limit, self.queue.ready.notified()).await.is_err();
+            while let Some(group) = next_group(&mut operations, &mut committed, idle) {
+                self.queue.latency.begin();
+                runtime::disk_delay().await;
+                self.write(group, committed.take());
+            }
+        }
+    }
+
     /// A commit mark that cannot be written is given up: kept, it would be tried for ever and nothing else be taken from
     /// the queue. Who opens the tail again finds out how far it is committed.
     fn write(&mut self, group: Vec<Operation>, committed: Option<LogId>) {
@@ -87,6 +109,7 @@ impl Writer {
                 error
             }),
         };
+        let result = if runtime::planted("FullDiskConfirmed") { Ok(()) } else { result };
         for done in group.into_iter().filter_map(Operation::into_done) {
             call(done, &result);
         }
@@ -94,7 +117,10 @@ impl Writer {
 
     fn commit(&mut self, group: &[Operation], committed: Option<LogId>) -> Result<(), redb::Error> {
         let _writing = self.readers.hold_off(&self.tail);
-        let transaction = self.tail.begin_write()?;
+        let mut transaction = self.tail.begin_write()?;
+        if runtime::planted("SyncSkipped") {
+            transaction.set_durability(redb::Durability::None)?;
+        }
         {
             let mut entries = transaction.open_table(ENTRIES)?;
             let mut meta = transaction.open_table(META)?;
@@ -158,6 +184,7 @@ fn apply(
                 entries.insert(index, record.as_slice())?;
             }
         }
+        Operation::Vote(..) if runtime::planted("VoteForgotten") => {}
         Operation::Vote(vote, _) => {
             meta.insert(key::VOTE, vote.as_slice())?;
         }
@@ -223,6 +250,6 @@ mod tests {
         queue.push(Operation::Barrier(Box::new(done)));
         queue.close();
         assert_eq!(receiver.recv(), Ok(true));
-        writing.expect("started").join().expect("it ends");
+        writing.expect("started").expect("a thread").join().expect("it ends");
     }
 }

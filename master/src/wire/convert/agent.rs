@@ -114,7 +114,7 @@ pub(crate) fn command(
     hello: &Hello,
     register: Register,
 ) -> Result<Command, HelloError> {
-    if hello.agent_id.is_empty() {
+    if hello.agent_id.is_empty() || journal::runtime::planted("VolumeLostAfterRestore") {
         return Ok(register.into());
     }
     let inventory = hello.inventory.as_ref().map(|it| inventory::read(state, it)).transpose();

@@ -1,339 +1,259 @@
-//! A model of the agent that follows `agents.proto`. Launches are persisted and deduplicated,
-//! status updates are retried until acknowledged, completed shutdowns are reported, and each
-//! session starts with the agent's full state.
+//! Runs the real agent core on a simulated host: its process lifecycle and its session with the leader.
 
-mod launch;
-mod report;
-mod stop;
+mod containers;
+mod effects;
+mod settings;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use statemachine::agent::{
-    Description, ExecutorReport, Oversubscribe, Register, TaskReport, Unregister,
-};
-use statemachine::operation::Confirm;
-use statemachine::resources::Resources;
-use statemachine::{
-    AgentId, Capabilities, Command, Directive, EventNumber, ExecutorId, Session, Status, TaskState,
-};
+use agent_core::decide::live::LiveState;
+use agent_core::decide::{Input, Settings, Transition};
+use agent_core::state::State;
+use agent_core::state::apply::apply;
+use agent_model::exit::{Exit, KillReason};
+use agent_model::launch::RecoveredContainer;
+use agent_model::volume::VolumeGenerations;
+use futures::channel::oneshot;
+use journal::runtime;
+use protocol::agents::to_agent;
+use protocol::v1;
+use statemachine::Session;
 
-use super::Connection;
-use super::container::{Containers, Fate};
-use crate::bug::Bug;
-use crate::happening::{Happening, Life, Place, Request, TaskName, ToClient};
+use self::containers::PROCESS;
+use self::settings::{NullOutlet, settings};
+use super::{Connection, ContainerEvent, Containers, Fate};
+use crate::cluster::EPOCH_MS;
+use crate::happening::{Happening, Life, Place, ToClient};
 use crate::nature::Nature;
 
-/// Between two looks at the timers.
+/// Interval between two checks of the timers.
 const BEAT_MS: u64 = 200;
-/// An update that is not acknowledged is repeated after this long.
-const RETRY_MS: u64 = 3_000;
-/// At so many of a thousand looks at the timers it finds that it has more or less to lend out.
-const OVERSUBSCRIBES_PER_THOUSAND: u64 = 10;
 
-/// What an agent keeps on its disk.
-#[derive(Clone, Debug, Default)]
-struct Checkpoint {
-    id: Option<AgentId>,
-    term: u64,
-    last_launch: EventNumber,
-    tasks: BTreeMap<TaskName, Known>,
-    executors: BTreeSet<(Arc<str>, ExecutorId)>,
-}
-
-/// A task that is not over, or whose end is not acknowledged.
-#[derive(Clone, Debug)]
-struct Known {
-    state: TaskState,
-    executor: Option<ExecutorId>,
-    updates: VecDeque<Arc<Status>>,
-    sent_at: u64,
-}
-
-impl Known {
-    fn new(executor: Option<ExecutorId>) -> Self {
-        Self { state: TaskState::Staging, executor, updates: VecDeque::new(), sent_at: 0 }
-    }
-}
-
-/// An agent and its machine.
+/// An agent and its host.
 #[derive(Debug)]
 pub struct Agent {
     /// Its number in the simulation.
     pub number: u8,
     /// How often it was started.
     pub life: Life,
-    /// Whether its process is there.
+    /// Whether its process exists.
     pub up: bool,
-    /// Its processes.
+    /// Its containers.
     pub containers: Containers,
+    info: v1::AgentInfo,
+    boots: u32,
+    /// The encoded events from which a restart rebuilds the state.
+    checkpoint: Vec<Vec<u8>>,
+    volumes: VolumeGenerations,
+    state: State,
+    live: LiveState,
+    settings: Settings,
+    inputs: VecDeque<Input>,
     connection: Connection,
-    disk: Checkpoint,
-    /// Frameworks that it was told to shut down and of which something runs; forgotten in a crash.
-    stopping: BTreeSet<Arc<str>>,
-    /// How often it has forgotten all, for which a real one would have to be started again.
-    fresh_starts: u32,
-    resources: String,
-    /// What it would lend out revocably.
-    estimate: Resources,
+    sends_inventory: bool,
 }
 
 impl Agent {
-    /// An agent that was never started, with these resources.
-    pub fn new(number: u8, resources: String) -> Self {
+    pub(crate) fn new(number: u8, resources: &str) -> Self {
+        let info = v1::AgentInfo {
+            hostname: format!("node{number}"),
+            port: Some(5051),
+            resources: protocol::resource::parse(resources, "*").expect("valid resources"),
+            ..v1::AgentInfo::default()
+        };
         Self {
             number,
             life: 0,
             up: false,
             containers: Containers::default(),
+            info,
+            boots: 0,
+            checkpoint: Vec::new(),
+            volumes: VolumeGenerations::new(),
+            state: State::default(),
+            live: LiveState::default(),
+            settings: settings(number, 0),
+            inputs: VecDeque::new(),
             connection: Connection::new(Place::Agent(number)),
-            disk: Checkpoint::default(),
-            stopping: BTreeSet::new(),
-            fresh_starts: 0,
-            resources,
-            estimate: Resources::default(),
+            sends_inventory: false,
         }
     }
 
-    /// How many tasks it has something to say about.
+    /// Counts the tasks whose terminal update is not acknowledged.
     pub fn tasks(&self) -> usize {
-        self.disk.tasks.len()
+        self.state.tasks.len()
     }
 
-    /// How many custom executors it runs.
+    /// Counts its executors.
     pub fn executors(&self) -> usize {
-        self.disk.executors.len()
+        self.state.executors.len()
     }
 
-    /// Its process starts, and takes over the containers that still run or have ended meanwhile.
-    pub fn start(&mut self, nature: &mut Nature) {
+    /// Starts its process, which replays the checkpoint and recovers the containers.
+    pub(crate) fn start(&mut self, nature: &mut Nature) {
         self.life += 1;
-        self.up = true;
+        (self.up, self.sends_inventory) = (true, false);
         self.connection.reset();
+        self.settings = settings(self.number, self.life);
+        self.live = LiveState::default();
         nature.note(format_args!("agent {} starts", self.number));
-        let tasks: Vec<_> = self.disk.tasks.keys().cloned().collect();
-        for task in tasks {
-            let found = self.containers.all.get(&task).map(|container| container.fate);
-            match found.filter(|_| !nature.has(Bug::ContainersForgotten)) {
-                Some(Fate::Starting) => {}
-                Some(Fate::Running) => self.observe(&task, TaskState::Running, nature),
-                Some(Fate::Ended(end)) => self.observe(&task, end, nature),
-                None => self.observe(&task, TaskState::Failed, nature),
-            }
+        let before = std::mem::take(&mut self.state);
+        if before.is_gone {
+            // The operator replaces the disk.
+            self.checkpoint.clear();
+            self.volumes.clear();
         }
+        for bytes in &self.checkpoint {
+            apply(&mut self.state, &rmp_serde::from_slice(bytes).expect("a checkpoint event"));
+        }
+        if !before.is_gone && before != self.state {
+            nature
+                .oracle
+                .fail("an agent's checkpoint is its state", format!("agent {}", self.number));
+        }
+        let known = self.state.containers().into_iter();
+        let found: Vec<_> = known.map(|(key, id)| (key, self.recover(&id, nature), id)).collect();
+        let (boot, info) = (self.boots.to_string(), self.info.clone());
+        self.transition(nature, |core| {
+            core.start(&boot, &info);
+            for (key, found, id) in found {
+                core.take_up(&key, &id, found, Vec::new());
+            }
+        });
+        self.drain(nature);
         nature.after(1, Happening::Beat(Place::Agent(self.number), self.life));
     }
 
-    /// Its process dies; the containers run on.
+    fn recover(&mut self, id: &str, nature: &mut Nature) -> RecoveredContainer {
+        let Some(container) = self.containers.all.get_mut(id) else {
+            return RecoveredContainer::Gone(Exit {
+                killed: Some(KillReason::Reboot),
+                ..Exit::default()
+            });
+        };
+        container.awaited = None;
+        if container.fate == Fate::Starting {
+            self.containers.all.remove(id);
+            return RecoveredContainer::NeverRan;
+        }
+        self.schedule(id, 500, ContainerEvent::Subscribe, nature);
+        RecoveredContainer::Adopted { process: Some(PROCESS) }
+    }
+
+    /// Kills its process; the containers keep running.
     pub fn crash(&mut self, nature: &mut Nature) {
         nature.note(format_args!("agent {} dies", self.number));
         self.up = false;
-        self.stopping.clear();
-        if nature.has(Bug::LaunchesForgotten) {
-            self.disk.last_launch = EventNumber(0);
-        }
-        if nature.has(Bug::UpdatesForgotten) {
-            for known in self.disk.tasks.values_mut() {
-                known.updates.clear();
-            }
-        }
-        let place = Place::Agent(self.number);
-        nature.break_streams(|_, client, _| client == place);
+        nature.break_streams(|_, client, _| client == Place::Agent(self.number));
     }
 
-    /// Its machine goes down: the containers are gone too.
+    /// Kills its process and its containers.
     pub fn reboot(&mut self, nature: &mut Nature) {
         self.crash(nature);
         self.containers.all.clear();
-        self.disk.executors.clear();
+        self.boots += 1;
     }
 
-    /// It leaves for good; the next start is that of a new agent.
+    /// Makes it unregister. It then restarts with a new id.
     pub fn retire(&mut self, nature: &mut Nature) {
-        if let (Some(session), Some(agent)) = (self.connection.ready(), self.disk.id) {
-            send(session, Unregister { agent, session }.into(), nature);
-        }
-        self.crash(nature);
-        self.forget_all();
+        self.take(Input::Unregister, nature);
     }
 
-    fn forget_all(&mut self) {
-        self.containers.all.clear();
-        self.disk = Checkpoint::default();
-        self.fresh_starts += 1;
-    }
-
-    /// Looks at its timers.
+    /// Reconnects if necessary, and fires the timers that are due.
     pub fn beat(&mut self, nature: &mut Nature) {
         nature.after(BEAT_MS, Happening::Beat(Place::Agent(self.number), self.life));
-        if let Some(session) = self.connection.open(self.life, nature) {
-            let hello = self.hello(session);
-            send(session, hello.into(), nature);
+        if self.connection.open(self.life, nature).is_some() {
+            let (reply, _) = oneshot::channel();
+            self.take(
+                if self.sends_inventory {
+                    Input::InventoryRequested { reply }
+                } else {
+                    Input::Greeting { reply }
+                },
+                nature,
+            );
         }
-        if !nature.calm && nature.dice.chance(OVERSUBSCRIBES_PER_THOUSAND) {
-            self.oversubscribe(nature);
+        if !nature.calm && nature.dice.chance(10) {
+            let amounts = [("cpus", nature.dice.below(4)), ("mem", nature.dice.below(1024))];
+            let estimate =
+                amounts.into_iter().filter(|it| it.1 > 0).map(|(name, amount)| v1::Resource {
+                    revocable: Some(v1::resource::RevocableInfo {}),
+                    ..v1::Resource::scalar(name, amount as f64)
+                });
+            self.take(Input::Estimated(estimate.collect()), nature);
         }
-        let due: Vec<_> = self
-            .disk
-            .tasks
-            .iter()
-            .filter(|(_, known)| nature.now >= known.sent_at + RETRY_MS)
-            .map(|(task, _)| task.clone())
-            .collect();
-        for task in due {
-            self.report(&task, nature);
+        while let Some(timer) = self.live.timers.take_due(runtime::now()) {
+            self.take(Input::Due(timer), nature);
         }
     }
 
-    /// Its stream is over.
+    /// Handles the end of a stream.
     pub fn ended(&mut self, session: Session, nature: &mut Nature) {
         if self.connection.is(session) {
             self.connection.lost(None, nature);
+            self.take(Input::Disconnected, nature);
         }
     }
 
-    /// Something arrives over its stream.
+    /// Handles a message from a master.
     pub fn hear(&mut self, session: Session, message: ToClient, nature: &mut Nature) {
-        if !self.connection.is(session) {
-            return;
+        let message = match message {
+            _ if !self.connection.is(session) => return,
+            ToClient::Agent(message) => message,
+            ToClient::NotLeader(hint) => {
+                self.connection.lost(hint, nature);
+                return self.take(Input::Disconnected, nature);
+            }
+            _ => return,
+        };
+        if let to_agent::Message::Acknowledge(it) = &*message {
+            let update = effects::update_id(&it.uuid);
+            nature.oracle.judge(nature.oracle.updates.heard(
+                &it.framework_id,
+                update,
+                nature.oracle.state(),
+            ));
         }
-        match message {
-            ToClient::NotLeader(hint) => self.connection.lost(hint, nature),
-            ToClient::Welcome(_, term) if term < self.disk.term => self.connection.hang_up(nature),
-            ToClient::Welcome(id, term) => {
-                self.disk.id = Some(id);
-                self.disk.term = term;
-                self.connection.welcomed(nature.now);
-                let tasks: Vec<_> = self.disk.tasks.keys().cloned().collect();
-                for task in tasks {
-                    self.report(&task, nature);
-                }
+        match *message {
+            to_agent::Message::Welcome(welcome) => {
+                let (reply, _) = oneshot::channel();
+                self.take(
+                    Input::Welcomed { welcome, outbound: Arc::new(NullOutlet), reply },
+                    nature,
+                );
             }
-            ToClient::Refused(text) => {
-                nature.note(format_args!("agent {} is rejected: {text}", self.number));
-                self.forget_all();
-                self.connection.lost(None, nature);
-            }
-            ToClient::Directive(directive, framework) => self.obey(directive, framework, nature),
-            ToClient::Subscribed(..) | ToClient::Event(_) => {}
+            to_agent::Message::InventoryRequest(_) => self.sends_inventory = true,
+            _ => self.take(Input::Directive(message), nature),
         }
     }
 
-    fn hello(&self, session: Session) -> Register {
-        let tasks = self.disk.tasks.iter().map(|((framework, task), known)| TaskReport {
-            framework: framework.clone(),
-            task: task.clone(),
-            state: known.state,
-        });
-        let executors = self.disk.executors.iter().map(|(framework, executor)| ExecutorReport {
-            framework: framework.clone(),
-            executor: executor.clone(),
-        });
-        Register {
-            agent: self.disk.id,
-            process: Some(format!("{}.{}.{}", self.number, self.life, self.fresh_starts).into()),
-            description: Description {
-                hostname: format!("node{}", self.number).into(),
-                address: format!("127.0.0.1:{}", 5051 + u16::from(self.number)).into(),
-                version: "0.1.0".into(),
-                // all that an agent of today has
-                capabilities: (1..=8).fold(Capabilities::default(), Capabilities::with),
-                resources: statemachine::testing::resources(&self.resources),
-                attributes: Vec::new(),
-                domain: None,
-                speaks_tls: false,
-                tells_stops: true,
-                payload: Bytes::new(),
-            },
-            session,
-            tasks: tasks.collect(),
-            executors: executors.collect(),
-            running: self.running(),
-            last_launch: self.disk.last_launch,
-            estimate: self.estimate.clone(),
-            // one that lost its id has lost its disk
-            checkpointed: Resources::default(),
+    fn take(&mut self, input: Input, nature: &mut Nature) {
+        self.inputs.push_back(input);
+        self.drain(nature);
+    }
+
+    fn drain(&mut self, nature: &mut Nature) {
+        while let Some(input) = self.inputs.pop_front() {
+            if self.up {
+                self.transition(nature, |core| core.take(input));
+            }
         }
     }
 
-    /// Frameworks of which anything runs.
-    fn running(&self) -> BTreeSet<Arc<str>> {
-        let executors = self.disk.executors.iter().map(|(framework, _)| framework.clone());
-        executors.chain(self.containers.frameworks()).collect()
-    }
-
-    /// It finds that it would lend out more or less, revocably.
-    fn oversubscribe(&mut self, nature: &mut Nature) {
-        let (cpus, mem) = (nature.dice.below(4), nature.dice.below(1024));
-        let lent = statemachine::testing::resources(&format!("cpus:{cpus};mem:{mem}"));
-        self.estimate = statemachine::testing::revocable(&lent);
-        nature.note(format_args!("agent {} oversubscribes {}", self.number, self.estimate));
-        if let (Some(session), Some(agent)) = (self.connection.ready(), self.disk.id) {
-            let estimate = self.estimate.clone();
-            send(session, Oversubscribe { agent, session, estimate }.into(), nature);
+    /// Runs the core, persists its events, and then executes its effects.
+    fn transition(&mut self, nature: &mut Nature, step: impl FnOnce(&mut Transition<'_>)) {
+        let clock = (EPOCH_MS + nature.now) as f64 / 1000.0;
+        let mut core =
+            Transition::new(&mut self.state, &mut self.live, &self.settings, runtime::now(), clock);
+        step(&mut core);
+        core.resize();
+        let (events, effects) = (core.events, core.effects);
+        for event in &events {
+            self.persist(event, nature);
+        }
+        for effect in effects {
+            self.execute(effect, nature);
         }
     }
-
-    fn obey(&mut self, directive: Directive, framework: Option<Arc<str>>, nature: &mut Nature) {
-        let wire_id = framework.unwrap_or_else(|| "".into());
-        match directive {
-            Directive::Launch(task, executor) => {
-                self.launch(&wire_id, &[task], executor.as_deref(), nature);
-            }
-            Directive::LaunchGroup(tasks, executor) => {
-                self.launch(&wire_id, &tasks, executor.as_deref(), nature);
-            }
-            Directive::Kill { task, .. } => {
-                self.containers.kill(self.number, &(wire_id, task), nature);
-            }
-            Directive::Acknowledge { framework, task, update } => {
-                self.acknowledged(&(framework, task), update, nature);
-            }
-            Directive::ShutdownExecutor { executor, .. } => {
-                self.end_executor(&wire_id, &executor, TaskState::Killed, nature);
-            }
-            Directive::ShutdownFramework { framework, .. } => self.shut_down(&framework, nature),
-            Directive::Reconcile { tasks, .. } => {
-                for (task, _) in tasks {
-                    self.drop_unknown(&(wire_id.clone(), task), nature);
-                }
-            }
-            Directive::Resources { number, .. } => self.confirm(number, nature),
-            // the stream is closed with that word, as it is when a Hello is refused
-            Directive::Leave { .. }
-            | Directive::Message { .. }
-            | Directive::Draining(_)
-            | Directive::FrameworkChanged(_) => {}
-        }
-    }
-
-    /// It has its reservations and volumes as the master says.
-    fn confirm(&mut self, directive: EventNumber, nature: &mut Nature) {
-        if let (Some(session), Some(agent)) = (self.connection.ready(), self.disk.id) {
-            send(session, Confirm { agent, session, directive }.into(), nature);
-        }
-    }
-
-    /// A process on its machine is up or has ended.
-    pub fn process(&mut self, task: &TaskName, run: u64, fate: Fate, nature: &mut Nature) {
-        if !self.containers.moves(task, run, fate) {
-            return;
-        }
-        let is_forgotten = !self.disk.tasks.contains_key(task);
-        if is_forgotten && matches!(fate, Fate::Ended(_)) {
-            self.containers.all.remove(task);
-        }
-        match fate {
-            _ if !self.up => {}
-            Fate::Starting => {}
-            Fate::Running => self.observe(task, TaskState::Running, nature),
-            Fate::Ended(_) if is_forgotten => self.tell_stopped(&task.0, nature),
-            Fate::Ended(end) => self.observe(task, end, nature),
-        }
-    }
-}
-
-fn send(session: Session, command: Command, nature: &mut Nature) {
-    nature.send(Request { session, command, call: None });
 }

@@ -1,10 +1,9 @@
 //! Scheduler behavior profiles and their framework descriptions.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
+use protocol::v1::FrameworkInfo;
+use protocol::v1::framework_info::Capability;
 use statemachine::framework::Description;
-use statemachine::{Capabilities, Role, framework_capability};
+use statemachine::framework_capability;
 
 use crate::nature::Nature;
 
@@ -50,22 +49,19 @@ pub(super) fn description(number: u8, nature: &mut Nature) -> Description {
         (_, 1) => &["eng/web", "eng/batch"],
         _ => &["ops"],
     };
-    let mut capabilities = Capabilities::default().with(framework_capability::MULTI_ROLE);
+    let mut capabilities = vec![framework_capability::MULTI_ROLE];
     if nature.dice.chance(700) {
-        capabilities = capabilities.with(framework_capability::PARTITION_AWARE);
+        capabilities.push(framework_capability::PARTITION_AWARE);
     }
     if nature.dice.chance(500) {
-        capabilities = capabilities.with(framework_capability::REVOCABLE_RESOURCES);
+        capabilities.push(framework_capability::REVOCABLE_RESOURCES);
     }
-    let timeouts_ms = [0, 4_000, 60_000, 3_600_000];
-    Description {
-        principal: None,
+    master::testing::wire::framework(&FrameworkInfo {
         user: "nobody".into(),
-        roles: roles.iter().map(|role| Role::from(*role)).collect(),
-        capabilities,
-        checkpoint: true,
-        minimums: BTreeMap::new(),
-        failover_timeout_ms: nature.dice.pick(&timeouts_ms).copied().unwrap_or_default(),
-        payload: Bytes::new(),
-    }
+        roles: roles.iter().map(ToString::to_string).collect(),
+        capabilities: capabilities.into_iter().map(|it| Capability { r#type: Some(it) }).collect(),
+        checkpoint: Some(true),
+        failover_timeout: nature.dice.pick(&[0.0, 4.0, 60.0, 3_600.0]).copied(),
+        ..FrameworkInfo::default()
+    })
 }

@@ -9,7 +9,7 @@ use statemachine::resources::{Resource, Resources};
 use statemachine::{testing, testing::command_task};
 
 use super::Scheduler;
-use super::take::NEEDS;
+use super::take::{NEEDS, task_payload};
 use crate::nature::Nature;
 
 /// Nobody else is offered what is reserved for it.
@@ -24,7 +24,7 @@ impl Scheduler {
         let volumes = kept.filtered(|resource| resource.volume_id().is_some());
         if self.wanted() == 0 {
             if kept.is_empty() {
-                return self.decline(offer, 1, nature);
+                return self.decline(offer, self.refuse_seconds(), nature);
             }
             return self.give_back(offer, &kept, &volumes, nature);
         }
@@ -43,7 +43,7 @@ impl Scheduler {
         let space = testing::resources(&format!("disk:{VOLUME_MB}"));
         let needed = testing::plus(&testing::resources(NEEDS), &space);
         if !offer.resources.contains(&needed) {
-            return self.decline(offer, 1, nature);
+            return self.decline(offer, self.refuse_seconds(), nature);
         }
         let name = format!("{}.{}", self.number, self.disk.launched);
         let volume = testing::volume(&name, ROLE, VOLUME_MB);
@@ -65,6 +65,7 @@ impl Scheduler {
         let id = self.note_task(offer, None, nature);
         let mut task = command_task(&id, offer.agent, "");
         task.resources = resources.clone();
+        task.payload = task_payload(&id, "job");
         operations.push(Operation::Launch(vec![task]));
         self.accept(offer, operations, (Some(0.0), vec![id]), nature);
     }
@@ -78,6 +79,7 @@ impl Scheduler {
     ) {
         let mut operations = Vec::new();
         if !volumes.is_empty() {
+            nature.oracle.volumes.destroy_requested(volumes);
             operations.push(Operation::destroy(Ok(volumes.clone())));
         }
         let reserved = kept.iter().map(Resource::without_volume).collect();

@@ -189,7 +189,7 @@ impl Scheduler {
                 self.lost(None, nature);
             }
             ToClient::Event(event) => self.event(event, nature),
-            ToClient::Welcome(..) | ToClient::Directive(..) => {}
+            ToClient::Agent(_) => {}
         }
     }
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message;
+use protocol::v1::{self, executor_info};
 use statemachine::offer::{Accept, Decline, Offer, OfferReference, Operation};
 use statemachine::task::{ExecutorSpec, GroupSpec, TaskSpec};
 use statemachine::{TaskId, Time, resources::Name, testing};
@@ -38,6 +40,11 @@ impl Scheduler {
         self.call(decline.into(), Some(Awaited::Declined(offer.clone(), until)), nature);
     }
 
+    /// Returns the filter for an offer that it cannot use. Idle schedulers would otherwise dominate the cost of a run.
+    pub(super) fn refuse_seconds(&self) -> u32 {
+        if self.missing() == 0 { 30 } else { 5 }
+    }
+
     /// How many more tasks it wants to launch at present.
     pub(super) fn wanted(&self) -> usize {
         let wanted = (self.missing() as usize).saturating_sub(self.disk.under_way.len());
@@ -50,7 +57,7 @@ impl Scheduler {
         let mem = offer.resources.scalar(&Name::Mem).0 / 140_000;
         let count = self.wanted().min(cpus.min(mem).max(0) as usize);
         if count == 0 {
-            return self.decline(offer, if nature.calm { 1 } else { 5 }, nature);
+            return self.decline(offer, self.refuse_seconds(), nature);
         }
         let together = nature.dice.chance(200) && !is_revocable(offer);
         let tasks: Vec<_> = (0..count).map(|_| self.task(offer, together, nature)).collect();
@@ -85,12 +92,13 @@ impl Scheduler {
         let id = self.note_task(offer, executor.clone(), nature);
         let needs = testing::resources(NEEDS);
         let serves = self.habit == Habit::Serving;
+        let payload = task_payload(&id, if serves { SERVICE } else { "job" });
         TaskSpec {
             id,
             agent: Some(offer.agent),
             resources: if is_revocable { testing::revocable(&needs) } else { needs },
             executor: executor.filter(|_| !together).map(|id: Arc<str>| executor_spec(&id)),
-            payload: Bytes::from_static(if serves { SERVICE } else { b"task info" }),
+            payload,
             fault: None,
         }
     }
@@ -117,11 +125,23 @@ fn launch(tasks: Vec<TaskSpec>, together: bool) -> Operation {
     Operation::LaunchGroup(GroupSpec { executor: executor_spec(POD), tasks, fault: None })
 }
 
+pub(super) fn task_payload(id: &str, name: &str) -> Bytes {
+    v1::TaskInfo { task_id: id.into(), name: name.to_owned(), ..Default::default() }
+        .encode_to_vec()
+        .into()
+}
+
 fn executor_spec(id: &str) -> ExecutorSpec {
+    let kind = if id == POD { executor_info::Type::Default } else { executor_info::Type::Custom };
+    let info = v1::ExecutorInfo {
+        executor_id: id.into(),
+        r#type: Some(kind.into()),
+        ..Default::default()
+    };
     ExecutorSpec {
         id: id.into(),
         resources: testing::resources("cpus:0.1;mem:12"),
-        payload: Bytes::from_static(b"executor info"),
+        payload: info.encode_to_vec().into(),
     }
 }
 

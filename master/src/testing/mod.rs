@@ -1,5 +1,10 @@
 //! Runs journals over the masters' gRPC transport without a master, for benchmarks.
 
+#[cfg(feature = "simulation")]
+pub mod leader;
+#[cfg(feature = "simulation")]
+pub mod wire;
+
 use std::sync::Arc;
 
 use journal::{Config, Journal, Machine, OpenError};

@@ -1,0 +1,55 @@
+//! The master's message conversions, for the cluster simulation.
+
+use std::sync::LazyLock;
+
+use clap::Parser;
+use protocol::agents::{Hello, to_agent};
+use protocol::v1;
+use statemachine::framework::Description;
+use statemachine::resources::Resources;
+use statemachine::{Command, Directive, Rejection, Session, State, Status};
+
+use crate::config::Config;
+use crate::service::effects;
+use crate::wire::convert;
+
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    config: Config,
+}
+
+static DEFAULTS: LazyLock<Flags> =
+    LazyLock::new(|| Flags::parse_from(["master", "--work-dir", "unused"]));
+
+/// Converts an agent's registration, or returns its validation error.
+pub fn registration(state: &State, hello: &Hello, session: Session) -> Result<Command, String> {
+    convert::agent::read(state, &DEFAULTS.config, hello, session)
+        .and_then(|register| convert::agent::command(state, hello, register))
+        .map_err(|error| error.to_string())
+}
+
+/// Converts a valid status.
+pub fn status(status: v1::TaskStatus) -> Option<Status> {
+    convert::status::read(status).ok()
+}
+
+/// Converts valid resources.
+pub fn resources(resources: &[v1::Resource]) -> Option<Resources> {
+    convert::resources::read(resources).ok()
+}
+
+/// Converts a `FrameworkInfo`.
+pub fn framework(info: &v1::FrameworkInfo) -> Description {
+    convert::framework::read(info)
+}
+
+/// Builds the message for a directive.
+pub fn directive(state: &State, directive: Directive) -> to_agent::Message {
+    effects::directive_message(state, directive)
+}
+
+/// Builds the message that rejects a registration.
+pub fn rejection(reason: &Rejection) -> to_agent::Message {
+    effects::refused(reason)
+}

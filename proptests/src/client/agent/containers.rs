@@ -1,0 +1,213 @@
+//! The processes on a simulated host: command tasks, and custom executors that use the v1 executor API.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::decide::{ExecutorCall, ExecutorRequest, Input};
+use agent_model::exit::{Exit, KillReason};
+use agent_model::keys::ExecutorKey;
+use agent_model::launch::Process;
+use futures::channel::oneshot;
+use protocol::v1::executor::{Event, call, event};
+use protocol::v1::{self, TaskState};
+use statemachine::resources::Scalar;
+
+use super::Agent;
+use super::settings::NullOutlet;
+use crate::client::container::{Awaited, SERVICE};
+use crate::client::{Container, ContainerEvent, Fate};
+use crate::happening::Happening;
+use crate::invariants::launches;
+use crate::nature::Nature;
+
+pub(super) const PROCESS: Process = Process { pid: 2, start_time_ticks: 1 };
+const TASK_MS_MAX: u64 = 8_000;
+
+impl Agent {
+    /// Kills one of its custom executors.
+    pub fn crash_executor(&mut self, nature: &mut Nature) {
+        let custom: Vec<_> =
+            self.containers.all.iter().filter(|(_, it)| it.command.is_none()).collect();
+        if let Some((id, _)) = nature.dice.pick(&custom) {
+            self.schedule(id, 1, exit(9, None), nature);
+        }
+    }
+
+    /// Handles an event in a container, whether or not the agent is running.
+    pub fn process(&mut self, id: &str, event: ContainerEvent, nature: &mut Nature) {
+        let container =
+            self.containers.all.get_mut(id).filter(|it| !matches!(it.fate, Fate::Ended(_)));
+        let Some(container) = container else { return };
+        match event {
+            ContainerEvent::Start => {
+                container.fate = Fate::Running;
+                match container.command.clone() {
+                    Some(task) => self.run_task(id, &task, nature),
+                    None => self.schedule(id, 50, ContainerEvent::Subscribe, nature),
+                }
+            }
+            ContainerEvent::Exit(exit) => {
+                container.fate = Fate::Ended(exit);
+                container.cpus.clear();
+            }
+            ContainerEvent::Subscribe if container.command.is_some() => {}
+            ContainerEvent::Subscribe => {
+                let request = ExecutorRequest::Subscribe(
+                    container.unacknowledged.clone(),
+                    Arc::new(NullOutlet),
+                );
+                self.inputs.push_back(executor_call(container, request));
+            }
+            ContainerEvent::Finish(task, state) => {
+                if container.cpus.remove(&task).is_some() {
+                    self.update(id, &task, state);
+                }
+            }
+        }
+        self.notify(id);
+        self.drain(nature);
+    }
+
+    pub(super) fn schedule(
+        &self,
+        id: &str,
+        within_ms: u64,
+        event: ContainerEvent,
+        nature: &mut Nature,
+    ) {
+        let delay_ms = nature.dice.between(1, within_ms);
+        nature.after(delay_ms, Happening::Container(self.number, id.to_owned(), event));
+    }
+
+    pub(super) fn launch(&mut self, executor: ExecutorKey, id: &str, nature: &mut Nature) {
+        let task = self.state.task_in(&executor, id);
+        let command = task.and_then(|key| self.state.tasks.get(&key)?.info.as_deref().cloned());
+        let container = Container {
+            executor,
+            command,
+            fate: Fate::Starting,
+            awaited: Some(Awaited::Start),
+            cpus: BTreeMap::new(),
+            unacknowledged: call::Subscribe::default(),
+        };
+        self.containers.all.insert(id.to_owned(), container);
+        self.schedule(id, 50, ContainerEvent::Start, nature);
+    }
+
+    pub(super) fn kill(&self, id: &str, grace: Duration, nature: &mut Nature) {
+        self.schedule(id, grace.as_millis() as u64, exit(9, Some(KillReason::Ordered)), nature);
+    }
+
+    pub(super) fn wait_for(&mut self, id: &str, awaited: Awaited) {
+        if let Some(container) = self.containers.all.get_mut(id) {
+            container.awaited = Some(awaited);
+        }
+        self.notify(id);
+    }
+
+    fn notify(&mut self, id: &str) {
+        let Some(container) = self.containers.all.get_mut(id) else { return };
+        let (executor, container_id) = (container.executor.clone(), id.to_owned());
+        self.inputs.push_back(match (container.awaited, &container.fate) {
+            (Some(Awaited::Start), Fate::Running | Fate::Ended(_)) => {
+                Input::Started { executor, container_id, process: PROCESS, networks: Vec::new() }
+            }
+            (Some(Awaited::Exit), Fate::Ended(exit)) => {
+                Input::Exited { executor, container_id, exit: exit.clone() }
+            }
+            _ => return,
+        });
+        container.awaited = None;
+    }
+
+    fn run_task(&mut self, id: &str, task: &v1::TaskInfo, nature: &mut Nature) {
+        let Some(container) = self.containers.all.get_mut(id) else { return };
+        let (framework, task_id) =
+            (container.executor.framework_id.as_str(), task.task_id.value.as_str());
+        nature.note(format_args!("agent {} launches {task_id} of {framework}", self.number));
+        let finding =
+            nature.oracle.launches.started(self.number, &(framework.into(), task_id.into()));
+        nature.oracle.judge(finding);
+        container.cpus.insert(task_id.to_owned(), cpus(&task.resources));
+        let (status, state) = if nature.dice.chance(850) {
+            (0, TaskState::TaskFinished)
+        } else {
+            (1 << 8, TaskState::TaskFailed)
+        };
+        let end = match container.command {
+            Some(_) => exit(status, None),
+            None => ContainerEvent::Finish(task_id.to_owned(), state),
+        };
+        if task.name != SERVICE {
+            self.schedule(id, TASK_MS_MAX, end, nature);
+        }
+        let used = self.containers.all.values().flat_map(|it| it.cpus.values()).sum();
+        nature.oracle.judge(launches::fits(
+            self.number,
+            Scalar(used),
+            Scalar(cpus(&self.info.resources)),
+        ));
+    }
+
+    /// Passes an event to a custom executor.
+    pub(super) fn deliver(&mut self, key: &ExecutorKey, event: Event, nature: &mut Nature) {
+        let found = self
+            .containers
+            .all
+            .iter_mut()
+            .find(|(_, it)| it.executor == *key && it.fate == Fate::Running);
+        let Some((id, container)) = found else { return };
+        let (id, pending) = (id.clone(), &mut container.unacknowledged);
+        if event.r#type() == event::Type::Shutdown {
+            self.schedule(&id, 500, exit(0, None), nature);
+        } else if let Some(done) = event.acknowledged {
+            pending.unacknowledged_tasks.retain(|task| task.task_id != done.task_id);
+            pending.unacknowledged_updates.retain(|update| update.status.uuid() != done.uuid);
+        } else if let Some(event::Launch { task }) = event.launch {
+            pending.unacknowledged_tasks.push(task.clone());
+            self.run_task(&id, &task, nature);
+            self.update(&id, &task.task_id.value, TaskState::TaskRunning);
+        } else if let Some(kill) = event.kill {
+            self.schedule(
+                &id,
+                500,
+                ContainerEvent::Finish(kill.task_id.value, TaskState::TaskKilled),
+                nature,
+            );
+        }
+    }
+
+    fn update(&mut self, id: &str, task: &str, state: TaskState) {
+        let Some(container) = self.containers.all.get_mut(id) else { return };
+        let status = v1::TaskStatus {
+            task_id: task.into(),
+            state: state.into(),
+            source: Some(v1::task_status::Source::Executor.into()),
+            uuid: Some(self.settings.uuids.generate().as_bytes().to_vec()),
+            ..v1::TaskStatus::default()
+        };
+        container
+            .unacknowledged
+            .unacknowledged_updates
+            .push(call::Update { status: status.clone() });
+        self.inputs.push_back(executor_call(container, ExecutorRequest::Update(Box::new(status))));
+    }
+}
+
+fn executor_call(container: &Container, ask: ExecutorRequest) -> Input {
+    Input::Call {
+        call: Box::new(ExecutorCall { executor: container.executor.clone(), ask }),
+        reply: oneshot::channel().0,
+    }
+}
+
+fn exit(status: i32, killed: Option<KillReason>) -> ContainerEvent {
+    ContainerEvent::Exit(Exit { status: Some(status), killed, ..Exit::default() })
+}
+
+/// Sums the non-revocable CPUs, in thousandths.
+fn cpus(resources: &[v1::Resource]) -> i64 {
+    let cpus = resources.iter().filter(|it| it.name == "cpus" && it.revocable.is_none());
+    cpus.filter_map(|it| it.scalar.as_ref()).map(|it| Scalar::from_f64(it.value).0).sum()
+}

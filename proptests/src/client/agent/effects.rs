@@ -1,0 +1,83 @@
+//! Persists the agent core's events and executes its effects on the simulated host.
+
+use agent_core::decide::{Effect, Input};
+use agent_core::state::event::Event;
+use agent_model::keys::TaskKey;
+use protocol::agents::from_agent;
+use statemachine::UpdateId;
+
+use super::Agent;
+use crate::client::Fate;
+use crate::client::container::Awaited;
+use crate::happening::{Happening, Place};
+use crate::nature::Nature;
+
+impl Agent {
+    pub(super) fn persist(&mut self, event: &Event, nature: &mut Nature) {
+        self.checkpoint.push(rmp_serde::to_vec_named(event).expect("an event encodes"));
+        let oracle = &mut nature.oracle;
+        match event {
+            Event::UpdateStored { framework_id, status } => {
+                let task = (framework_id.as_str().into(), status.task_id.value.as_str().into());
+                oracle.updates.made(&task, update_id(status.uuid()));
+            }
+            Event::UpdateAcknowledged { framework_id, task_id } => {
+                let key = TaskKey { framework_id: framework_id.clone(), task_id: task_id.clone() };
+                if !self.state.tasks.contains_key(&key) {
+                    let is_removed = oracle.state().framework_by_wire_id(framework_id).is_none();
+                    let finding = oracle
+                        .updates
+                        .over(&(key.framework_id.into(), key.task_id.into()), is_removed);
+                    oracle.judge(finding);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn execute(&mut self, effect: Effect, nature: &mut Nature) {
+        match effect {
+            Effect::Greet(_, hello) => nature
+                .send_from_agent(self.connection.session(), from_agent::Message::Hello(*hello)),
+            Effect::Send(message) => nature.send_from_agent(self.connection.ready(), *message),
+            Effect::Attach(_) => {
+                self.connection.welcomed(nature.now);
+                self.sends_inventory = false;
+            }
+            Effect::ConfirmWelcome(_, false) => self.connection.hang_up(nature),
+            Effect::Launch(executor, container) => self.launch(executor, &container.id, nature),
+            Effect::AwaitStart(_, id) => self.wait_for(&id, Awaited::Start),
+            Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
+            Effect::Kill { container_id, grace } => self.kill(&container_id, grace, nature),
+            Effect::Discard { container_id, .. } => {
+                self.containers
+                    .all
+                    .retain(|id, it| *id != container_id || it.fate == Fate::Running);
+                self.inputs.push_back(Input::Discarded { container_id });
+            }
+            Effect::Tell { executor, event, .. } => self.deliver(&executor, *event, nature),
+            Effect::ChangeVolumes { executor, container_id, new, .. } => {
+                let outcomes = new.into_iter().map(|volume| (volume, Ok(()))).collect();
+                self.inputs.push_back(Input::VolumesChanged { executor, container_id, outcomes });
+            }
+            Effect::Volumes(volumes) => {
+                for (volume, generation) in std::mem::replace(&mut self.volumes, volumes) {
+                    if self.volumes.get(&volume) != Some(&generation) {
+                        nature.oracle.judge(nature.oracle.volumes.deleted(self.number, &volume.id));
+                    }
+                }
+            }
+            Effect::Again(message) => self.inputs.push_back(Input::Directive(message)),
+            Effect::Stop(_) => {
+                self.crash(nature);
+                nature.after(1_000, Happening::Start(Place::Agent(self.number)));
+            }
+            // Isolation, checks and client containers are not simulated.
+            _ => {}
+        }
+    }
+}
+
+pub(super) fn update_id(uuid: &[u8]) -> UpdateId {
+    UpdateId(uuid.try_into().unwrap_or_default())
+}

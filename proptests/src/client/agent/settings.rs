@@ -1,0 +1,55 @@
+//! The flags of a simulated agent, and the services that its core requires.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::decide::{Settings, UuidSource};
+use agent_core::outlet::Outlet;
+use journal::runtime;
+use uuid::Uuid;
+
+use crate::happening::Life;
+
+pub(super) fn settings(number: u8, life: Life) -> Settings {
+    Settings {
+        work_dir: "/agent".into(),
+        ip: format!("127.0.1.{number}"),
+        address: format!("127.0.1.{number}:5051"),
+        socket: None,
+        speaks_tls: false,
+        registration_timeout: Duration::from_secs(60),
+        reregistration_timeout: Duration::from_secs(2),
+        shutdown_grace: Duration::from_secs(5),
+        recovery_timeout: Duration::from_secs(900),
+        environment: Vec::new(),
+        host_environment: Vec::new(),
+        session_id: format!("{number}.{life}"),
+        limited: Vec::new(),
+        tokens: None,
+        acls: None,
+        uuids: Arc::new(SeededUuids),
+    }
+}
+
+#[derive(Debug)]
+struct SeededUuids;
+
+impl UuidSource for SeededUuids {
+    fn generate(&self) -> Uuid {
+        Uuid::from_u64_pair(runtime::random(), runtime::random())
+    }
+}
+
+/// A placeholder: the simulation takes messages from the core's effects.
+#[derive(Debug)]
+pub(super) struct NullOutlet;
+
+impl<T> Outlet<T> for NullOutlet {
+    fn try_send(&self, _message: T) -> bool {
+        false
+    }
+
+    fn queued(&self) -> usize {
+        0
+    }
+}

@@ -1,0 +1,185 @@
+//! A deterministic executor whose tasks belong to processes that can be paused and killed.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Wake, Waker};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use futures::channel::oneshot;
+use futures::future::LocalBoxFuture;
+use journal::runtime::Simulator;
+
+use crate::agenda::Agenda;
+use crate::bug::Bug;
+use crate::cluster::{EPOCH_MS, Node};
+use crate::dice::Dice;
+
+/// Scheduling rounds within one virtual millisecond that count as a livelock.
+const ROUNDS_MAX: usize = 100_000;
+
+/// The timing faults of one master's host.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HostFaults {
+    /// No task runs until then.
+    pub paused_until: u64,
+    /// Offset of the system clock.
+    pub ahead_ms: u64,
+    /// Disk operations take up to a second until then.
+    pub slow_until: u64,
+    /// Added to every disk operation.
+    pub sync_ms: u64,
+}
+
+type TaskId = (Node, u64);
+
+/// Runs the tasks of all masters on the current thread.
+pub struct Executor {
+    start: Instant,
+    now_ms: Cell<u64>,
+    current: Cell<Node>,
+    spawned: Cell<u64>,
+    tasks: RefCell<BTreeMap<TaskId, (LocalBoxFuture<'static, ()>, Waker)>>,
+    /// Ordered by id, because tokio's `watch` channel wakes its receivers in random order.
+    ready: Arc<Mutex<BTreeSet<TaskId>>>,
+    timers: RefCell<Agenda<oneshot::Sender<()>>>,
+    faults: RefCell<BTreeMap<Node, HostFaults>>,
+    dice: RefCell<Dice>,
+    bug: Option<Bug>,
+}
+
+struct TaskWaker(TaskId, Arc<Mutex<BTreeSet<TaskId>>>);
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        lock(&self.1).insert(self.0);
+    }
+}
+
+impl Executor {
+    /// Creates an executor without tasks.
+    pub fn new(seed: u64, bug: Option<Bug>) -> Self {
+        Self {
+            start: Instant::now(),
+            now_ms: Cell::default(),
+            current: Cell::default(),
+            spawned: Cell::default(),
+            tasks: RefCell::default(),
+            ready: Arc::default(),
+            timers: RefCell::default(),
+            faults: RefCell::default(),
+            dice: RefCell::new(Dice::new(!seed)),
+            bug,
+        }
+    }
+
+    /// Returns the timing faults of a master, for reading or changing.
+    pub fn faults(&self, node: Node) -> RefMut<'_, HostFaults> {
+        RefMut::map(self.faults.borrow_mut(), |all| all.entry(node).or_default())
+    }
+
+    /// Adds a task to a master's process.
+    pub fn spawn_in(&self, node: Node, task: impl Future<Output = ()> + 'static) {
+        self.current.set(node);
+        self.spawn(Box::pin(task));
+    }
+
+    /// Drops every task of a master's process.
+    pub fn kill(&self, node: Node) {
+        self.current.set(node);
+        let (killed, others) = self.tasks.take().into_iter().partition(|(id, _)| id.0 == node);
+        self.tasks.replace(others);
+        drop(killed);
+    }
+
+    /// Advances the clock to the next timer, but not beyond `limit_ms`, and returns the new time.
+    pub fn advance(&self, limit_ms: u64) -> u64 {
+        let mut timers = self.timers.borrow_mut();
+        let now = timers.next_at().map_or(limit_ms, |at| at.min(limit_ms));
+        self.now_ms.set(now);
+        while timers.next_at() == Some(now)
+            && let Some((_, timer)) = timers.take_next()
+        {
+            let _ = timer.send(());
+        }
+        now
+    }
+
+    /// Polls tasks until all are blocked.
+    ///
+    /// # Panics
+    /// On a livelock.
+    pub fn run(&self) {
+        for _ in 0..ROUNDS_MAX {
+            let is_running = |id: &TaskId| self.faults(id.0).paused_until <= self.now_ms.get();
+            let round: Vec<_> = lock(&self.ready).iter().copied().filter(is_running).collect();
+            if round.is_empty() {
+                return;
+            }
+            for id in round {
+                lock(&self.ready).remove(&id);
+                let Some((mut task, waker)) = self.tasks.borrow_mut().remove(&id) else { continue };
+                self.current.set(id.0);
+                if task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+                    self.tasks.borrow_mut().insert(id, (task, waker));
+                }
+            }
+        }
+        panic!("livelock: tasks keep running while virtual time stands still");
+    }
+}
+
+impl Simulator for Executor {
+    fn now(&self) -> Instant {
+        self.start + Duration::from_millis(self.now_ms.get())
+    }
+
+    fn wall_clock(&self) -> SystemTime {
+        let ahead_ms = self.faults(self.current.get()).ahead_ms;
+        UNIX_EPOCH + Duration::from_millis(EPOCH_MS + self.now_ms.get() + ahead_ms)
+    }
+
+    fn random(&self) -> u64 {
+        self.dice.borrow_mut().roll()
+    }
+
+    fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
+        let id = (self.current.get(), self.spawned.replace(self.spawned.get() + 1));
+        let waker = Waker::from(Arc::new(TaskWaker(id, self.ready.clone())));
+        waker.wake_by_ref();
+        self.tasks.borrow_mut().insert(id, (task, waker));
+    }
+
+    fn timer(&self, duration: Duration) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        let delay_ms = duration.as_micros().div_ceil(1000).clamp(1, u32::MAX.into()) as u64;
+        self.timers.borrow_mut().plan(self.now_ms.get() + delay_ms, sender);
+        receiver
+    }
+
+    fn disk_latency(&self) -> Duration {
+        let (faults, mut dice) = (*self.faults(self.current.get()), self.dice.borrow_mut());
+        let delay_ms = match dice.below(100) {
+            _ if faults.slow_until > self.now_ms.get() => dice.between(50, 1_000),
+            0..15 => dice.between(5, 150),
+            _ => 1,
+        };
+        Duration::from_millis(faults.sync_ms + delay_ms)
+    }
+
+    fn planted(&self, name: &str) -> bool {
+        self.bug.is_some_and(|bug| bug.name() == name)
+    }
+}
+
+impl fmt::Debug for Executor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Executor").field("now_ms", &self.now_ms).finish_non_exhaustive()
+    }
+}
+
+/// Locks state that is shared with tasks, which the journal requires to be `Send`.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
