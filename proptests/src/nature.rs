@@ -18,6 +18,9 @@ use crate::network::Network;
 use crate::plan::Plan;
 use crate::trace::Trace;
 
+/// Seeds with these bits set use short offer filters.
+pub(crate) const SHORT_FILTER_SEEDS: u64 = 0b111;
+
 /// The surroundings.
 #[derive(Debug)]
 pub struct Nature {
@@ -41,6 +44,8 @@ pub struct Nature {
     pub bug: Option<Bug>,
     /// All faults are over.
     pub calm: bool,
+    /// Whether schedulers decline for only a second, which provokes starvation but multiplies the cost of a run.
+    pub short_filters: bool,
     /// The masters that there are, in order; all clients know them.
     pub masters: Vec<Node>,
     lives: std::collections::BTreeMap<Node, (Life, bool)>,
@@ -62,6 +67,7 @@ impl Nature {
             settings: Arc::new(settings),
             bug,
             calm: false,
+            short_filters: plan.seed & SHORT_FILTER_SEEDS == SHORT_FILTER_SEEDS,
             masters: Vec::new(),
             lives: std::collections::BTreeMap::new(),
         }

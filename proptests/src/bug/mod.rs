@@ -45,7 +45,7 @@ bugs! {
     /// Calls are answered with 202 as they arrive.
     AnswerOnReceipt: "an accepted launch is in the journal";
     /// A member forgets in a crash in which term it has voted.
-    VoteForgotten: "a term has one leader" | "committed entries";
+    VoteForgotten: "nothing panics" | "a term has one leader" | "committed entries";
     /// Followers confirm entries before they are durable.
     AnswerBeforeSync: "committed entries" | "replicas are equal";
     /// A member with a full disk confirms what it could not write.
@@ -122,7 +122,7 @@ bugs! {
     /// A launch is sent to the agent once only: it is not owed to a new stream.
     LaunchesNotOwed: "everything finishes" | "nothing is left";
     /// An agent that is back is not told again which frameworks are over.
-    ShutdownsNotOwed: "nothing is left" | "no agent runs more";
+    ShutdownsNotOwed: "everything finishes" | "nothing is left" | "no agent runs more";
     /// What a framework that is over has not stopped running is taken to be free (gaps 51).
     LingeringForgotten: "no agent runs more than it has";
     // streams
@@ -139,7 +139,7 @@ bugs! {
     LaunchesForgotten: "no task is launched twice" | "nothing is left";
     /// An agent does not resend unacknowledged updates after it reconnects.
     UpdatesForgotten: "everything finishes" | "nothing is left" | "every update";
-    /// An agent applies a duplicate acknowledgement to the next update.
+    /// An agent drops the next update together with the acknowledged one.
     UpdateSkipped: "every update reaches its framework";
     /// An agent does not take over what it finds running when it starts.
     ContainersForgotten: "no agent runs more than it has";

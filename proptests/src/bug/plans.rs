@@ -1,6 +1,7 @@
 //! The plan in which each planted bug is searched for: a small cluster, and the faults that the bug needs.
 
 use super::{Bug, SHAPE};
+use crate::nature::SHORT_FILTER_SEEDS;
 use crate::plan::{Action, Plan, Shape, Step};
 
 /// How often a bug's faults are repeated.
@@ -9,18 +10,23 @@ const REPEATS: usize = 6;
 pub(super) fn plan(seed: u64, bug: Bug) -> Plan {
     let pick = seed as u8;
     let (shape, faults) = match quorum_faults(bug, pick) {
+        // Replication also confirms a leader, so only an idle cluster depends on heartbeats.
+        Some(faults) if bug == Bug::ShortHeartbeatDeadline => {
+            (Shape { agents: 1, schedulers: 1, tasks: 1, ..SHAPE }, faults)
+        }
         Some(faults) => (Shape { schedulers: 3, ..SHAPE }, faults),
         None => (shape(bug), client_faults(bug, pick)),
     };
     let steps =
         faults.repeat(REPEATS).into_iter().map(|(after_ms, action)| Step { after_ms, action });
+    let seed = if bug == Bug::TurnsForgotten { seed << 3 | SHORT_FILTER_SEEDS } else { seed };
     Plan { seed, shape, steps: steps.collect() }
 }
 
 fn shape(bug: Bug) -> Shape {
     let shape = Shape { masters: 1, ..SHAPE };
     match bug {
-        Bug::TurnsForgotten => Shape { agents: 10, ..shape },
+        Bug::TurnsForgotten => Shape { tasks: 3, ..shape },
         // These show only at the end of a run.
         Bug::UnreserveForgotten | Bug::OperationAcknowledgementLost | Bug::KillsNotOwed => {
             Shape { agents: 1, tasks: 1, ..shape }
@@ -44,7 +50,7 @@ fn quorum_faults(bug: Bug, pick: u8) -> Option<Vec<(u64, Action)>> {
         }
         Bug::FullDiskConfirmed => vec![(2_000, full(0)), (0, full(1)), (0, full(2)), (200, crash)],
         Bug::LeaderResumesTerm | Bug::ReplicaSkipsEvents => vec![(2_000, crash)],
-        Bug::ShortHeartbeatDeadline => vec![(0, Action::Latency { round_trip_ms: 45 })],
+        Bug::ShortHeartbeatDeadline => vec![(5_000, Action::Latency { round_trip_ms: 45 })],
         Bug::LevelRaisedEarly => vec![
             (0, Action::HoldFeatureLevel { pick: 2, level: 1, for_ms: 9_000 }),
             (500, Action::Reconcile { pick }),
@@ -74,6 +80,7 @@ fn client_faults(bug: Bug, pick: u8) -> Vec<(u64, Action)> {
         Bug::GoneForgotten => vec![(1_500, Action::MarkAgentGone { pick }), failover],
         Bug::QuotasForgotten => vec![quota, failover],
         Bug::LimitNotHeld => vec![quota],
+        Bug::TurnsForgotten => vec![(10_000, Action::Reconcile { pick })],
         Bug::SuppressForgotten => vec![(1_500, Action::Suppress { pick, for_ms: 20_000 })],
         Bug::FailoverTimeoutLost => {
             (0..3).map(|pick| (1_000, Action::CrashScheduler { pick, down_ms: 500 })).collect()
@@ -87,8 +94,8 @@ fn client_faults(bug: Bug, pick: u8) -> Vec<(u64, Action)> {
         Bug::ShutdownsNotOwed => vec![crash_agent(900), (300, Action::Teardown { pick })],
         Bug::LaunchesNotOwed => vec![
             (0, Action::SlowFsync { pick, sync_ms: 250 }),
-            (2_000, Action::BreakStream { pick }),
-            crash_agent(100),
+            (1_300, crash_agent(100).1),
+            (900, crash_agent(100).1),
         ],
         Bug::AgentTimeoutLost
         | Bug::KillsNotOwed

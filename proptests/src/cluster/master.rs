@@ -257,6 +257,7 @@ impl Master {
             }
             Report::Read { index, known } => {
                 nature.oracle.judge(reads::answered(id, index as usize, known));
+                nature.oracle.reads.told(index as usize);
             }
             Report::MembershipChanged(result) => {
                 nature.note(format_args!("master {id} changes the membership: {result:?}"));

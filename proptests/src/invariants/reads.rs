@@ -11,7 +11,7 @@ pub struct Reads {
 
 impl Reads {
     /// A client is told something that rests on everything up to this entry.
-    pub(super) fn told(&mut self, index: usize) {
+    pub(crate) fn told(&mut self, index: usize) {
         self.known = self.known.max(index);
     }
 

@@ -15,7 +15,7 @@ fn a_seed_gives_the_same_trace_every_time() {
 
 #[test]
 fn another_seed_gives_another_trace() {
-    let one = run(&Plan::generate(11, SHAPE), None, false);
-    let other = run(&Plan::generate(12, SHAPE), None, false);
+    let one = run(&Plan::generate(11, SHAPE).until(0), None, false);
+    let other = run(&Plan::generate(12, SHAPE).until(0), None, false);
     assert_ne!(one.fingerprint, other.fingerprint);
 }

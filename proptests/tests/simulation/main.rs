@@ -1,6 +1,7 @@
 //! Simulated clusters: fresh seeds, old failures, equal traces, and planted faults that must be found.
 
 mod determinism;
+mod faults;
 mod members;
 mod mutations;
 mod regressions;

@@ -3,7 +3,7 @@
 use proptests::{Action, Plan, Shape, Step, run};
 
 fn check(masters: u8, action: Action, want: &str) {
-    let shape = Shape { masters, agents: 2, schedulers: 2, tasks: 3 };
+    let shape = Shape { masters, agents: 1, schedulers: 1, tasks: 3 };
     let plan = Plan { seed: 4, shape, steps: vec![Step { after_ms: 2_000, action }] };
     let outcome = run(&plan, None, true);
     assert_eq!(outcome.violation, None, "{action:?} of {masters}");
@@ -13,21 +13,21 @@ fn check(masters: u8, action: Action, want: &str) {
 
 #[test]
 fn a_master_joins() {
-    check(1, Action::AddMaster, "proposes voters [{0, 1}]");
-    check(3, Action::AddMaster, "proposes voters [{0, 1, 2, 3}]");
+    check(1, Action::AddMaster, "the voters are [0, 1]");
+    check(3, Action::AddMaster, "the voters are [0, 1, 2, 3]");
 }
 
 #[test]
 fn a_master_leaves() {
-    check(3, Action::RemoveMaster { pick: 1 }, "proposes voters [{0, 2}]");
+    check(3, Action::RemoveMaster { pick: 1 }, "the voters are [0, 2]");
     check(1, Action::RemoveMaster { pick: 0 }, "calm");
 }
 
 #[test]
 fn a_master_takes_the_place_of_another() {
     for lost in [false, true] {
-        check(1, Action::ReplaceMaster { pick: 0, lost }, "proposes voters [{1}]");
-        check(3, Action::ReplaceMaster { pick: 2, lost }, "proposes voters [{0, 1, 3}]");
+        check(1, Action::ReplaceMaster { pick: 0, lost }, "the voters are [1]");
+        check(3, Action::ReplaceMaster { pick: 2, lost }, "the voters are [0, 1, 3]");
     }
 }
 

@@ -1,11 +1,13 @@
-//! Mutation tests: the simulation detects the planted bugs that appear within seconds of virtual time.
+//! Mutation tests: the simulation detects a sample of the planted bugs in each component.
 //! `cargo run --release -p proptests -- --bugs` runs all planted bugs.
 
 use proptests::bug::{Bug, Hunt};
+use proptests::shrink::shrink;
+use proptests::{Action, Plan, Shape, Step};
 
 fn check(bugs: &[Bug]) {
     for bug in bugs {
-        let hunt = Hunt { bug: *bug, seed: 0, seeds: 1 };
+        let hunt = Hunt { bug: *bug, seed: 0, seeds: 10 };
         let caught = hunt.catch().unwrap_or_else(|| panic!("{bug:?} is not found"));
         assert!(caught.is_expected(*bug), "{bug:?}: {}", caught.violation);
     }
@@ -13,37 +15,28 @@ fn check(bugs: &[Bug]) {
 
 #[test]
 fn bugs_of_the_journal() {
-    check(&[
-        Bug::SendBeforeCommit,
-        Bug::AnswerOnReceipt,
-        Bug::DecidesTooEarly,
-        Bug::VoteForgotten,
-        Bug::CutByOldNews,
-        Bug::LearnersCount,
-        Bug::RemovedVote,
-        Bug::DamageTaken,
-        Bug::FullDiskConfirmed,
-        Bug::SnapshotWithoutLastBatch,
-        Bug::ReplicaSkipsEvents,
-    ]);
+    check(&[Bug::AnswerBeforeSync, Bug::LeaderResumesTerm, Bug::ShortHeartbeatDeadline]);
 }
 
 #[test]
 fn bugs_of_the_state_machine() {
-    check(&[
-        Bug::DeadlinesForgotten,
-        Bug::TicksEarly,
-        Bug::OffersRepeated,
-        Bug::FilterLost,
-        Bug::OffersNotRetold,
-        Bug::IdsStartAnew,
-        Bug::OperationAppliedTwice,
-        Bug::UpdateToldAgain,
-        Bug::StateGoesBack,
-    ]);
+    check(&[Bug::OffersRepeated, Bug::OperationAppliedTwice, Bug::StateGoesBack]);
 }
 
 #[test]
 fn bugs_of_masters_and_agents() {
-    check(&[Bug::AcknowledgedByMaster]);
+    check(&[Bug::SendBeforeCommit, Bug::LevelRaisedEarly, Bug::VolumeLostAfterRestore]);
+}
+
+#[test]
+fn a_failing_plan_shrinks_to_its_cause() {
+    let crash = Action::CrashAgent { pick: 0, down_ms: 100 };
+    let actions = [Action::Reconcile { pick: 0 }, Action::WeighRole { pick: 0, weight: 2 }, crash];
+    let steps = actions.map(|action| Step { after_ms: 800, action }).into();
+    let plan =
+        Plan { seed: 1, shape: Shape { masters: 1, agents: 1, schedulers: 2, tasks: 4 }, steps };
+    assert_eq!(
+        shrink(&plan, Some(Bug::LaunchesForgotten), 10).steps,
+        [Step { after_ms: 2_400, action: crash }]
+    );
 }

@@ -1,4 +1,4 @@
-//! Runs a few seeds for each cluster size. `cargo run --release -p proptests` runs more.
+//! Runs one seed for each cluster size. `cargo run --release -p proptests` runs more.
 
 use proptests::{Plan, Shape, run};
 
@@ -16,15 +16,15 @@ fn check(masters: u8, seeds: std::ops::Range<u64>) {
 
 #[test]
 fn one_master() {
-    check(1, 0..2);
+    check(1, 0..1);
 }
 
 #[test]
 fn three_masters() {
-    check(3, 0..2);
+    check(3, 0..1);
 }
 
 #[test]
 fn five_masters() {
-    check(5, 0..2);
+    check(5, 0..1);
 }

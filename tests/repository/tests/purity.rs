@@ -4,18 +4,22 @@ use std::process::Command;
 
 use crate::tree;
 
-/// The packages that `package` needs to run, as cargo resolves them.
-fn dependencies(package: &str) -> Vec<String> {
+/// Lists the packages that `package` needs to run, in a format of `cargo tree`.
+fn tree_of(package: &str, format: &str) -> String {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
     let output = Command::new(cargo)
         .args(["tree", "--package", package, "--edges", "normal", "--prefix", "none"])
-        .args(["--format", "{p}", "--offline"])
+        .args(["--format", format, "--offline"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo can be run");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "cargo tree --package {package} failed: {errors}");
-    let text = String::from_utf8_lossy(&output.stdout);
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn dependencies(package: &str) -> Vec<String> {
+    let text = tree_of(package, "{p}");
     let names = text.lines().filter_map(|line| line.split_whitespace().next());
     names.map(str::to_owned).collect()
 }
@@ -125,4 +129,10 @@ fn the_master_does_not_depend_on_the_replay_tools() {
 #[test]
 fn shared_server_code_depends_on_neither_daemon() {
     check("protocol-server", &ours_but(&["protocol"]));
+}
+
+#[test]
+fn the_shipped_binary_has_no_planted_bugs() {
+    let has_simulation = |package| tree_of(package, "{f}").contains("simulation");
+    assert!(has_simulation("proptests") && !has_simulation("cli"));
 }

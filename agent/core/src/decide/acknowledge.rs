@@ -14,14 +14,16 @@ impl Transition<'_> {
         let key = TaskKey { framework_id, task_id };
         let oldest = self.state.tasks.get(&key).and_then(|task| task.unacknowledged.first());
         let is_end = oldest.is_some_and(|status| status.state().is_terminal());
-        if oldest.and_then(|status| status.uuid.as_deref()) != Some(uuid.as_ref())
-            && !(crate::planted("UpdateSkipped") && oldest.is_some())
-        {
+        if oldest.and_then(|status| status.uuid.as_deref()) != Some(uuid.as_ref()) {
             return;
         }
         let executor_id = self.state.tasks.get(&key).and_then(|task| task.executor_id.clone());
         let TaskKey { framework_id, task_id } = key.clone();
-        self.record(Event::UpdateAcknowledged { framework_id, task_id });
+        let event = Event::UpdateAcknowledged { framework_id, task_id };
+        if crate::planted("UpdateSkipped") {
+            self.record(event.clone());
+        }
+        self.record(event);
         if self.state.tasks.contains_key(&key) {
             self.live.retries.insert(key.clone(), UPDATE_RETRY_FIRST);
             self.send_oldest(&key);

@@ -24,7 +24,7 @@ impl Scheduler {
         let volumes = kept.filtered(|resource| resource.volume_id().is_some());
         if self.wanted() == 0 {
             if kept.is_empty() {
-                return self.decline(offer, self.refuse_seconds(), nature);
+                return self.decline(offer, self.refuse_seconds(nature), nature);
             }
             return self.give_back(offer, &kept, &volumes, nature);
         }
@@ -43,7 +43,7 @@ impl Scheduler {
         let space = testing::resources(&format!("disk:{VOLUME_MB}"));
         let needed = testing::plus(&testing::resources(NEEDS), &space);
         if !offer.resources.contains(&needed) {
-            return self.decline(offer, self.refuse_seconds(), nature);
+            return self.decline(offer, self.refuse_seconds(nature), nature);
         }
         let name = format!("{}.{}", self.number, self.disk.launched);
         let volume = testing::volume(&name, ROLE, VOLUME_MB);

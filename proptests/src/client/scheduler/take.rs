@@ -40,9 +40,13 @@ impl Scheduler {
         self.call(decline.into(), Some(Awaited::Declined(offer.clone(), until)), nature);
     }
 
-    /// Returns the filter for an offer that it cannot use. Idle schedulers would otherwise dominate the cost of a run.
-    pub(super) fn refuse_seconds(&self) -> u32 {
-        if self.missing() == 0 { 30 } else { 5 }
+    /// Returns the filter for an offer that it cannot use.
+    pub(super) fn refuse_seconds(&self, nature: &Nature) -> u32 {
+        match self.missing() {
+            _ if nature.short_filters => 1,
+            0 => 30,
+            _ => 5,
+        }
     }
 
     /// How many more tasks it wants to launch at present.
@@ -57,7 +61,7 @@ impl Scheduler {
         let mem = offer.resources.scalar(&Name::Mem).0 / 140_000;
         let count = self.wanted().min(cpus.min(mem).max(0) as usize);
         if count == 0 {
-            return self.decline(offer, self.refuse_seconds(), nature);
+            return self.decline(offer, self.refuse_seconds(nature), nature);
         }
         let together = nature.dice.chance(200) && !is_revocable(offer);
         let tasks: Vec<_> = (0..count).map(|_| self.task(offer, together, nature)).collect();
