@@ -36,6 +36,9 @@ pub(crate) enum Benchmark {
     Scale(scale::Scale),
     /// Master restart time
     Recovery(recovery::Recovery),
+    /// One member of the journal benchmark
+    #[command(hide = true)]
+    JournalMember(appends::JournalMember),
     /// One of the masters
     #[command(hide = true)]
     Master(Box<master::Config>),
@@ -58,6 +61,7 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::Processes(processes) => processes.run().await,
         Benchmark::Failover(failover) => failover.run().await,
         Benchmark::Journal(appends) => appends.run().await,
+        Benchmark::JournalMember(member) => member.run().await,
         Benchmark::State(states) => states.run().await,
         Benchmark::Ui(ui) => ui.run().await,
         Benchmark::Scale(scale) => scale.run().await,

@@ -14,7 +14,7 @@ use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 /// Connections that writers share.
-const CONNECTIONS: usize = 16;
+pub(super) const CONNECTIONS: usize = 16;
 /// How long to wait before a member is asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -28,15 +28,15 @@ pub(crate) struct Etcd {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct PutRequest {
+pub(super) struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    value: Vec<u8>,
+    pub(super) value: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Nothing {}
+pub(super) struct Nothing {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Member {
@@ -122,7 +122,11 @@ async fn leader(clients: &[String]) -> String {
     }
 }
 
-async fn ask<Q, A>(channel: Channel, path: &'static str, question: Q) -> Result<A, Status>
+pub(super) async fn ask<Q, A>(
+    channel: Channel,
+    path: &'static str,
+    question: Q,
+) -> Result<A, Status>
 where
     Q: prost::Message + Send + Sync + 'static,
     A: prost::Message + Default + Send + Sync + 'static,

@@ -1,17 +1,18 @@
 //! Compares the rate of small durable appends with etcd's.
 
 mod etcd;
+mod member;
 mod ours;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use clap::Args;
 use tokio::task::JoinSet;
 
 use crate::cluster::spread::{spread, sync_ms};
 use etcd::Etcd;
+pub(crate) use member::JournalMember;
 use ours::Quorum;
 
 /// Members of each quorum.
@@ -62,8 +63,8 @@ impl Appends {
         let mut syncs = Vec::new();
         for _ in 0..self.rounds {
             syncs.push(sync_ms());
-            let (quorum, entry) = (ours.clone(), Bytes::from(vec![7; self.bytes * appends]));
-            let append = move |_| quorum.clone().append(entry.clone());
+            let (quorum, entry) = (ours.clone(), vec![7; self.bytes * appends]);
+            let append = move |writer| quorum.clone().append(writer, entry.clone());
             let rate = self.rate(entries, append).await * appends as f64;
             rates.push(rate);
             if let Some(etcd) = etcd {

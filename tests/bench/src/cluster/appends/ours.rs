@@ -1,63 +1,86 @@
-//! Three journal members in one process, connected by the masters' transport. Writers run beside the leader.
+//! Runs three journal members as separate processes, and writes to them with the gRPC client that etcd gets.
 
 use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use journal::testing::{Counter, eventually};
-use journal::{Config, Journal, Leadership, Member, Outcome};
-use master::testing::open_journal;
+use journal::Member;
+use protocol::rpc::{self, Channel, ConnectOptions};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
-use tokio::sync::oneshot;
-use tokio::task::JoinSet;
+use tonic::Status;
 
-/// A quorum in this process. Its files go with it.
+use super::etcd::{CONNECTIONS, Nothing, PutRequest, ask};
+
+/// Attempts to find the leader.
+const ATTEMPTS: usize = 600;
+
+/// A quorum. Dropping it removes its processes and files.
 #[derive(Debug)]
 pub(crate) struct Quorum {
-    journals: Vec<Journal>,
-    _dir: TempDir,
+    members: Vec<Child>,
+    /// Connections to the leader.
+    connections: Vec<Channel>,
+    dir: TempDir,
 }
 
 impl Quorum {
     pub(crate) async fn start(members: u64) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut journals, mut founders) = (Vec::new(), BTreeMap::new());
-        for node in 1..=members {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let address = listener.local_addr().expect("bound").to_string();
-            let config = Config::new(dir.path().join(node.to_string()), node);
-            let opened = open_journal(listener, config, Box::new(Counter::default())).await;
-            let journal = opened.expect("a new journal opens");
-            let incarnation = journal.identity().incarnation;
-            founders.insert(node, Member { address, incarnation });
-            journals.push(journal);
+        let mut quorum = Self { members: Vec::new(), connections: Vec::new(), dir };
+        let (founders, addresses): (BTreeMap<_, _>, Vec<_>) = (1..=members)
+            .map(|node| {
+                let (member, address) = quorum.spawn(node);
+                ((node, member), address)
+            })
+            .unzip();
+        for input in quorum.members.iter_mut().filter_map(|member| member.stdin.as_mut()) {
+            writeln!(input, "{}", serde_json::json!(founders)).expect("the member reads");
         }
-        let forming = journals.clone().into_iter().map(|journal| {
-            let founders = founders.clone();
-            async move { journal.form(founders, "bench").await }
-        });
-        let formed = forming.collect::<JoinSet<_>>().join_all().await;
-        assert!(formed.iter().all(Result::is_ok), "{formed:?}");
-        Self { journals, _dir: dir }
+        for address in addresses.iter().cycle().take(ATTEMPTS) {
+            let connect = || rpc::channel(address, &ConnectOptions::default()).expect("an address");
+            if put(connect(), 0, vec![0; 8]).await.is_ok() {
+                quorum.connections.resize_with(CONNECTIONS, connect);
+                return quorum;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        panic!("no leader was elected");
     }
 
-    /// Returns once it is durable on a majority's disks.
-    pub(crate) async fn append(self: Arc<Self>, entry: Bytes) {
-        let (sender, receiver) = oneshot::channel();
-        let (journal, term) = self.leader().await;
-        journal.propose(term, entry, |outcome| {
-            let _ = sender.send(outcome);
-        });
-        let outcome = receiver.await;
-        assert!(matches!(outcome, Ok(Outcome::Committed { .. })), "{outcome:?}");
+    fn spawn(&mut self, node: u64) -> (Member, String) {
+        let mut command = Command::new(std::env::current_exe().expect("this program"));
+        command
+            .args(["journal-member", &node.to_string()])
+            .arg(self.dir.path().join(node.to_string()));
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a process");
+        let mut output = BufReader::new(child.stdout.take().expect("piped"));
+        self.members.push(child);
+        let mut line = String::new();
+        output.read_line(&mut line).expect("the member starts");
+        serde_json::from_str(&line).expect("its addresses")
     }
 
-    async fn leader(&self) -> (&Journal, u64) {
-        let leads = |journal| match *Journal::leadership(journal).borrow() {
-            Leadership::Leader { term } => Some((journal, term)),
-            _ => None,
-        };
-        eventually("a leader", || self.journals.iter().find_map(leads)).await
+    /// Returns once the entry is durable on a majority's disks.
+    pub(crate) async fn append(self: Arc<Self>, writer: usize, entry: Vec<u8>) {
+        put(self.connections[writer % CONNECTIONS].clone(), writer, entry)
+            .await
+            .expect("committed");
     }
+}
+
+impl Drop for Quorum {
+    fn drop(&mut self) {
+        for member in &mut self.members {
+            let _ = member.kill();
+            let _ = member.wait();
+        }
+    }
+}
+
+async fn put(channel: Channel, writer: usize, value: Vec<u8>) -> Result<Nothing, Status> {
+    ask(channel, "/etcdserverpb.KV/Put", PutRequest { key: writer.to_string().into_bytes(), value })
+        .await
 }
