@@ -53,6 +53,7 @@ pub(crate) async fn watch(
     role: &mut MemberRole,
 ) -> ExitReason {
     let (mut metrics, mut closed) = (run.raft.metrics(), core.gate.watch());
+    let mut server = run.raft.server_metrics();
     loop {
         let now = metrics.borrow_watched().clone();
         if let Err(reason) = &now.running_state {
@@ -78,12 +79,20 @@ pub(crate) async fn watch(
             (leadership, reason) = observed => publisher.publish(leadership, reason),
             _ = closed.changed() => continue,
         }
+        // Every entry changes the metrics several times. While a leader is known, only votes and membership matter.
+        let is_stable = *publisher.leadership.borrow() != Leadership::Electing;
+        let change = async {
+            if is_stable {
+                let _ = server.changed().await;
+            }
+            metrics.changed().await
+        };
         // Silence does not change the metrics, so it has to be polled for.
         tokio::select! {
             biased;
             () = runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)) => {}
             _ = closed.changed() => {}
-            changed = metrics.changed() => if changed.is_err() {
+            changed = change => if changed.is_err() {
                 return ExitReason::Failed("openraft terminated".into());
             }
         }

@@ -21,12 +21,15 @@ const SNAPSHOT_RATIO: u64 = 4;
 
 /// Runs the background tasks of one Raft instance until it is aborted.
 pub(crate) async fn run_tasks(core: Arc<JournalContext>, run: RaftInstance) {
-    // Elections get a task of their own, so that file operations here cannot delay a heartbeat.
-
-    let (election_core, election_run) = (core.clone(), run.clone());
-    let elections = async move { election::drive(&election_core, &election_run).await };
-    let _elections = runtime::AbortOnDrop(runtime::spawn(elections));
-    tokio::join!(maintain(&core, &run), scrub(&core, &run));
+    let (file_core, file_run) = (core.clone(), run.clone());
+    // File operations get a thread of their own, so that they cannot delay a heartbeat or a commit.
+    let files = runtime::on_own_thread(
+        "journal-files",
+        Box::pin(async move {
+            tokio::join!(maintain(&file_core, &file_run), scrub(&file_core, &file_run));
+        }),
+    );
+    tokio::join!(election::drive(&core, &run), files);
 }
 
 async fn maintain(core: &JournalContext, run: &RaftInstance) {

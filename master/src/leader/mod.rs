@@ -8,6 +8,7 @@ mod core;
 mod deferred;
 mod inbox;
 mod notices;
+mod pacing;
 mod shell;
 
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
 use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
+use super::pacing::Pacer;
 use crate::config::Whitelist;
 use crate::config::clock::Clock;
 use crate::quorum::features::FeatureGate;
@@ -135,6 +136,7 @@ impl Shell {
         let mut tick = Box::pin(runtime::sleep(Duration::ZERO));
         let mut deferred = DeferredReconciliations::new(&self.settings);
         let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
+        let mut pacer = Pacer::new(runtime::now());
         loop {
             tokio::select! {
                 biased;
@@ -158,7 +160,7 @@ impl Shell {
                         reign.turn(due.into_iter().map(internal)).await?;
                     }
                 }
-                more = self.take(&mut taken), if !reign.core.is_full() => {
+                more = self.take(&mut taken, &mut pacer, reign.core.in_flight()), if !reign.core.is_full() => {
                     more?;
                     for request in &mut taken {
                         deferred.defer(reign.core.state(), reign.clock.now(), &mut request.command);
@@ -172,17 +174,36 @@ impl Shell {
         }
     }
 
-    /// Waits for a request, unless there are some already, and takes what else waits, as much as is for one turn.
-    async fn take(&mut self, taken: &mut VecDeque<Request>) -> Result<(), Closed> {
+    /// Collects the requests for one batch, for as long as `pacer` allows. Cancelling it loses none.
+    async fn take(
+        &mut self,
+        taken: &mut VecDeque<Request>,
+        pacer: &mut Pacer,
+        in_flight: u64,
+    ) -> Result<(), Closed> {
         if taken.is_empty() {
             taken.push_back(self.requests.recv().await.ok_or(Closed)?);
         }
         let mut bytes = taken.iter().map(|request| request.bytes).sum::<usize>();
+        let mut awaited = taken.iter().filter(|request| request.is_awaited()).count();
         while taken.len() < TURN_REQUESTS_MAX && bytes < TURN_BYTES_MAX {
-            let Ok(request) = self.requests.try_recv() else { break };
+            let request = if let Ok(request) = self.requests.try_recv() {
+                request
+            } else {
+                let delay = pacer.delay(runtime::now(), in_flight, awaited > 0);
+                if delay.is_zero() {
+                    break;
+                }
+                let Ok(request) = runtime::timeout(delay, self.requests.recv()).await else {
+                    break;
+                };
+                request.ok_or(Closed)?
+            };
+            awaited += usize::from(request.is_awaited());
             bytes += request.bytes;
             taken.push_back(request);
         }
+        pacer.record(runtime::now(), taken.len(), awaited);
         Ok(())
     }
 
@@ -215,6 +236,10 @@ fn internal(command: Command) -> Input<ReplyTo> {
 }
 
 impl Request {
+    fn is_awaited(&self) -> bool {
+        !matches!(self.ticket, ReplyTo::Nobody)
+    }
+
     fn into_input(mut self, term_start: EventNumber) -> Input<ReplyTo> {
         if let Command::AdmitAgent(admit) = &mut self.command {
             admit.term_start = term_start;

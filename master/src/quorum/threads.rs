@@ -6,8 +6,8 @@ use std::pin::pin;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Enough for one to encode a large batch while the other sends a heartbeat.
-const COUNT: usize = 2;
+/// A commit passes through a dozen tasks. On one thread, none of these hand-offs needs a wake-up.
+const COUNT: usize = 1;
 
 /// Dropping the runtime stops its threads without waiting for their tasks.
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
+use super::coalesce::{FollowerPace, coalesce};
 use super::health::PeerHealth;
 use super::message::{
     AppendResult, Envelope, PeerRequest, PeerResponse, SnapshotResult, SnapshotStart, decode,
@@ -171,10 +172,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             // that would try a peer that is down without any pause
             let mut input = input.peekable();
             Pin::new(&mut input).peek().await;
-            let requests: Frames = Box::pin(input.map(move |request| {
+            let pace = Arc::new(FollowerPace::default());
+            let requests: Frames = Box::pin(coalesce(input, pace.clone()).map(move |request| {
                 address.seal(encode(&request)?.into(), log.hash_after(&request))
             }));
-            let (peers, node) = (&self.peers, self.address.node);
+            let (peers, node, log) = (&self.peers, self.address.node, &self.log);
             peers.expect_response(node);
             let answers = self.peer.append(requests).await;
             if answers.is_err() {
@@ -185,6 +187,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 let answer = answer.and_then(|answer| decode::<AppendResult>(&answer));
                 let answer = answer.and_then(|answer| answer.map_err(TransportError));
                 peers.record(node, &answer);
+                if let Ok(Ok(Some(matched))) = &answer {
+                    pace.acknowledged(matched.index, log.committed());
+                }
                 answer.map_err(|error| rpc(&error))
             }));
             Ok(answers)

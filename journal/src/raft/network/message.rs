@@ -82,7 +82,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TransportEr
         return Err(TransportError("the message is too long".into()));
     }
     // serde would take a bare integer for the index of a unit variant, whatever follows it.
-    if rmp_serde::from_slice::<u64>(bytes).is_ok() {
+    if matches!(bytes.first(), Some(0..=0x7f | 0xcc..=0xd3)) {
         return Err(malformed(&"it is a number"));
     }
     rmp_serde::from_slice(bytes).map_err(|error| malformed(&error))

@@ -1,6 +1,7 @@
 //! The peer protocol, carried as opaque bytes by the [`Transport`](crate::Transport).
 
 mod client;
+mod coalesce;
 mod health;
 mod message;
 mod receive;

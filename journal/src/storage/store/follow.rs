@@ -28,6 +28,11 @@ impl WeakLog {
         self.hash(last)
     }
 
+    /// Returns the commit index.
+    pub(crate) fn committed(&self) -> Option<u64> {
+        Some(LogStore(self.0.upgrade()?).committed()?.index)
+    }
+
     /// Checks appends that come one after another.
     pub(crate) fn follow(self) -> ChainCheck {
         ChainCheck { log: self, last: None }

@@ -46,6 +46,10 @@ impl Operation {
     }
 }
 
+/// A commit mark is written by itself after this long without another operation, so that a reader beside an idle
+/// master sees all committed entries.
+pub(super) const COMMITTED_IDLE: Duration = Duration::from_millis(200);
+
 /// Whoever queues beyond this waits: the disk cannot keep up.
 const MAX_WAITING: usize = 65_536;
 
@@ -65,6 +69,14 @@ pub(crate) struct Queue {
 struct PendingOperations {
     operations: VecDeque<Operation>,
     closed: bool,
+    /// Whether the writer wakes up soon anyway, so that a commit mark need not wake it.
+    defers_marks: bool,
+}
+
+impl PendingOperations {
+    fn is_urgent(&self, operation: &Operation) -> bool {
+        !self.defers_marks || !matches!(operation, Operation::Committed(_))
+    }
 }
 
 impl Queue {
@@ -84,25 +96,32 @@ impl Queue {
             }
             return;
         }
+        let is_urgent = waiting.is_urgent(&operation);
         waiting.operations.push_back(operation);
-        self.wake_writer();
+        drop(waiting);
+        if is_urgent {
+            self.wake_writer();
+        }
     }
 
     /// Everything that waits, in order; waits at most `idle` for something to come. `None` when the
     /// queue is closed and empty.
     pub(crate) fn take(&self, idle: Duration) -> Option<VecDeque<Operation>> {
-        let waiting = self.lock();
+        let mut waiting = self.lock();
+        waiting.defers_marks = idle == COMMITTED_IDLE;
         let (mut waiting, _) = self
             .changed
             .wait_timeout_while(waiting, idle, |waiting| {
-                waiting.operations.is_empty() && !waiting.closed
+                !waiting.operations.iter().any(|it| waiting.is_urgent(it)) && !waiting.closed
             })
             .unwrap_or_else(PoisonError::into_inner);
         if waiting.operations.is_empty() && waiting.closed {
             return None;
         }
         let taken = std::mem::take(&mut waiting.operations);
-        self.changed.notify_all();
+        if taken.len() >= MAX_WAITING {
+            self.changed.notify_all();
+        }
         Some(taken)
     }
 

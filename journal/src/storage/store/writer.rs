@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use redb::{ReadableTable, Table};
 
-use super::queue::{Completion, Operation, Queue};
+use super::queue::{COMMITTED_IDLE, Completion, Operation, Queue};
 use super::readers::Readers;
 use super::tail::{READERS, Tail, TailState};
 use super::written::WriteMarker;
@@ -20,9 +20,6 @@ use crate::types::fault::Fault;
 use crate::types::format::{ENTRIES, META, decode_log_id, encode_log_id, key};
 use crate::types::raft::LogId;
 
-/// A commit mark that nothing came to ride along with for so long is written by itself, so that a
-/// reader beside an idle master sees how far it is committed.
-const COMMITTED_IDLE: Duration = Duration::from_millis(200);
 /// How long the writer sleeps when it owes nothing.
 const IDLE: Duration = Duration::from_secs(3600);
 /// Operations beyond this go into the next transaction, so that no commit takes too long.
@@ -65,13 +62,14 @@ impl Writer {
 
     /// Writes until the queue is closed and empty.
     fn run(mut self) {
-        let mut committed = None;
+        let (mut committed, mut idle) = (None, true);
         loop {
-            let idle = if committed.is_some() { COMMITTED_IDLE } else { IDLE };
-            let Some(mut operations) = self.queue.take(idle) else {
+            let Some(mut operations) = self.queue.take(if idle { IDLE } else { COMMITTED_IDLE })
+            else {
                 break;
             };
-            let idle = operations.is_empty();
+            // Only the short wait ends with nothing but commit marks because of a timeout.
+            idle = !idle && operations.iter().all(|it| matches!(it, Operation::Committed(_)));
             while let Some(group) = next_group(&mut operations, &mut committed, idle) {
                 self.write(group, committed.take());
             }

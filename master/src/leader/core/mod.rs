@@ -140,6 +140,11 @@ impl<T> Core<T> {
         &self.state
     }
 
+    /// Counts the batches that wait for their commit.
+    pub(crate) fn in_flight(&self) -> u64 {
+        self.proposed - self.committed
+    }
+
     /// Whether no further batch may be proposed for now.
     pub fn is_full(&self) -> bool {
         let bytes = self.parked.iter().map(|(_, bytes, _)| bytes).sum::<usize>();

@@ -1,0 +1,82 @@
+//! Decides how long a busy leader collects requests before its next batch. An entry costs far more than a command.
+
+use std::time::{Duration, Instant};
+
+/// Interval between batches during a flood of requests that need no response.
+const FLOOD_INTERVAL: Duration = Duration::from_millis(3);
+/// Maximum interval between batches while earlier ones are in flight, so that slow links stay pipelined.
+const PIPELINE_INTERVAL: Duration = Duration::from_millis(10);
+/// The load at which a flood begins. Each request without a response adds 1.
+const FLOOD: f64 = 24.0;
+/// The load that drains per second.
+const DRAIN_RATE: f64 = 500.0;
+/// The load that an awaited request removes: more than one task causes, so sequential launches are never delayed.
+const AWAITED_CREDIT: f64 = 10.0;
+/// After a batch of this many requests, the next one waits for its commit.
+const LARGE_BATCH: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Pacer {
+    last_batch: Instant,
+    last_size: usize,
+    load: f64,
+}
+
+impl Pacer {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { last_batch: now, last_size: 0, load: 0.0 }
+    }
+
+    /// Records a batch of `size` requests, of which clients wait for `awaited`.
+    pub(super) fn record(&mut self, now: Instant, size: usize, awaited: usize) {
+        let remaining = (self.load - (now - self.last_batch).as_secs_f64() * DRAIN_RATE).max(0.0);
+        let load = remaining + (size - awaited) as f64 - awaited as f64 * AWAITED_CREDIT;
+        *self = Self { last_batch: now, last_size: size, load: load.clamp(0.0, 2.0 * FLOOD) };
+    }
+
+    /// Returns how much longer the open batch may collect requests.
+    pub(super) fn delay(&self, now: Instant, in_flight: u64, is_awaited: bool) -> Duration {
+        let is_flood = self.load >= FLOOD && !is_awaited;
+        let window = if is_flood || self.last_size >= LARGE_BATCH { 1 } else { 2 };
+        let interval = if in_flight >= window {
+            PIPELINE_INTERVAL
+        } else if is_flood {
+            FLOOD_INTERVAL
+        } else {
+            Duration::ZERO
+        };
+        interval.saturating_sub(now - self.last_batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sends 200 single requests, of which every `nth` is awaited.
+    fn after(gap_us: u64, nth: usize) -> (Pacer, Instant) {
+        let mut now = Instant::now();
+        let mut pacer = Pacer::new(now);
+        for number in 1..=200_usize {
+            now += Duration::from_micros(gap_us);
+            pacer.record(now, 1, number.is_multiple_of(nth).into());
+        }
+        (pacer, now)
+    }
+
+    #[test]
+    fn quiet_clusters_and_sequential_launches_do_not_wait() {
+        for (pacer, now) in [after(5_000, 999), after(100, 9)] {
+            assert_eq!(pacer.delay(now, 1, false), Duration::ZERO);
+        }
+    }
+
+    #[test]
+    fn a_flood_is_batched_until_a_client_waits() {
+        let (pacer, now) = after(1_000, 999);
+        assert_eq!(pacer.delay(now, 0, false), FLOOD_INTERVAL);
+        assert_eq!(pacer.delay(now, 1, true), Duration::ZERO);
+        assert_eq!(pacer.delay(now, 2, true), PIPELINE_INTERVAL);
+        assert_eq!(pacer.delay(now + PIPELINE_INTERVAL, 7, false), Duration::ZERO);
+    }
+}
