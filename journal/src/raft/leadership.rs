@@ -17,6 +17,9 @@ use crate::types::error::Report;
 use crate::types::lease::{Lease, READ_LEASE};
 use crate::types::raft::TypeConfig;
 
+/// Delay before an unconfirmed leader asks its quorum again.
+const CONFIRM_RETRY: Duration = Duration::from_millis(5);
+
 /// Who leads, as this node knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
@@ -84,6 +87,9 @@ pub(crate) async fn watch(
         let change = async {
             if is_stable {
                 let _ = server.changed().await;
+            } else if now.state == ServerState::Leader {
+                // During a transfer a confirmation fails at once, and the attempt itself changes the metrics.
+                runtime::sleep(CONFIRM_RETRY).await;
             }
             metrics.changed().await
         };

@@ -13,7 +13,7 @@ use crate::happening::{TaskName, ToClient};
 /// What agents have to say, and what frameworks have acknowledged.
 #[derive(Debug, Default)]
 pub struct Updates {
-    made: BTreeMap<TaskName, Vec<UpdateId>>,
+    made: BTreeMap<(u8, TaskName), Vec<UpdateId>>,
     confirmed: BTreeSet<UpdateId>,
     /// Since which entry the journal knows it.
     pub(super) acknowledged: BTreeMap<UpdateId, usize>,
@@ -21,8 +21,13 @@ pub struct Updates {
 
 impl Updates {
     /// An agent has news of a task.
-    pub fn made(&mut self, task: &TaskName, update: UpdateId) {
-        self.made.entry(task.clone()).or_default().push(update);
+    pub fn made(&mut self, agent: u8, task: &TaskName, update: UpdateId) {
+        self.made.entry((agent, task.clone())).or_default().push(update);
+    }
+
+    /// Forgets the updates of an agent that shuts down permanently: it discards them with its tasks.
+    pub fn abandoned(&mut self, agent: u8) {
+        self.made.retain(|(owner, _), _| *owner != agent);
     }
 
     /// A scheduler sends an acknowledgement.
@@ -45,8 +50,8 @@ impl Updates {
     }
 
     /// The last update of a task is acknowledged; whether its framework is over.
-    pub fn over(&mut self, task: &TaskName, is_removed: bool) -> Result<(), Violation> {
-        let made = self.made.remove(task).unwrap_or_default();
+    pub fn over(&mut self, agent: u8, task: &TaskName, is_removed: bool) -> Result<(), Violation> {
+        let made = self.made.remove(&(agent, task.clone())).unwrap_or_default();
         let untold = made.iter().find(|it| !is_removed && !self.confirmed.contains(*it));
         demand(untold.is_none(), "every update reaches its framework", || {
             format!("{untold:?} of task {} was not delivered", task.1)

@@ -19,15 +19,20 @@ impl Agent {
         match event {
             Event::UpdateStored { framework_id, status } => {
                 let task = (framework_id.as_str().into(), status.task_id.value.as_str().into());
-                oracle.updates.made(&task, update_id(status.uuid()));
+                oracle.updates.made(self.number, &task, update_id(status.uuid()));
+            }
+            Event::FrameworkShutDown { directive_index: 0, .. } => {
+                oracle.updates.abandoned(self.number)
             }
             Event::UpdateAcknowledged { framework_id, task_id } => {
                 let key = TaskKey { framework_id: framework_id.clone(), task_id: task_id.clone() };
                 if !self.state.tasks.contains_key(&key) {
                     let is_removed = oracle.state().framework_by_wire_id(framework_id).is_none();
-                    let finding = oracle
-                        .updates
-                        .over(&(key.framework_id.into(), key.task_id.into()), is_removed);
+                    let finding = oracle.updates.over(
+                        self.number,
+                        &(key.framework_id.into(), key.task_id.into()),
+                        is_removed,
+                    );
                     oracle.judge(finding);
                 }
             }

@@ -68,7 +68,15 @@ impl Etcd {
         let members = clients.iter().zip(peers).enumerate().map(|(name, (client, peer))| {
             // with this process it goes as well, however that ends
             let mut command = Command::new("setpriv");
-            command.args(["--pdeathsig", "KILL", "etcd", "--log-level", "panic"]);
+            command.args([
+                "--pdeathsig",
+                "KILL",
+                "etcd",
+                "--logger",
+                "zap",
+                "--log-level",
+                "panic",
+            ]);
             command.args(["--name", &name.to_string(), "--initial-cluster", &cluster]);
             for (flag, address) in [("client", client), ("peer", peer)] {
                 command.args([format!("--listen-{flag}-urls"), format!("http://{address}")]);
