@@ -63,6 +63,13 @@ impl Updates {
         if let Event::TaskAcknowledged(acknowledged) = fact.event {
             self.acknowledged.insert(acknowledged.update, index);
         }
+        // Adoption replaces the journal's record of a task, so the agent's pending update is delivered again.
+        if let Event::TaskAdopted(adopted) = fact.event {
+            let of_task = self.made.iter().filter(|((_, task), _)| task.1 == adopted.key.task);
+            for update in of_task.flat_map(|(_, updates)| updates) {
+                self.acknowledged.remove(update);
+            }
+        }
     }
 
     /// A leader sends something that rests on entry `index`. What frameworks did long ago is forgotten, and may

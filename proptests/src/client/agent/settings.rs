@@ -25,6 +25,8 @@ pub(super) fn settings(number: u8, life: Life) -> Settings {
         host_environment: Vec::new(),
         session_id: format!("{number}.{life}"),
         limited: Vec::new(),
+        docker_stop_timeout: Duration::ZERO,
+        default_container: None,
         tokens: None,
         acls: None,
         uuids: Arc::new(SeededUuids),
