@@ -27,8 +27,9 @@ export interface Result<T> {
 /** The journal index of this page's last action. Reads bypass older cached states. */
 let minIndex: string | null = null;
 
+/** Resolves an endpoint of the UI's API or, with a leading slash, a classic endpoint. */
 export function url(endpoint: string, params: Params): string {
-  return `ui/api/${endpoint}${encode(params)}`;
+  return `${endpoint.startsWith("/") ? "." : "ui/api/"}${endpoint}${encode(params)}`;
 }
 
 async function send(target: string, init: RequestInit): Promise<Response> {

@@ -48,6 +48,14 @@ export function shortIds(text: string): string {
   return text.replace(/\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?:-[0-9a-f]{8})?-(?=[SO]?\d+\b)/g, "");
 }
 
+/** Host names and framework names by id. */
+export type Names = Record<string, string | null>;
+
+/** Replaces the ids in a text with their names, or shortens them. */
+export function named(text: string, names: Names = {}): string {
+  return shortIds(text.replace(/[^\s,]+/g, (word) => (Object.hasOwn(names, word) && names[word]) || word));
+}
+
 export const RESOURCES = [
   { name: "cpus", label: "CPUs", format: number },
   { name: "mem", label: "Memory", format: megabytes },

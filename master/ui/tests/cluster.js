@@ -71,9 +71,13 @@ export class Cluster {
 
   spawn(name, verb, port, flags) {
     const log = openSync(`${this.dir}/${name}.log`, "a");
-    const child = spawn(MESOLITH, [verb, "--ip=127.0.0.1", `--port=${port}`, `--work-dir=${this.dir}/${name}`, ...flags], {
-      stdio: ["ignore", log, log],
-    });
+    const child = spawn(
+      MESOLITH,
+      [verb, "--ip=127.0.0.1", `--port=${port}`, `--work-dir=${this.dir}/${name}`, `--log-dir=${this.dir}/logs-${port}`, ...flags],
+      {
+        stdio: ["ignore", log, log],
+      },
+    );
     this.daemons.set(name, { child, exited: once(child, "exit") });
   }
 

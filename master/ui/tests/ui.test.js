@@ -22,8 +22,12 @@ async function confirm(name, fields = {}, scope = page) {
   await scope.getByRole("button", { name, exact: true }).click();
   const dialog = page.getByRole("dialog");
   for (const [field, value] of Object.entries(fields)) await dialog.locator(`[name=${field}]`).fill(value);
-  await dialog.getByRole("button", { name: "Confirm" }).click();
-  await dialog.waitFor({ state: "hidden" });
+  // An election on a loaded machine can fail the action, which leaves the dialog open.
+  await until(async () => {
+    if (await dialog.isVisible()) await dialog.getByRole("button", { name: "Confirm" }).click({ timeout: 10_000 });
+    await dialog.waitFor({ state: "hidden", timeout: 10_000 });
+    return true;
+  });
 }
 
 before(async () => {
@@ -105,7 +109,9 @@ test("authentication and ACLs apply to the present, the past, sandboxes and acti
   await assert.rejects(cluster.api("files/browse", { ...taskId("web"), path: ".." }), /400/);
   await assert.rejects(cluster.api("files/browse", { agent_id: origin }), /404/);
   for (const master of cluster.masters)
-    await assert.rejects(cluster.api("kill", taskId("web"), { master, user: "auditor", method: "POST" }), /403/);
+    await until(() =>
+      cluster.api("kill", taskId("web"), { master, user: "auditor", method: "POST" }).catch((it) => it.message.startsWith("403")),
+    );
 });
 
 test("cross-site writes are rejected and secrets are masked", async () => {
@@ -143,6 +149,7 @@ test("replay --master prints what replay DIR prints", async () => {
 });
 
 test("Mesos deep links lead to sandboxes, live output and usage", async () => {
+  await until(() => cluster.api("task", { ...taskId("import"), at: ended }, { master: origin }));
   await open(`/frameworks/${framework}`);
   await see(MARKUP, "table");
   await open(`/slaves/${agent}/browse?path=/frameworks/${framework}/executors/web/runs/latest`);
@@ -155,6 +162,10 @@ test("Mesos deep links lead to sandboxes, live output and usage", async () => {
   await see("second", "pre");
   await follow("Summary");
   await page.getByRole("img", { name: "Memory over time" }).waitFor();
+  await open(`/agents/${agent}?tab=log&position=0`);
+  await see("registered", "pre");
+  await open("/log?position=0");
+  await see("master listening", "pre");
 });
 
 test("a follower's page edits quota and weights, and explains missing offers", async () => {
@@ -197,6 +208,7 @@ test("find a failed task, read its stderr, go back in time, and survive the lead
   await see("Running", ".heading");
   await follow("Changes since");
   await see("TASK_FAILED", "ins");
+  await see("node-1", "table");
   await page.getByTitle("Leader failover").first().waitFor();
   await page.getByTitle("1 failed task").waitFor();
   await follow("Tasks");

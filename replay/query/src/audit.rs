@@ -48,6 +48,10 @@ fn place(frame: &Frame) -> Value {
     json!({"index": frame.index, "time": (now.0 > 0).then(|| moment_text(now)), "committed": true})
 }
 
+fn texts(facts: &Facts) -> impl Iterator<Item = &str> {
+    facts.0.iter().flat_map(|it| it.1.texts()).map(String::as_str)
+}
+
 impl Listings {
     pub(crate) fn expire(&self) {
         if let Ok(mut listing) = self.0.try_lock() {
@@ -85,7 +89,7 @@ impl Listings {
         let (mut counts, mut items) = (BTreeMap::<_, u64>::new(), Vec::new());
         for item in &listing.items {
             let facts = [&item.name].into_iter().chain(&item.before).chain(&item.after);
-            let mut texts = facts.flat_map(|it| &it.0).flat_map(|it| it.1.texts());
+            let mut texts = facts.flat_map(texts);
             if search.as_ref().is_none_or(|search| texts.any(|text| contains(text, search))) {
                 *counts.entry(item.kind.plural()).or_default() += 1;
                 items.extend(
@@ -97,6 +101,10 @@ impl Listings {
         let items = &items[request.window(items.len())?];
         if let Some(before) = before {
             header["before"] = place(before);
+            let facts = items
+                .iter()
+                .flat_map(|it| [&it.name].into_iter().chain(&it.before).chain(&it.after));
+            header["names"] = after.names(facts.flat_map(texts));
             return encode(&Page { header, items: items.to_vec() });
         }
         encode(&Page {
@@ -172,9 +180,10 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     for line in &mut items {
         line.committed = true;
     }
+    let names = store.frame(Moment::Now, 0)?.names(items.iter().flat_map(|it| texts(&it.facts)));
     let events: Vec<_> = history::decision_names().collect();
     encode(&Page {
-        header: json!({"first": first, "last": last, "next": next, "events": events}),
+        header: json!({"first": first, "last": last, "next": next, "events": events, "names": names}),
         items,
     })
 }

@@ -67,6 +67,7 @@ pub(crate) fn answer(
         ("agent_id", |_, it| it.1.agent_id.as_str().into()),
     ];
     let mut response = page(&frame, request, &mut rows.iter(), columns, &[])?;
+    response["names"] = frame.names(rows.iter().flat_map(|it| it.1.message.split(' ')));
     response["index"] = json!(frame.index);
     response["explanation"] = json!(explanation);
     response["counts"] = json!(counts);

@@ -190,3 +190,26 @@ pub(crate) fn summary(frame: &Frame, _: &Request) -> Result<Value, Error> {
     summary["offers"] = state.offers.len().into();
     Ok(summary)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_history_stays_bounded_and_keeps_both_ends() {
+        let (mut samples, mut past) = (Vec::new(), Past { index: 0, state: State::default() });
+        for second in 1..=30_000 {
+            past.index = second;
+            past.state.cluster.now.0 = second * 1000;
+            past.state.agent_counts.unreachable = second;
+            push(&mut samples, &past);
+            assert!(samples.len() <= SAMPLES_MAX);
+        }
+        let returned = thin(&samples, RETURNED_MAX);
+        assert!((390..=402).contains(&returned.len()), "{}", returned.len());
+        assert_eq!(
+            (returned[0].lost_agents, returned[returned.len() - 1].lost_agents),
+            (1, 30_000)
+        );
+    }
+}

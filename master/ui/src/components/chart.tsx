@@ -42,9 +42,15 @@ export function Chart({ times, series, format, max, height }: Props): VNode {
           size: 28,
           space: 100,
           grid: { show: false },
-          values: (_plot, all, _axis, _space, step) => all.map((it) => (it % 1000 ? "" : tick(it, step))),
+          values: (_plot, all, _axis, _space, step) => all.map((it) => (Math.round(it) % 1000 ? "" : tick(it, step))),
         },
-        { ...axis, size: 58, grid: { stroke: color("line"), width: 1 }, values: (_plot, all) => all.map(format) },
+        {
+          ...axis,
+          size: 58,
+          splits: (_plot, _axis, _low, high) => [0, high / 2, high],
+          grid: { stroke: color("line"), width: 1 },
+          values: (_plot, all) => all.map(format),
+        },
       ],
       series: [
         { label: "Time", value: (chart, it) => dateTime(it ?? chart.data[0].at(-1) ?? 0).slice(11) },

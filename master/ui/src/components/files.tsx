@@ -17,27 +17,38 @@ interface Entry {
   uid: string;
 }
 
-/** `owner` identifies a task or an agent. */
+/** `owner` identifies a task or an agent. Without one, the file is on the master. */
 interface FileProps {
-  owner: Params;
+  owner?: Params;
   path: string;
 }
 
+function endpoint(owner: Params | undefined, name: string): string {
+  return `${owner ? "" : "/"}files/${name}`;
+}
+
 export function FileView({ owner, path }: FileProps): VNode {
-  const size = useApi<{ offset: number }>("files/read", { ...owner, path, offset: -1 }, true);
+  const size = useApi<{ offset: number }>(endpoint(owner, "read"), { ...owner, path, offset: -1 }, true);
   return (
     <Card
       name={path}
       aside={
         <>
           {route().query.at && "Current content"}
-          <a class="button" download href={url("files/download", { ...owner, path })}>
+          <a class="button" download href={url(endpoint(owner, "download"), { ...owner, path })}>
             Download
           </a>
         </>
       }
     >
-      <Load result={size} missing="The file is unavailable. It may have been garbage-collected, or its agent is no longer registered.">
+      <Load
+        result={size}
+        missing={
+          !owner?.task_id && path.endsWith("/log")
+            ? "No log file is available. Daemons write one only with --log-dir."
+            : "The file is unavailable. It may have been garbage-collected, or its agent is no longer registered."
+        }
+      >
         {({ offset }) => (offset ? <Content owner={owner} path={path} size={offset} /> : <Empty>The file is empty.</Empty>)}
       </Load>
     </Card>
@@ -49,7 +60,7 @@ function Content({ owner, path, size }: FileProps & { size: number }): VNode {
   const last = Math.max(0, size - WINDOW_BYTES);
   const offset = position ? Math.min(Number(position) || 0, last) : last;
   const length = Math.min(WINDOW_BYTES, size - offset);
-  const result = useApi<{ data: string }>("files/read", { ...owner, path, offset, length }, false);
+  const result = useApi<{ data: string }>(endpoint(owner, "read"), { ...owner, path, offset, length }, false);
   const view = useRef<HTMLPreElement>(null);
   const atEnd = useRef(true);
   useLayoutEffect(() => {

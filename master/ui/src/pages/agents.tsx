@@ -3,6 +3,7 @@ import type { VNode } from "preact";
 import { call, useCluster } from "../api";
 import { Action } from "../components/action";
 import { Chips, Empty, Header, Load, Meter, Properties, ResourceCards, Tabs, Time } from "../components/basics";
+import { FileView } from "../components/files";
 import { Choice, ClusterTable, type Column, STATE } from "../components/table";
 import { number, RESOURCES } from "../format";
 import { link, type Params, route } from "../router";
@@ -120,6 +121,7 @@ export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
                 ["offers", "Offers", <Offers filter={filter} />],
                 ["reservations", "Reservations", <Reservations filter={filter} />],
                 ["events", "Events", <Events filter={{ agent: id }} />],
+                ["log", "Log", <FileView owner={filter} path="/slave/log" />],
               ]}
             />
           </div>

@@ -4,7 +4,7 @@ import { call, refresh, useApi, useCluster } from "../api";
 import { Action } from "../components/action";
 import { Badge, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
 import { AGENT, ALLOCATION, Choice, ClusterTable, type Column, paging, ROLE, Search, SHARE, STATE, Table } from "../components/table";
-import { dateTime, megabytes, number, sentence, shortIds } from "../format";
+import { dateTime, megabytes, named, type Names, number, sentence } from "../format";
 import { link, route } from "../router";
 import type { Allocation, OnAgent, Page } from "../types";
 import { Events } from "./history";
@@ -33,6 +33,7 @@ interface Verdict extends OnAgent {
 }
 
 interface Reasons extends Page<Verdict> {
+  names: Names;
   counts: Record<string, number>;
   entry_times: Record<string, number | null>;
   explanation: { obstacle?: string; roles: { role: string; obstacle?: string }[] };
@@ -81,7 +82,7 @@ function WhyNoOffer({ id }: { id: string }): VNode {
   const result = useApi<Reasons>("why-not", { framework_id: id, at, needs, verdict, ...page }, false);
   const { explanation, entry_times, counts } = result.data ?? {};
   const message = (it: Verdict): ComponentChildren =>
-    sentence(shortIds(it.message))
+    sentence(named(it.message, result.data?.names))
       .split(/(?<=at )entry (\d+)/)
       .map((part, i) => {
         const time = entry_times?.[part];

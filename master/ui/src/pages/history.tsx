@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { refresh, useApi } from "../api";
 import { Badge, Load, Time } from "../components/basics";
 import { Choice, type Column, paging, Rows, Search, Table } from "../components/table";
-import { shortIds, title } from "../format";
+import { named, type Names, title } from "../format";
 import { link, type Params, route, update } from "../router";
 import type { Fields, Page } from "../types";
 
@@ -15,16 +15,16 @@ const ROUTINE = ["OffersMade", "OffersAccepted", "OffersDeclined", "OffersFilter
 const ENVELOPE = ["index", "term", "committed", "time", "cause", "principal", "origin", "event", "uuid", "kind", "before", "after"];
 const FILTERS = ["principal", "task", "framework", "agent", "role"];
 
-function text(value: Fields[string]): string {
+function text(value: Fields[string], names?: Names): string {
   const all = [value].flat();
-  return shortIds(all.slice(0, 8).join(", ")) + (all.length > 8 ? ` and ${all.length - 8} more` : "") || "none";
+  return named(all.slice(0, 8).join(", "), names) + (all.length > 8 ? ` and ${all.length - 8} more` : "") || "none";
 }
 
 /** Lists fields, with their old values if `before` is given. Ids link to their pages at index `at`. */
-function fields(all: Fields, at?: number, before?: Fields | null): VNode {
+function fields(all: Fields, names?: Names, at?: number, before?: Fields | null): VNode {
   const value = (name: string): ComponentChildren => {
     const path = { task_id: ["tasks", all.framework_id], framework_id: ["frameworks"], agent_id: ["agents"] }[name];
-    return path ? <a href={link([...path, all[name]].map(String), { at })}>{text(all[name])}</a> : text(all[name]);
+    return path ? <a href={link([...path, all[name]].map(String), { at })}>{text(all[name], names)}</a> : text(all[name], names);
   };
   return (
     <div class="fields">
@@ -46,7 +46,7 @@ function fields(all: Fields, at?: number, before?: Fields | null): VNode {
   );
 }
 
-const LINES: Column<Line>[] = [
+const lineColumns = (names: Names): Column<Line>[] => [
   [
     "index",
     "Entry",
@@ -60,14 +60,14 @@ const LINES: Column<Line>[] = [
   ["time", "Time", (it) => it.time && <Time value={it.time} />],
   ["event", "Event", (it) => <span class="name">{it.event}</span>],
   ["principal", "By", (it) => [it.principal, it.origin].filter(Boolean).join(" from ")],
-  ["fields", "Details", (it) => fields(it, it.index), "wide"],
+  ["fields", "Details", (it) => fields(it, names, it.index), "wide"],
 ];
 
 export function Events({ filter = {} }: { filter?: Params }): VNode {
   const { query } = route();
   const { event, cursor, routine } = query;
   const typed = Object.fromEntries(FILTERS.map((name) => [name, query[name]]));
-  const result = useApi<{ items: Line[]; next: string | null; first: number; events: string[] }>(
+  const result = useApi<{ items: Line[]; next: string | null; first: number; events: string[]; names: Names }>(
     "log",
     { ...typed, ...filter, event, cursor, order: "desc", to: query.at, exclude: routine ? null : ROUTINE },
     false,
@@ -94,10 +94,10 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
         </button>
       </header>
       <Load result={result}>
-        {({ items, next, first }) => (
+        {({ items, next, first, names }) => (
           <>
             <Rows
-              columns={LINES}
+              columns={lineColumns(names)}
               rows={items}
               empty={next ? "No matches in this part of the history. Select Older to continue." : "No matching events."}
             />
@@ -121,17 +121,17 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
 
 export function Changes({ first }: { first: number }): VNode {
   const { from = first, at, kind } = route().query;
-  const result = useApi<Page<Change> & { before: Place; after: Place; counts: Record<string, number> }>(
+  const result = useApi<Page<Change> & { before: Place; after: Place; names: Names; counts: Record<string, number> }>(
     "diff",
     { from, to: at, kind, ...paging() },
     false,
   );
-  const { before, after, counts } = result.data ?? {};
+  const { before, after, counts, names } = result.data ?? {};
   const index = (it: Change): number | undefined => (it.after ? after : before)?.index;
   const columns: Column<Change>[] = [
     ["change", "Change", (it) => <Badge state={!it.before ? "added" : it.after ? "changed" : "removed"} />],
-    ["name", "Object", (it) => fields(it, index(it))],
-    ["fields", "Details", (it) => fields(it.after ?? it.before ?? {}, index(it), it.after && it.before), "wide"],
+    ["name", "Object", (it) => fields(it, names, index(it))],
+    ["fields", "Details", (it) => fields(it.after ?? it.before ?? {}, names, index(it), it.after && it.before), "wide"],
   ];
   const place = (it: Place): VNode => (
     <b>

@@ -36,7 +36,15 @@ const FAILURES: Column<Task>[] = [
 function Quorum(): VNode {
   const result = useApi<{ term: number; items: Member[] }>("quorum", {}, true);
   return (
-    <Card name={route().query.at ? "Quorum now" : "Quorum"} aside={result.data && `Term ${result.data.term}`}>
+    <Card
+      name={route().query.at ? "Quorum now" : "Quorum"}
+      aside={
+        <>
+          {result.data && `Term ${result.data.term} ·`}
+          <a href={link(["log"])}>Master log</a>
+        </>
+      }
+    >
       <Load result={result}>{({ items }) => <Rows columns={MEMBERS} rows={items} empty="No members." />}</Load>
     </Card>
   );

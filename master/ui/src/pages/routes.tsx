@@ -3,7 +3,7 @@ import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { useCluster } from "../api";
 import { Empty, Header, Load } from "../components/basics";
-import { Browser } from "../components/files";
+import { Browser, FileView } from "../components/files";
 import { link, type Params, route } from "../router";
 import type { Page, Sample, Task } from "../types";
 import { AgentPage, Agents } from "./agents";
@@ -72,6 +72,13 @@ export function CurrentPage(period: Period): VNode {
   }
   if (section === "frameworks" && id) return <FrameworkPage id={id} />;
   if (section === "tasks" && rest[0]) return <TaskPage framework={id} task={rest[0]} />;
+  if (section === "log")
+    return (
+      <>
+        <Header name="Master log" />
+        <FileView path="/master/log" />
+      </>
+    );
   const page = PAGES.find((it) => it.id === section);
   if (!page) return <Empty>This page does not exist.</Empty>;
   return (

@@ -18,7 +18,7 @@ import {
   ROLE,
   STATE,
 } from "../components/table";
-import { duration, megabytes, number, sentence, shortIds, title } from "../format";
+import { duration, megabytes, named, number, sentence, shortIds, title } from "../format";
 import { here, link, type Params, route } from "../router";
 import type { Task } from "../types";
 import { Events } from "./history";
@@ -94,7 +94,7 @@ function Why({ task }: { task: Task }): VNode {
                     <Time value={it.time} />
                   </a>
                   <span>
-                    {sentence(shortIds(it.what))}
+                    {sentence(named(it.what, { [task.agent_id]: task.hostname }))}
                     {it.principal && <span class="muted"> · {it.principal}</span>}
                   </span>
                   {!!it.after_ms && <span class="end muted">+{duration(it.after_ms)}</span>}

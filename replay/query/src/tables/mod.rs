@@ -103,6 +103,15 @@ impl Labels {
 }
 
 impl Frame {
+    /// Maps the agent and framework ids among `words` to host names and framework names.
+    pub(crate) fn names<'a>(&self, words: impl Iterator<Item = &'a str>) -> Value {
+        let name = |word: &str| match self.state.framework_ids.get(word) {
+            Some(id) => Some(Cell::masked(self.framework_name(*id).text())),
+            None => Some(self.hostname(self.state.parse_agent(word)?)),
+        };
+        words.filter_map(|word| Some((word, name(word)?.into_json()))).collect()
+    }
+
     fn agent_id(&self, id: AgentId) -> Cell<'_> {
         self.labels()
             .agents
