@@ -104,6 +104,7 @@ test("authentication and ACLs apply to the present, the past, sandboxes and acti
   for (const endpoint of ["log", "why", "why-not", "diff", "state", "get-state", "entry"])
     await assert.rejects(cluster.api(endpoint, {}, { user: "guest" }), /403/);
   await assert.rejects(cluster.api("files/browse", taskId("web"), { user: "guest" }), /404/);
+  await assert.rejects(cluster.api("entry", { index: running }, { user: "auditor" }), /403/);
   for (const owner of [taskId("web"), { agent_id: agent }])
     await assert.rejects(cluster.api("files/browse", owner, { user: "auditor" }), /403/);
   await assert.rejects(cluster.api("files/browse", { ...taskId("web"), path: ".." }), /400/);

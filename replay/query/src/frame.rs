@@ -13,6 +13,8 @@ use crate::tables::Labels;
 
 /// A live frame is reused for this many times its rendering time, so browsers use about 2 % of a CPU.
 const REUSE_FACTOR: u32 = 50;
+/// Covers the first rendering, whose cost is not yet known.
+const REUSE_MIN: Duration = Duration::from_millis(500);
 const REUSE_MAX: Duration = Duration::from_secs(10);
 const RESPONSES_MAX: usize = 128;
 const RESPONSE_BYTES_MAX: usize = 128 << 10;
@@ -54,7 +56,7 @@ impl Frame {
     /// Returns whether the frame may still stand in for a newer state.
     pub(crate) fn is_reusable(&self) -> bool {
         let cost = Duration::from_micros(self.rendering_us.load(Ordering::Relaxed));
-        self.created.elapsed() < (cost * REUSE_FACTOR).min(REUSE_MAX)
+        self.created.elapsed() < (cost * REUSE_FACTOR).clamp(REUSE_MIN, REUSE_MAX)
     }
 
     /// Applies the view ACLs.

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use history::{Field, Filter, JournalError, Moment, PastError};
-use protocol::access::Rights;
+use protocol::access::{Action, Rights};
 use serde::Serialize;
 use statemachine::State;
 
@@ -93,6 +93,10 @@ impl Request {
             let text =
                 "This view requires permission to view all frameworks, tasks, executors and roles";
             return Err(Error::Forbidden(text.into()));
+        }
+        if self.endpoint == "entry" {
+            // An entry includes commands and environments, which the view ACLs alone do not reveal.
+            self.viewer.rights.check_all(Action::AccessSandboxes).map_err(Error::Forbidden)?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use replay::Moment;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -16,6 +16,10 @@ pub(super) const PAGE: usize = 10_000;
 
 #[derive(Debug, Args)]
 pub(super) struct Remote {
+    // First, because parsing `masters` removes it from the matches.
+    #[command(flatten)]
+    _security: RemoteSecurity,
+
     /// Query a running master and omit DIR (log, show, state, diff, why and why-not)
     #[arg(
         long = "master",
@@ -24,9 +28,33 @@ pub(super) struct Remote {
         value_name = "HOST:PORT,..."
     )]
     masters: Vec<MasterSource>,
+}
 
-    #[command(flatten)]
-    _security: ClientSecurity,
+/// Loads credentials only with `--master`, so that those in the environment cannot fail a local replay.
+#[derive(Debug)]
+struct RemoteSecurity;
+
+impl FromArgMatches for RemoteSecurity {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        if matches.contains_id("masters") {
+            ClientSecurity::from_arg_matches(matches)?;
+        }
+        Ok(Self)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(drop)
+    }
+}
+
+impl Args for RemoteSecurity {
+    fn augment_args(command: Command) -> Command {
+        ClientSecurity::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        ClientSecurity::augment_args_for_update(command)
+    }
 }
 
 /// A response of `state` or `diff`.
@@ -40,11 +68,8 @@ pub(super) struct Listing<T> {
 }
 
 /// Fills in DIR if `--master` replaces it: clap cannot omit the first of several positional arguments.
-pub(in crate::verbs) fn supply_dir(
-    mut words: Vec<OsString>,
-    command: &clap::Command,
-) -> Vec<OsString> {
-    let subcommand = |of: &clap::Command, from: usize| {
+pub(in crate::verbs) fn supply_dir(mut words: Vec<OsString>, command: &Command) -> Vec<OsString> {
+    let subcommand = |of: &Command, from: usize| {
         (from..words.len()).find(|at| of.find_subcommand(&words[*at]).is_some())
     };
     let replay = subcommand(command, 1).filter(|at| words[*at] == "replay");

@@ -146,6 +146,10 @@ pub(crate) fn sandbox(frame: &Frame, request: &Request) -> Result<Sandbox, Error
         Some(parent) => format!("{}/containers/{}", parent.value, id.value),
         None => id.value,
     });
+    // An executor can put any container id in its status.
+    if run.split('/').any(|it| it == "..") {
+        return Err(Error::NotFound("the task's container id is invalid".into()));
+    }
     let info = info(task);
     let command = info.command.as_ref().or_else(|| info.executor.as_ref()?.command.as_ref());
     Ok(Sandbox {
