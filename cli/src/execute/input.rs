@@ -1,7 +1,5 @@
 //! Parses the JSON flags of `execute`, given inline or as a file. Unknown keys are errors.
 
-use std::path::Path;
-
 use protocol::json::{self, JsonMessage};
 use serde::Serialize;
 use serde_json::Value;
@@ -12,8 +10,7 @@ pub(super) fn value(text: &str) -> Result<Value, String> {
         text.to_owned()
     } else {
         let path = text.strip_prefix("file://").unwrap_or(text);
-        protocol::text_file::read(Path::new(path))
-            .map_err(|error| format!("cannot read {path}: {error}"))?
+        protocol::text_file::read(path).map_err(|error| format!("cannot read {path}: {error}"))?
     };
     serde_json::from_str(&text).map_err(|error| error.to_string())
 }

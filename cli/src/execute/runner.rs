@@ -142,8 +142,10 @@ impl Runner<'_> {
         subscription: &Subscription,
         events: &mut EventStream,
     ) -> anyhow::Result<End> {
+        // The master can explain its offers only after SUBSCRIBED.
+        let mut is_subscribed = false;
         loop {
-            let is_waiting = matches!(self.phase, Phase::Waiting);
+            let is_waiting = is_subscribed && matches!(self.phase, Phase::Waiting);
             let event = tokio::select! {
                 event = events.next() => event,
                 () = sleep_until(self.reporter.due), if is_waiting => {
@@ -169,6 +171,7 @@ impl Runner<'_> {
             match event {
                 Err(error) => return Ok(End::Stream(error)),
                 Ok(event) => {
+                    is_subscribed = true;
                     if let Some(end) = self.handle(subscription, event).await? {
                         return Ok(end);
                     }

@@ -1,8 +1,9 @@
 //! Formatting shared by `status`, `task show` and `agent show`.
 
 use std::fmt;
+use std::time::{Duration, UNIX_EPOCH};
 
-use crate::table::align;
+use crate::table::{Row, align, render};
 
 /// Writes aligned name and value pairs, omitting empty values.
 pub(super) fn fields(out: &mut fmt::Formatter<'_>, fields: &[(&str, &str)]) -> fmt::Result {
@@ -12,14 +13,11 @@ pub(super) fn fields(out: &mut fmt::Formatter<'_>, fields: &[(&str, &str)]) -> f
 }
 
 /// Writes a table after a blank line, unless it has no rows.
-pub(super) fn section<R: crate::table::Row>(
-    out: &mut fmt::Formatter<'_>,
-    rows: &[R],
-) -> fmt::Result {
+pub(super) fn section<R: Row>(out: &mut fmt::Formatter<'_>, rows: &[R]) -> fmt::Result {
     if rows.is_empty() {
         return Ok(());
     }
-    write!(out, "\n\n{}", crate::table::render(rows).trim_end())
+    write!(out, "\n\n{}", render(rows).trim_end())
 }
 
 /// Joins pairs as `a=1, b=2`.
@@ -30,5 +28,6 @@ pub(super) fn pairs<'a>(pairs: impl IntoIterator<Item = (&'a String, &'a String)
 /// Formats seconds since the epoch in UTC. Executors choose their timestamps, so the range is clamped.
 pub(super) fn time(seconds: f64) -> String {
     const YEAR_9999: f64 = 253_370_764_800.0;
-    replay::Time((seconds.clamp(0.0, YEAR_9999) * 1000.0) as u64).to_string()
+    let since_epoch = Duration::from_secs(seconds.min(YEAR_9999) as u64);
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch).to_string()
 }

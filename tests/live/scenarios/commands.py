@@ -4,7 +4,9 @@ import json
 import os
 import random
 import subprocess
+import time
 from collections.abc import Callable
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +46,7 @@ def run(mesolith: str, dice: random.Random) -> None:
         task = show("task", "show", "fail")
         assert (task["state"], task["exit_code"], task["hostname"]) == ("TASK_FAILED", 3, "node1"), task
         assert task["resources"] == "cpus:1;mem:128;ports:[31005-31006]", task
+        assert abs(datetime.fromisoformat(task["updated"]).timestamp() - time.time()) < 3600, task
         assert "exited with status 3" in command("task", "show", "fails").stdout
         lines = [f"{number}\n" for number in range(1, 30001)] + ["end"]
         for count in (0, 2, 20000, 99999):
