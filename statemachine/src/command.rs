@@ -106,6 +106,8 @@ commands! {
     AnswerInverseOffers(crate::maintenance::AnswerInverseOffers),
     /// Free resources are to be offered.
     Allocate(crate::allocator::Allocate),
+    /// An allocator module proposes offers.
+    ProposeOffers(crate::allocator::ProposeOffers),
     /// A framework takes offers.
     Accept(crate::offer::Accept),
     /// A framework refuses offers.

@@ -18,6 +18,7 @@ mod least;
 mod line;
 mod lottery;
 mod plant;
+mod proposal;
 mod queue;
 mod roster;
 mod search;
@@ -38,6 +39,7 @@ pub(crate) use cycle::{OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
 pub use explain::{Inactive, Question, RoleAnswer, Standing, Taken, Verdict, explain};
 pub use filters::{Filters, OFFER_FILTERS_MAX, OfferFilter};
 pub use held::{Held, Holding};
+pub use proposal::{OfferProposal, ProposeOffers, Recipient, changed_between};
 pub use roster::Roster;
 pub use state::AllocatorState;
 pub(crate) use state::exclusive;
@@ -51,7 +53,7 @@ use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::id::{AgentId, OfferId};
 use crate::maintenance::ask_back;
-use crate::offer::OffersMade;
+use crate::offer::{OfferSpec, OffersMade};
 use crate::rejection::Rejection;
 
 /// Offer what is free to whom it is due.
@@ -68,6 +70,18 @@ impl Allocate {
     pub fn of(agents: Vec<AgentId>) -> Self {
         Self { agents: Some(agents), busy: BTreeSet::new() }
     }
+
+    /// Records the offers and inverse offers of this cycle.
+    fn record(&self, draft: &mut Draft<'_>, offers: Vec<OfferSpec>, is_cut_short: bool) -> Reply {
+        let context = draft.context();
+        if !offers.is_empty() {
+            let until = context.settings.offer_timeout_ms.map(|after| context.now.after_ms(after));
+            let first = Some(OfferId(draft.state().cluster.offers));
+            draft.record(OffersMade { offers, until, first });
+        }
+        ask_back(draft, self.agents.as_deref());
+        if is_cut_short { Reply::Unfinished } else { Reply::Done }
+    }
 }
 
 impl Decide for Allocate {
@@ -75,12 +89,6 @@ impl Decide for Allocate {
         let context = draft.context();
         let (agents, busy) = (self.agents.as_deref(), &self.busy);
         let (offers, is_cut_short) = cycle::run(draft.state(), context, (agents, busy), &mut ());
-        if !offers.is_empty() {
-            let until = context.settings.offer_timeout_ms.map(|after| context.now.after_ms(after));
-            let first = Some(OfferId(draft.state().cluster.offers));
-            draft.record(OffersMade { offers, until, first });
-        }
-        ask_back(draft, agents);
-        Ok(if is_cut_short { Reply::Unfinished } else { Reply::Done })
+        Ok(self.record(draft, offers, is_cut_short))
     }
 }

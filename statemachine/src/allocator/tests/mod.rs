@@ -4,4 +4,5 @@ mod eligibility;
 mod explain;
 mod fairness;
 mod properties;
+mod proposals;
 mod rules;
