@@ -30,4 +30,7 @@ pub use statemachine::Time;
 pub use statemachine::quota::Amounts;
 pub use step::{Action, Debugger, Listed, Question, Stride, View, Watched, Way};
 pub use verify::{Found, VerifyError, VerifyReport, verify};
-pub use what_if::{Changes, Forecast, Measures, RoleShare, Use, Waits, WhatIfError, what_if};
+pub use what_if::{
+    Changes, Forecast, Measures, Policy, RoleShare, Use, Waits, WhatIfError, what_if,
+    what_if_with_policy,
+};

@@ -12,7 +12,7 @@ use crate::xfs::XfsFlags;
 /// How containers are kept apart and within their limits.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct IsolationFlags {
-    /// Comma-separated isolators, replacing the default list. An absolute path names an external isolator program.
+    /// Comma-separated isolators or modules, replacing the default list. An absolute path names an external isolator program.
     /// Default: `cgroups/cpu,cgroups/mem,cgroups/pids`, where the host supports them
     #[arg(long, env = "MESOLITH_ISOLATION", value_parser = parse)]
     pub isolation: Option<Isolators>,
@@ -85,6 +85,7 @@ pub struct Isolators {
     optional: Vec<IsolatorKind>,
     /// Of the operator's own.
     programs: Vec<PathBuf>,
+    modules: Vec<String>,
     /// Whether they take the place of the default. Names for what is always so here do not.
     is_choice: bool,
 }
@@ -259,6 +260,11 @@ impl IsolationFlags {
         self.isolation.as_ref().map_or(&[], |named| &named.programs)
     }
 
+    /// Returns the names that must be those of isolator modules.
+    pub fn modules(&self) -> &[String] {
+        self.isolation.as_ref().map_or(&[], |named| &named.modules)
+    }
+
     /// Whether the operator wants this one, rather than what can be had.
     pub fn is_named(&self, kind: IsolatorKind) -> bool {
         self.isolation.as_ref().is_some_and(|named| named.optional.contains(&kind))
@@ -299,15 +305,19 @@ impl IsolationFlags {
 
 fn parse(text: &str) -> Result<Isolators, String> {
     let (mut optional, mut programs, mut is_choice) = (Vec::new(), Vec::new(), false);
+    let mut modules = Vec::new();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         is_choice |= !ALWAYS.contains(&name) || WITHOUT_LIMITS.contains(&name);
         if name.starts_with('/') {
             programs.push(PathBuf::from(name));
         } else if !ALWAYS.contains(&name) {
-            optional.extend(named(name)?);
+            match named(name) {
+                Err(_) if !name.contains('/') => modules.push(name.to_owned()),
+                kinds => optional.extend(kinds?),
+            }
         }
     }
-    Ok(Isolators { text: text.to_owned(), optional, programs, is_choice })
+    Ok(Isolators { text: text.to_owned(), optional, programs, modules, is_choice })
 }
 
 fn named(name: &str) -> Result<Vec<IsolatorKind>, String> {

@@ -13,6 +13,7 @@ pub mod isolation;
 pub mod linux;
 mod logs;
 mod masters;
+mod modules;
 pub mod network;
 pub mod oversubscription;
 pub mod registry_auth;
@@ -40,6 +41,7 @@ use self::isolation::{IsolationFlags, IsolatorKind};
 use self::linux::LinuxFlags;
 use self::logs::LogFlags;
 pub use self::masters::Masters;
+use self::modules::ModuleFlags;
 use self::network::NetworkFlags;
 use self::oversubscription::OversubscriptionFlags;
 use self::secrets::SecretFlags;
@@ -173,6 +175,9 @@ pub struct Config {
     /// Secrets and executor authentication
     #[command(flatten, next_help_heading = "Secrets and executor authentication")]
     pub secrets: SecretFlags,
+    /// Modules
+    #[command(flatten, next_help_heading = "Modules")]
+    pub modules: ModuleFlags,
     /// Oversubscription
     #[command(flatten, next_help_heading = "Oversubscription")]
     pub oversubscription: OversubscriptionFlags,
@@ -279,6 +284,7 @@ impl Config {
         flags.extend(self.network.shown());
         flags.extend(self.access.shown());
         flags.extend(self.secrets.shown());
+        flags.extend(self.modules.shown());
         flags.extend(self.oversubscription.flags());
         flags.extend(self.tls.shown());
         flags.sort_unstable();
@@ -330,6 +336,7 @@ mod tests {
              --recover reconnect --executor_environment_variables {} --hadoop_home /h --docker_config {} --image_gc_config {} \
              --image_provisioner_backend bind \
              --max_stdout_size 1MB --max_stderr_size 1MB --secret_resolver /r --jwt_secret_key /j \
+             --modules /m --modules_dir /m --container_logger l \
              --firewall_rules {} --credential /i --http_credentials /h --acls {} \
              --docker_user task --default_container_info {\"type\":\"MESOS\"} \
              --effective_capabilities {\"capabilities\":[]} --bounding_capabilities {\"capabilities\":[]} \

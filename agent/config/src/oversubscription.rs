@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use protocol::duration_text;
 
 /// How much an agent lends out revocably, and when it takes that back.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct OversubscriptionFlags {
-    /// Estimator that determines the revocable resources to offer
+    /// Estimator that determines the revocable resources to offer: `noop`, `fixed` or a module
     #[arg(long, env = "MESOLITH_RESOURCE_ESTIMATOR", default_value = "noop")]
     pub resource_estimator: EstimatorKind,
 
@@ -25,7 +25,7 @@ pub struct OversubscriptionFlags {
     )]
     pub oversubscribed_resources_interval: Duration,
 
-    /// Controller that decides when to preempt containers with revocable resources
+    /// Controller that decides when to preempt containers with revocable resources: `noop`, `load` or a module
     #[arg(long, env = "MESOLITH_QOS_CONTROLLER", default_value = "noop")]
     pub qos_controller: ControllerKind,
 
@@ -50,21 +50,65 @@ pub struct OversubscriptionFlags {
 }
 
 /// Who says how much is lent out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EstimatorKind {
     /// Offer no revocable resources.
     Noop,
     /// Offer `--oversubscribed-resources`.
     Fixed,
+    /// Call the module with this name.
+    Module(String),
+}
+
+impl From<&str> for EstimatorKind {
+    fn from(name: &str) -> Self {
+        match name {
+            "noop" => Self::Noop,
+            "fixed" => Self::Fixed,
+            _ => Self::Module(name.to_owned()),
+        }
+    }
+}
+
+impl EstimatorKind {
+    fn name(&self) -> &str {
+        match self {
+            Self::Noop => "noop",
+            Self::Fixed => "fixed",
+            Self::Module(name) => name,
+        }
+    }
 }
 
 /// Who says that too much is lent out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControllerKind {
     /// Never preempt.
     Noop,
     /// Preempt when the load average reaches a threshold.
     Load,
+    /// Call the module with this name.
+    Module(String),
+}
+
+impl From<&str> for ControllerKind {
+    fn from(name: &str) -> Self {
+        match name {
+            "noop" => Self::Noop,
+            "load" => Self::Load,
+            _ => Self::Module(name.to_owned()),
+        }
+    }
+}
+
+impl ControllerKind {
+    fn name(&self) -> &str {
+        match self {
+            Self::Noop => "noop",
+            Self::Load => "load",
+            Self::Module(name) => name,
+        }
+    }
 }
 
 fn parse_pause(text: &str) -> Result<Duration, String> {
@@ -90,12 +134,12 @@ impl OversubscriptionFlags {
                 "oversubscribed_resources_interval",
                 duration_text::format(self.oversubscribed_resources_interval),
             ),
-            ("qos_controller", format!("{:?}", self.qos_controller).to_lowercase()),
+            ("qos_controller", self.qos_controller.name().to_owned()),
             (
                 "qos_correction_interval_min",
                 duration_text::format(self.qos_correction_interval_min),
             ),
-            ("resource_estimator", format!("{:?}", self.resource_estimator).to_lowercase()),
+            ("resource_estimator", self.resource_estimator.name().to_owned()),
         ];
         let optional = [
             ("load_threshold_15min", self.load_threshold_15min.map(|load| load.to_string())),
@@ -131,7 +175,6 @@ mod tests {
             ("--load-threshold-5min=-1", "expected a load average"),
             ("--load-threshold-15min=high", "expected a load average"),
             ("--oversubscribed-resources-interval=0secs", "must be at least 1ms"),
-            ("--qos-controller=all", "possible values: noop, load"),
         ] {
             let error = parse(text).expect_err(text);
             assert!(error.contains(part), "{text}: {error}");

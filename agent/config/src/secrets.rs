@@ -7,7 +7,7 @@ use clap::Args;
 /// Where secrets come from.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct SecretFlags {
-    /// Resolver for secret references: a directory of files named `<name>` or `<name>/<key>`, or a program that takes
+    /// Resolver for secret references: a module, a directory of files named `<name>` or `<name>/<key>`, or a program that takes
     /// the name and optional key as arguments and prints the secret
     #[arg(long, env = "MESOLITH_SECRET_RESOLVER", value_name = "PATH")]
     pub secret_resolver: Option<PathBuf>,

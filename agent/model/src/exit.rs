@@ -48,4 +48,6 @@ pub enum LimitedResource {
     Ports(Vec<(u64, u64)>),
     /// Nothing that is known: its limits could not be changed.
     Unheld,
+    /// A limit that an isolator module enforces.
+    Custom,
 }

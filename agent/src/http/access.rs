@@ -20,6 +20,7 @@ use protocol_server::security::Security;
 use super::Api;
 use super::reply::{self, Reply};
 use crate::runtime::event_loop::AgentData;
+use crate::runtime::modules::AgentModules;
 
 const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, \
                               and launching them as the executor's user";
@@ -28,6 +29,7 @@ const OWN_CONTAINERS: &str = "An executor token only allows access to the execut
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(super) security: Arc<Security>,
+    pub(super) modules: Arc<AgentModules>,
     /// Those of executors, if they have any.
     tokens: Option<Tokens>,
     /// Whose names are proven.
@@ -65,7 +67,12 @@ pub(super) enum Use<'a> {
 
 impl Access {
     /// Determines from the flags which realms require authentication.
-    pub(crate) fn new(config: &Config, tokens: Option<Tokens>, security: Arc<Security>) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        tokens: Option<Tokens>,
+        security: Arc<Security>,
+        modules: Arc<AgentModules>,
+    ) -> Self {
         let flags = &config.access;
         let realms = [
             (flags.operators.authenticate_http_readonly, Realm::ReadOnly),
@@ -73,20 +80,35 @@ impl Access {
             (config.secrets.authenticate_http_executors, Realm::Executor),
         ];
         let closed = realms.into_iter().filter(|(is_closed, _)| *is_closed);
-        Self { security, tokens, closed: closed.map(|(_, realm)| realm).collect() }
+        Self { security, modules, tokens, closed: closed.map(|(_, realm)| realm).collect() }
     }
 
-    /// Who sends a request.
-    pub(super) fn authenticate(
+    async fn operator(&self, realm: Realm, principal: Option<&str>) -> Caller {
+        // The executor API has no authorizable actions, and must not wait for a module.
+        let acls = match &self.modules.authorizer {
+            Some(authorizer) if realm != Realm::Executor => Some(authorizer.acls(principal).await),
+            _ => self.security.acls(),
+        };
+        Caller::Operator(Rights::new(acls, principal.map(Into::into)))
+    }
+
+    async fn principal(&self, realm: Realm, headers: &HeaderMap) -> Option<String> {
+        let realm = match realm {
+            Realm::ReadOnly => "mesos-agent-readonly",
+            Realm::ReadWrite => "mesos-agent-readwrite",
+            Realm::Executor => return None,
+        };
+        self.modules.authenticators.authenticate(realm, headers, &self.security.credentials()).await
+    }
+
+    /// Identifies the sender of a request.
+    pub(super) async fn authenticate(
         &self,
         realm: Realm,
         headers: &HeaderMap,
     ) -> Result<Caller, Box<Reply>> {
-        let operator = |name: Option<&str>| {
-            Caller::Operator(Rights::new(self.security.acls(), name.map(Into::into)))
-        };
         if !self.closed.contains(&realm) {
-            return Ok(operator(None));
+            return Ok(self.operator(realm, None).await);
         }
         let header = authorization(headers);
         let token = header.strip_prefix("Bearer ").filter(|_| realm != Realm::ReadOnly);
@@ -94,20 +116,19 @@ impl Access {
         if let Some(claims) = self.tokens.as_ref().and_then(claims) {
             return Ok(Caller::Executor(claims));
         }
-        let credentials = self.security.credentials();
-        let known = credentials.find(header).filter(|_| realm != Realm::Executor);
-        known.map(|name| operator(Some(name))).ok_or_else(|| {
-            let problem = if token.is_some() { ", error=\"invalid_token\"" } else { "" };
-            let (basic, bearer) = match realm {
-                Realm::ReadOnly => (Some("readonly"), None),
-                Realm::ReadWrite => (Some("readwrite"), self.tokens.as_ref().map(|_| "readwrite")),
-                Realm::Executor => (None, Some("executor")),
-            };
-            let basic = basic.map(|name| format!("Basic realm=\"mesos-agent-{name}\""));
-            let bearer = bearer.map(|name| format!("Bearer realm=\"mesos-agent-{name}\"{problem}"));
-            let challenges: Vec<_> = basic.into_iter().chain(bearer).collect();
-            Box::new(reply::unauthorized(&challenges.join(", ")))
-        })
+        if let Some(principal) = self.principal(realm, headers).await {
+            return Ok(self.operator(realm, Some(&principal)).await);
+        }
+        let problem = if token.is_some() { ", error=\"invalid_token\"" } else { "" };
+        let (basic, bearer) = match realm {
+            Realm::ReadOnly => (Some("readonly"), None),
+            Realm::ReadWrite => (Some("readwrite"), self.tokens.as_ref().map(|_| "readwrite")),
+            Realm::Executor => (None, Some("executor")),
+        };
+        let basic = basic.map(|name| format!("Basic realm=\"mesos-agent-{name}\""));
+        let bearer = bearer.map(|name| format!("Bearer realm=\"mesos-agent-{name}\"{problem}"));
+        let challenges: Vec<_> = basic.into_iter().chain(bearer).collect();
+        Err(Box::new(reply::unauthorized(&challenges.join(", "))))
     }
 }
 

@@ -34,6 +34,7 @@ pub(super) fn all(api: &Api) -> Metrics {
     containerizer(&api.containerizer.counts(), &mut metrics);
     host::add(&mut metrics);
     api.access.security.add_metrics(&mut metrics);
+    api.access.modules.all.add_metrics(&mut metrics);
     metrics
 }
 

@@ -315,7 +315,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
     };
-    let asker = match api.access.authenticate(realm, request.headers()) {
+    let asker = match api.access.authenticate(realm, request.headers()).await {
         Ok(asker) => asker,
         Err(refusal) => return *refusal,
     };

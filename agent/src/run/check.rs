@@ -16,6 +16,7 @@ pub fn check(config: &Config) -> Vec<RunError> {
     let attributes = attribute::parse(&config.attributes).err().map(InfoError::from);
     problems.extend(resources.into_iter().chain(attributes).map(RunError::from));
     problems.extend(Oversubscription::new(&config.oversubscription).err().map(RunError::from));
+    problems.extend(config.check_modules().into_iter().map(RunError::from));
     problems.extend(tokens(config).err());
     problems
 }

@@ -23,11 +23,12 @@ use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_containers::download::client::HttpClient;
 use agent_containers::fetcher::{Fetcher, Hadoop, Sources};
 use agent_containers::images::{Images, backend};
+use agent_containers::isolators::module;
 use agent_containers::isolators::registry::{Isolation, IsolationError};
 use agent_containers::launcher::orphans;
 use agent_containers::launcher::recover::{recover, remove_unknown};
 use agent_containers::launcher::shim::ShimLauncher;
-use agent_containers::storage::secret_resolver;
+use agent_containers::storage::secret_resolver::{self, SecretResolver};
 use agent_containers::storage::volume_directories::{VolumeDirectories, clear_trash};
 use agent_core::decide::{Input, Settings, StopReason, UuidSource};
 use agent_core::state::State;
@@ -59,6 +60,7 @@ use crate::runtime::event_loop::{EventLoop, INPUT_LIMIT, SharedData};
 use crate::runtime::gc;
 use crate::runtime::history_file;
 use crate::runtime::info::{self, InfoError};
+use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::{Oversubscription, OversubscriptionError};
 use crate::runtime::session::Session;
 
@@ -120,6 +122,9 @@ pub enum RunError {
     /// What the agent is to lend out makes no sense.
     #[error(transparent)]
     Oversubscription(#[from] OversubscriptionError),
+    /// A module cannot be loaded.
+    #[error(transparent)]
+    Module(#[from] modules::LoadError),
     /// Nobody can prove who he is.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -166,10 +171,11 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (listener, port, address) = listen::port(&config).await?;
     make_directories(&mut config)?;
-    let info = info::describe(&config, address.ip(), port)?;
+    let mut info = info::describe(&config, address.ip(), port)?;
+    let modules = AgentModules::start(&config, &mut info)?;
     let oversubscription = Oversubscription::new(&config.oversubscription)?;
     let tokens = tokens(&config)?;
-    let access = Access::new(&config, tokens.clone(), Arc::clone(&security));
+    let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone());
     mesos::import(&config.work_dir, &info)?;
     let (mut log, state) = open_checkpoint(&config, &info)?;
     let history =
@@ -181,7 +187,9 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = volume_directories(&config, &state);
     let isolation = Isolation::choose(&config, &cgroups, raise_open_files(), Arc::clone(&volumes))?;
-    let containerizer = Arc::new(containerizer(&config, address, isolation)?);
+    let containerizer = Arc::new(containerizer(&config, address, isolation, &modules)?);
+    let oversubscription =
+        oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
     let mut turns = EventLoop {
         known: SharedData::with_history(state, history),
         settings: Settings {
@@ -191,6 +199,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
             ..settings(&config, address, containerizer.limited())
         },
         log,
+        modules: modules.clone(),
         inputs: received,
         security: Arc::clone(&security),
         effects: Effects::new(containerizer.clone(), inputs.clone(), &config.work_dir, volumes),
@@ -210,7 +219,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
     let goodbyes = unregister_on(goodbyes, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
-    let session = Session::new(inputs, masters, config.registration_backoff_factor)
+    let session = Session::new(inputs, masters, config.registration_backoff_factor, modules)
         .with_zookeeper(config.master.zookeeper());
     let ended = tokio::select! {
         ended = turns.run() => match ended? {
@@ -383,8 +392,10 @@ fn hold(config: &Config, cgroups: Option<&Cgroups>) -> Result<Vec<File>, RunErro
 fn containerizer(
     config: &Config,
     address: SocketAddr,
-    isolation: Isolation,
+    mut isolation: Isolation,
+    modules: &AgentModules,
 ) -> Result<MesosContainerizer, RunError> {
+    isolation.isolators.extend(module::select(config, &modules.all, &modules.hooks)?);
     let executable = match &config.launcher_exe {
         Some(executable) => executable.clone(),
         None => std::env::current_exe().map_err(RunError::Executable)?,
@@ -393,9 +404,7 @@ fn containerizer(
         .map_err(|source| RunError::File { path: executable, source })?;
     let launcher = Arc::new(launcher);
     let cache = config.fetcher.fetcher_cache_dir.clone().unwrap_or_default();
-    let resolver = config.secrets.secret_resolver.clone();
-    let secrets = secret_resolver::resolver(resolver.clone())
-        .map_err(|source| RunError::File { path: resolver.unwrap_or_default(), source })?;
+    let secrets = secrets(config, &modules.all)?;
     let stall_timeout = config.fetcher.fetcher_stall_timeout;
     let web = HttpClient::new(Some(&config.tls), stall_timeout)?;
     let work_dir = &config.work_dir;
@@ -413,6 +422,19 @@ fn containerizer(
         fetcher,
         images,
     ))
+}
+
+fn secrets(
+    config: &Config,
+    modules: &modules::Modules,
+) -> Result<Box<dyn SecretResolver>, RunError> {
+    let path = config.secrets.secret_resolver.clone();
+    if let Some(name) = path.as_deref().and_then(Path::to_str).filter(|it| modules.contains(it)) {
+        let method = modules::api::SecretResolver::RESOLVE.name;
+        return Ok(Box::new(modules.select("secret-resolver", name, method)?));
+    }
+    secret_resolver::resolver(path.clone())
+        .map_err(|source| RunError::File { path: path.unwrap_or_default(), source })
 }
 
 /// Names the machine's boot and the runtime directory as it was made: of what ran with others nothing can be known.

@@ -14,6 +14,7 @@ use tokio::time::sleep_until;
 
 use super::admission::admit;
 use super::effects::Effects;
+use super::modules::AgentModules;
 use crate::checkpoint::log::{CheckpointError, Log};
 
 /// Inputs that may wait for the loop; whoever has more waits with them.
@@ -57,6 +58,7 @@ pub(crate) struct EventLoop {
     pub(crate) settings: Settings,
     /// The source of `settings.acls`, which SIGHUP can replace.
     pub(crate) security: Arc<Security>,
+    pub(crate) modules: Arc<AgentModules>,
     pub(crate) log: Log,
     pub(crate) inputs: mpsc::Receiver<Input>,
     pub(crate) effects: Effects,
@@ -91,9 +93,11 @@ impl EventLoop {
     /// Decides what has come and what is due, and hands the events to the disk.
     fn turn(&mut self, inputs: Vec<Input>) -> Result<(), CheckpointError> {
         let shortages = admit(&inputs, &self.known.read().state, &mut self.log);
+        let modules = Arc::clone(&self.modules);
         self.decide(|turn| {
             for (input, shortage) in inputs.into_iter().zip(shortages) {
                 turn.live.shortage = shortage;
+                turn.live.launch_acls = modules.launch_acls(&input);
                 turn.take(input);
             }
             while let Some(timer) = turn.live.timers.take_due(turn.now) {
@@ -118,6 +122,9 @@ impl EventLoop {
         decision(&mut turn);
         let (events, mut effects, forgotten) = (turn.events, turn.effects, turn.forgotten);
         for forgotten in forgotten {
+            for (key, executor) in &forgotten.executors {
+                self.modules.executor_removed(key, executor);
+            }
             history.keep(forgotten);
         }
         let has_events = !events.is_empty();

@@ -9,5 +9,6 @@ mod failure_log;
 pub(crate) mod gc;
 pub(crate) mod history_file;
 pub(crate) mod info;
+pub(crate) mod modules;
 pub(crate) mod oversubscribe;
 pub(crate) mod session;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_core::decide::Input;
 use agent_core::outlet::Outlet;
 use agent_model::error_text::error_chain;
+use futures::StreamExt;
 use futures::channel::oneshot;
 use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
 use protocol::rpc::{self, ConnectOptions};
@@ -18,6 +19,7 @@ use tonic::Streaming;
 
 use super::channels::{self, OutletReceiver};
 use super::failure_log::{FailureLog, cause};
+use super::modules::AgentModules;
 
 /// Messages that may wait for the leader to read them; beyond, the stream is given up and a new one
 /// begun.
@@ -56,6 +58,7 @@ pub(crate) struct Session {
     /// Masters in the order in which they are to be tried.
     candidates: VecDeque<String>,
     backoff: Backoff,
+    modules: Arc<AgentModules>,
 }
 
 /// How long to pause after all masters were tried in vain: up to a limit that doubles each time, and
@@ -92,6 +95,7 @@ impl Session {
         inputs: mpsc::Sender<Input>,
         (masters, way): (Vec<String>, ConnectOptions),
         backoff_max: Duration,
+        modules: Arc<AgentModules>,
     ) -> Self {
         Self {
             inputs,
@@ -100,6 +104,7 @@ impl Session {
             detector: None,
             way,
             backoff: Backoff::new(backoff_max),
+            modules,
         }
     }
 
@@ -224,8 +229,11 @@ impl Session {
         if !outbound.try_send(hello) {
             return Err(End::Failed("cannot queue the registration".to_owned()));
         }
+        let modules = Arc::clone(&self.modules);
+        let messages =
+            ReceiverStream::new(received).then(move |it| Arc::clone(&modules).before_send(it));
         let mut client = rpc::agents_client(channel);
-        let opened = client.session(rpc::session_request(ReceiverStream::new(received)));
+        let opened = client.session(rpc::session_request(messages));
         let timed_out = |_| End::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
         let response = opened.map_err(|status| End::Failed(cause(&status)))?;
@@ -271,7 +279,8 @@ impl Session {
             )));
         }
         tracing::info!(master, term, "registered with the leader");
-        while let Ok(Some(message)) = timeout(ping_timeout, next(&mut inbound)).await {
+        while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
+            self.modules.before_directive(&mut message).await;
             self.tell(Input::Directive(Box::new(message))).await?;
         }
         self.tell(Input::Disconnected).await?;

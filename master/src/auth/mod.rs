@@ -6,13 +6,14 @@ pub(crate) mod rate_limit;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use protocol::access::{self, Credentials, CredentialsError, authorization};
+use modules::{Authenticators, Authorizer, LoadError, Modules};
+use protocol::access::{self, Credentials, CredentialsError};
 use protocol_server::security::Security;
 use statemachine::Principal;
 
 pub(crate) use permissions::Rights;
 
-use crate::config::AccessFlags;
+use crate::config::{AccessFlags, ModuleFlags};
 
 /// Authenticates and authorizes clients.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +21,10 @@ pub(crate) struct Access {
     pub(crate) security: Arc<Security>,
     /// The realms that require authentication.
     closed: Vec<Realm>,
+    operators: Authenticators,
+    schedulers: Authenticators,
+    agents: Authenticators,
+    authorizer: Option<Authorizer>,
 }
 
 /// Mesos's authentication realms.
@@ -64,7 +69,11 @@ pub(crate) struct Unproven(pub(crate) Realm);
 
 impl Access {
     /// Fails if authentication is required without `--credentials`.
-    pub(crate) fn new(flags: &AccessFlags, security: Arc<Security>) -> Result<Self, AccessError> {
+    pub(crate) fn new(
+        flags: &AccessFlags,
+        modules: &ModuleFlags,
+        security: Arc<Security>,
+    ) -> Result<Self, AccessError> {
         let operators = &flags.operators;
         let realms = [
             (operators.authenticate_http_readonly, Realm::ReadOnly, "authenticate-http-readonly"),
@@ -77,14 +86,44 @@ impl Access {
             (flags.authenticate_agents, Realm::Agents, "authenticate-agents"),
         ];
         let closed = realms.iter().filter(|(is_closed, ..)| *is_closed);
-        if let (Some((.., flag)), None) = (closed.clone().next(), &flags.credentials) {
+        let uses_credentials = |realm| match realm {
+            Realm::ReadOnly | Realm::ReadWrite => {
+                Authenticators::has_basic(&modules.http_authenticators)
+            }
+            Realm::Scheduler => Authenticators::has_basic(&modules.http_framework_authenticators),
+            Realm::Agents => true,
+        };
+        let basic = closed.clone().find(|(_, realm, _)| uses_credentials(*realm));
+        if let (Some((.., flag)), None) = (basic, &flags.credentials) {
             return Err(AccessError::Unknown(flag));
         }
-        Ok(Self { security, closed: closed.map(|(_, realm, _)| *realm).collect() })
+        Ok(Self {
+            security,
+            closed: closed.map(|(_, realm, _)| *realm).collect(),
+            ..Self::default()
+        })
+    }
+
+    /// Installs the authenticator and authorizer modules that the flags select.
+    pub(crate) fn with_modules(
+        self,
+        flags: &ModuleFlags,
+        modules: &Modules,
+    ) -> Result<Self, LoadError> {
+        let select = |flag, names| Authenticators::select(modules, flag, names);
+        Ok(Self {
+            operators: select("http-authenticators", &flags.http_authenticators)?,
+            schedulers: select(
+                "http-framework-authenticators",
+                &flags.http_framework_authenticators,
+            )?,
+            authorizer: Authorizer::select(modules, "authorizers", &flags.authorizers)?,
+            ..self
+        })
     }
 
     /// Returns the authenticated principal, or `None` if the realm requires no authentication.
-    pub(crate) fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
         realm: Realm,
         headers: &HeaderMap,
@@ -92,8 +131,13 @@ impl Access {
         if !self.closed.contains(&realm) {
             return Ok(None);
         }
-        let credentials = self.credentials();
-        let principal = credentials.find(authorization(headers));
+        let authenticators = match realm {
+            Realm::ReadOnly | Realm::ReadWrite => &self.operators,
+            Realm::Scheduler => &self.schedulers,
+            Realm::Agents => &self.agents,
+        };
+        let principal =
+            authenticators.authenticate(realm.name(), headers, &self.credentials()).await;
         principal.map(|principal| Some(principal.into())).ok_or(Unproven(realm))
     }
 
@@ -114,6 +158,10 @@ impl Access {
 
     /// Returns a principal's permissions under the current ACLs.
     pub(crate) fn rights(&self, principal: Option<&Principal>) -> Rights {
-        Rights(access::Rights::new(self.security.acls(), principal.map(|it| it.0.clone())))
+        let acls = match &self.authorizer {
+            Some(authorizer) => Some(authorizer.acls_blocking(principal.map(|it| &*it.0))),
+            None => self.security.acls(),
+        };
+        Rights(access::Rights::new(acls, principal.map(|it| it.0.clone())))
     }
 }

@@ -18,6 +18,7 @@ mod allocation;
 mod allowlists;
 mod history;
 mod minimums;
+mod modules;
 mod quorum;
 mod rates;
 mod removal;
@@ -26,6 +27,7 @@ mod weights;
 mod work_dir;
 mod zookeeper;
 
+pub use self::modules::{AllocatorModuleFlags, ModuleFlags};
 pub use access::AccessFlags;
 pub use allocation::AllocationFlags;
 pub use allowlists::{AllowlistFlags, Whitelist};
@@ -201,6 +203,9 @@ pub struct Config {
     /// Authentication and authorization flags.
     #[command(flatten)]
     pub access: AccessFlags,
+    /// Modules.
+    #[command(flatten)]
+    pub modules: ModuleFlags,
     /// TLS flags.
     #[command(flatten)]
     pub tls: TlsFlags,
@@ -308,6 +313,7 @@ impl Config {
         flags.extend(self.allowlists.flags());
         flags.extend(self.history.flags());
         flags.extend(self.access.flags());
+        flags.extend(self.modules.flags());
         flags.extend(self.tls.shown());
         flags.extend(self.journal.flags());
         flags.extend(self.zookeeper.flags());

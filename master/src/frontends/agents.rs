@@ -39,7 +39,8 @@ impl Agents for AgentsService {
         &self,
         request: Request<Streaming<FromAgent>>,
     ) -> Result<Response<ToAgents>, Status> {
-        let proven = self.0.access.authenticate(Realm::Agents, request.metadata().as_ref());
+        let headers = request.metadata().as_ref();
+        let proven = self.0.access.authenticate(Realm::Agents, headers).await;
         let peer = request.extensions().get::<Peer>().copied();
         let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
             && self.0.streams.agents() < HEARTBEAT_AGENTS_MAX;

@@ -4,6 +4,7 @@
 //! [`Core`] has no I/O; `shell` connects it to the clock, the inbox and the journal.
 
 mod allocation;
+mod allocator_module;
 mod core;
 mod deferred;
 mod inbox;
@@ -11,6 +12,8 @@ mod notices;
 mod pacing;
 mod shell;
 
+pub(crate) use allocator_module::AllocatorModule;
+pub use allocator_module::AllocatorSession;
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use shell::{Outgoing, Shell, lead};

@@ -10,7 +10,10 @@ use journal::{Journal, Leadership, Outcome, runtime};
 use statemachine::cluster::{FeatureLevel, Lead, RaiseFeatureLevel};
 use statemachine::{Batch, Command, EventNumber, Settings, Time};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
+use super::allocation::Delegation;
+use super::allocator_module::AllocatorModule;
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
 use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
@@ -54,6 +57,7 @@ pub(crate) struct Shell {
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
+    pub(crate) allocator: Option<Arc<AllocatorModule>>,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,
     /// Where clients are sent, if it is not where the other masters reach this one.
@@ -128,8 +132,11 @@ impl Shell {
             journal: self.journal.clone(),
             outgoing: self.outgoing.clone(),
             done,
+            allocator: self.allocator.clone(),
+            allocation: JoinSet::new(),
         };
         reign.core.follow_whitelist(self.whitelist.as_ref());
+        reign.core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
         reign
             .turn(std::iter::once(lead).chain(raised.map(|level| raise(level, term_start))))
             .await?;
@@ -148,6 +155,9 @@ impl Shell {
                     Outcome::Committed { .. } => reign.committed(sequence).await?,
                     Outcome::NotAppended | Outcome::Unknown => return Ok(()),
                 },
+                Some(command) = reign.allocation.join_next(), if !reign.core.is_full() => {
+                    reign.complete_allocation(command.map_err(|_| Closed)?).await?;
+                }
                 level = &mut upgrade, if !reign.core.is_full() => {
                     reign.turn([raise(level, term_start)]).await?;
                     upgrade.set(features.next_level(&journal, level));
@@ -258,6 +268,9 @@ struct LeaderTerm {
     journal: Journal,
     outgoing: mpsc::Sender<Outgoing>,
     done: mpsc::Sender<(u64, Outcome)>,
+    allocator: Option<Arc<AllocatorModule>>,
+    /// The cycle that the allocator module is working on.
+    allocation: JoinSet<Command>,
 }
 
 impl LeaderTerm {
@@ -280,10 +293,30 @@ impl LeaderTerm {
                 self.committed(sequence).await?;
             }
         }
+        self.start_allocation();
         match release {
             Some(release) => self.release(release).await,
             None => Ok(()),
         }
+    }
+
+    fn start_allocation(&mut self) {
+        if let Some(cycle) = self.core.delegation.as_mut().and_then(|it| it.request.take())
+            && let Some(allocator) = self.allocator.clone()
+        {
+            self.allocation.spawn(allocator.allocate(
+                self.core.state().clone(),
+                cycle,
+                self.clock.now(),
+            ));
+        }
+    }
+
+    async fn complete_allocation(&mut self, command: Command) -> Result<(), Closed> {
+        if let Some(delegation) = &mut self.core.delegation {
+            delegation.response = Some(command);
+        }
+        self.turn([]).await
     }
 
     async fn committed(&mut self, sequence: u64) -> Result<(), Closed> {

@@ -36,6 +36,7 @@ use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
 use crate::service::effects;
 use crate::service::master::Master;
+use crate::service::modules::MasterModules;
 use crate::service::queries::Queries;
 use crate::sessions::confirmed::Confirmed;
 use crate::sessions::rejection_log::RejectionLog;
@@ -67,6 +68,9 @@ pub enum RunError {
     /// Nobody could prove who he is.
     #[error(transparent)]
     Access(#[from] AccessError),
+    /// A module cannot be loaded.
+    #[error(transparent)]
+    Module(#[from] modules::LoadError),
     /// The system gives no threads.
     #[error("cannot start the journal's threads")]
     Threads(#[source] io::Error),
@@ -138,7 +142,9 @@ async fn run_master(
     config.journal.check_timing().map_err(RunError::Journal)?;
     let (config, threads) = (Arc::new(config), RaftRuntime::start().map_err(RunError::Threads)?);
     let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
-    let access = Access::new(&config.access, Arc::clone(&security))?;
+    let access = Access::new(&config.access, &config.modules, Arc::clone(&security))?;
+    let modules = MasterModules::start(&config.modules)?;
+    let access = access.with_modules(&config.modules, &modules.all)?;
     let reloads = security.watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
     let (place, seen) = watch::channel(JoinState::Waiting(identity.clone()));
@@ -162,7 +168,7 @@ async fn run_master(
         () = reloads => Ok(()),
         () = config.allowlists.watch() => Ok(()),
         () = quorum_auth.run() => Ok(()),
-        failed = work((&config, &threads), (&way, access), identity, (place, seen), &doors) => failed,
+        failed = work((&config, &threads), (&way, access, modules), identity, (place, seen), &doors) => failed,
     };
     served.abort();
     // its end is that it was aborted; the port is free only then
@@ -176,7 +182,10 @@ pub fn check(config: &Config) -> Vec<RunError> {
     let mut config = config.clone();
     config.resolve_addresses();
     let mut problems = Security::check(&security_sources(&config));
-    problems.extend(Access::new(&config.access, Arc::default()).err().map(RunError::from));
+    problems.extend(config.modules.check().into_iter().map(RunError::from));
+    problems.extend(
+        Access::new(&config.access, &config.modules, Arc::default()).err().map(RunError::from),
+    );
     problems.extend(config.founders().err().filter(|_| !config.join).map(RunError::from));
     problems.extend(config.journal.check_timing().err().map(RunError::Journal));
     problems
@@ -205,7 +214,7 @@ fn listen(config: &Config) -> Result<TcpListener, RunError> {
 /// Takes a place in the quorum, opens the doors, and leads when it is this master's turn.
 async fn work(
     (config, threads): (&Arc<Config>, &RaftRuntime),
-    (way, access): (&ConnectOptions, Access),
+    (way, access, modules): (&ConnectOptions, Access, MasterModules),
     mut identity: Identity,
     (place, mut seen): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
     doors: &Services,
@@ -225,7 +234,7 @@ async fn work(
         return Err(error.into());
     }
     place.send_replace(JoinState::Open(Box::new(journal.clone())));
-    let tasks = start((config, access), journal.clone(), (committed, counters), doors);
+    let tasks = start((config, access, modules), journal.clone(), (committed, counters), doors);
     bootstrap::form((config, way), &journal, taken).await?;
     Box::pin(tasks).await;
     Ok(())
@@ -233,7 +242,7 @@ async fn work(
 
 /// Starts what leads and what sends; the future ends with them.
 fn start(
-    (config, access): (&Arc<Config>, Access),
+    (config, access, modules): (&Arc<Config>, Access, MasterModules),
     journal: Journal,
     (committed, counters): (Reader, Counters),
     doors: &Services,
@@ -251,6 +260,7 @@ fn start(
         requests,
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
+        allocator: modules.allocator.clone(),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
@@ -265,6 +275,7 @@ fn start(
         inbox,
         counters,
         access,
+        modules,
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
         rejected_agents: RejectionLog::default(),

@@ -28,13 +28,18 @@ pub(crate) const HEARTBEAT_SECONDS: f64 = 15.0;
 
 /// Sends what the leader releases, in order, until the leader's task is gone.
 pub(crate) async fn send(master: Arc<Master>, mut outgoing: mpsc::Receiver<Outgoing>) {
+    let mut previous = None;
     while let Some(next) = outgoing.recv().await {
         match next {
             Outgoing::Release(term, release) => {
+                master.modules.report_lost_agents(&mut previous, &release.state);
                 release_all(&master, term, *release);
                 master.counters.meter.unsent.fall();
             }
-            Outgoing::Lost => master.streams.end_all(),
+            Outgoing::Lost => {
+                previous = None;
+                master.streams.end_all();
+            }
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::config::Config;
 use crate::leader::{Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
+use crate::service::modules::MasterModules;
 use crate::service::queries::Queries;
 use crate::service::render::Rendered;
 use crate::sessions::confirmed::Confirmed;
@@ -37,6 +38,7 @@ pub(crate) struct Master {
     pub(crate) counters: Counters,
     /// Who may ask for what.
     pub(crate) access: Access,
+    pub(crate) modules: MasterModules,
     /// How fast schedulers may call.
     pub(crate) admission: Admission,
     /// How far agents have done as they were told.

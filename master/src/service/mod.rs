@@ -5,6 +5,7 @@ pub(crate) mod effects;
 pub(crate) mod leader_info;
 pub(crate) mod master;
 pub(crate) mod metrics;
+pub(crate) mod modules;
 pub(crate) mod operator;
 pub(crate) mod queries;
 pub(crate) mod render;

@@ -49,6 +49,7 @@ impl LeaderLoop {
             requests,
             outgoing,
             meter: Arc::default(),
+            allocator: None,
             led: None,
             public: None,
             whitelist: None,

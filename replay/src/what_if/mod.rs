@@ -20,9 +20,12 @@ use history::moment::{self, Moment};
 use history::past::{Past, PastError};
 use history::suggest::Unknown;
 use serde::Serialize;
+use statemachine::allocator::Allocate;
 use statemachine::quota::{Amounts, Quota};
 use statemachine::resources::Quantities;
-use statemachine::{AgentId, FrameworkId, Rejection, Role, Settings, TaskKey, Time};
+use statemachine::{
+    AgentId, Command, FrameworkId, Rejection, Role, Settings, State, TaskKey, Time,
+};
 
 pub use self::measure::{Measures, RoleShare, Use, Waits};
 
@@ -71,6 +74,9 @@ pub enum WhatIfError {
     /// The quotas or weights cannot be.
     #[error("cannot apply the weights and quotas: {0}")]
     Refused(Rejection),
+    /// The allocation policy failed.
+    #[error("{0}")]
+    Policy(String),
 }
 
 impl From<JournalError> for WhatIfError {
@@ -78,6 +84,9 @@ impl From<JournalError> for WhatIfError {
         Self::Past(error.into())
     }
 }
+
+/// Returns the command for one allocation cycle, given the simulated state and time.
+pub type Policy<'a> = &'a mut dyn FnMut(&State, Time) -> Result<Command, String>;
 
 /// What all agents had together, from when on.
 type Totals = Vec<(Time, Quantities)>;
@@ -128,9 +137,22 @@ impl Run {
 /// When the moments are outside of the history or no time passes between them, or a change cannot be.
 pub fn what_if(
     journal: &Journal,
+    period: (Moment, Moment),
+    changes: &Changes,
+    settings: Settings,
+) -> Result<Forecast, WhatIfError> {
+    what_if_with_policy(journal, period, changes, settings, &mut |_, _| {
+        Ok(Allocate::default().into())
+    })
+}
+
+/// Like [`what_if`], with another allocator. Fails if that allocator does: a fallback would distort the result.
+pub fn what_if_with_policy(
+    journal: &Journal,
     (from, to): (Moment, Moment),
     changes: &Changes,
     settings: Settings,
+    policy: Policy<'_>,
 ) -> Result<Forecast, WhatIfError> {
     let (start, record) = record::read(journal, start(journal, from)?, to)?;
     let gone = known::agents(&start, &record, &changes.without_agents)?;
@@ -139,7 +161,8 @@ pub fn what_if(
         return Err(WhatIfError::Nothing(from.to_string(), to.to_string()));
     }
     let happened = measure::measure(&record.runs, &record.totals, (record.from, record.to));
-    let (runs, totals) = simulate::simulate(start.state, &record, changes, &gone, settings)?;
+    let (runs, totals) =
+        simulate::simulate(start.state, &record, changes, &gone, settings, policy)?;
     Ok(Forecast {
         entries: (start.index + 1, record.last),
         from: moment::text(record.from),

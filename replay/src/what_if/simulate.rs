@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::agent::{AgentRegistered, Description};
-use statemachine::allocator::Allocate;
 use statemachine::cluster::Weigh;
 use statemachine::framework::{RolesRevived, RolesSuppressed};
 use statemachine::offer::OffersRescinded;
@@ -20,7 +19,7 @@ use statemachine::{
 
 use super::client::{answers, task_id};
 use super::record::Record;
-use super::{Changes, Run, Totals, WhatIfError};
+use super::{Changes, Policy, Run, Totals, WhatIfError};
 
 /// Agents that are added have numbers that no other reaches.
 const ADDED_FROM: u32 = u32::MAX / 2;
@@ -32,6 +31,7 @@ pub(super) fn simulate(
     changes: &Changes,
     gone: &[AgentId],
     settings: Settings,
+    policy: Policy<'_>,
 ) -> Result<(Vec<Run>, Totals), WhatIfError> {
     let mut simulation = Simulation::new(state, record, settings);
     simulation.prepare(changes, gone).map_err(WhatIfError::Refused)?;
@@ -43,7 +43,7 @@ pub(super) fn simulate(
         for happening in happenings {
             simulation.happen(happening);
         }
-        simulation.serve();
+        simulation.serve(policy).map_err(WhatIfError::Policy)?;
         simulation.note_total();
     }
     Ok((simulation.runs, simulation.totals))
@@ -238,19 +238,20 @@ impl<'a> Simulation<'a> {
     }
 
     /// Offers what is free until nobody is offered anything more, or everybody has passed it over.
-    fn serve(&mut self) {
+    fn serve(&mut self, policy: Policy<'_>) -> Result<(), String> {
         let mut in_vain = 0;
         while in_vain <= self.waiting.len() && !self.waiting.is_empty() {
             in_vain += 1;
+            let cycle = policy(&self.state, self.now)?;
             // no flag and no state refuses this command
-            let _ = self.decide(&Allocate::default().into());
+            let _ = self.decide(&cycle);
             let mut offers: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for offer in self.state.offers.values() {
                 let client = (offer.framework, offer.role.clone());
                 offers.entry(client).or_default().push(offer.clone());
             }
             if offers.is_empty() {
-                return;
+                break;
             }
             for (client, offers) in offers {
                 let waiting = self.waiting.get(&client).into_iter().flatten();
@@ -264,6 +265,7 @@ impl<'a> Simulation<'a> {
                 }
             }
         }
+        Ok(())
     }
 
     fn start(&mut self, client: &(FrameworkId, Role), launched: &[usize]) {

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
+use super::candidate::{CandidateAgent, CandidateAgents};
 use super::free_resources::FreeResources;
 use super::least::lacking;
 use super::trace::Obstacle;
@@ -135,7 +135,7 @@ impl Validator<'_> {
         recipients: &[Recipient],
     ) {
         for recipient in recipients {
-            if pool.is_empty() || self.is_full() || !is_enough(self.minimums, pool.quantities()) {
+            if pool.is_empty() || self.is_full() || !pool.meets(self.minimums) {
                 return;
             }
             self.checks += 1;

@@ -11,6 +11,7 @@ mod containers;
 mod fixture;
 mod history;
 mod json;
+mod modules;
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -46,6 +47,12 @@ enum Benchmark {
     Commit,
     /// JSON and protobuf encoding of an offer
     Json,
+    /// Cost of the example hook and allocator modules (needs `pip install grpcio protobuf`)
+    Modules {
+        /// Directory of the examples
+        #[arg(default_value = "docs/examples/modules")]
+        examples: PathBuf,
+    },
     /// Container start, teardown and idle cost, compared with crun and runc (needs root)
     Containers {
         /// Parts to run; all by default
@@ -66,6 +73,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         Benchmark::History { events, dir } => history::run(events, dir),
         Benchmark::Commit => commit::run()?,
         Benchmark::Json => json::run(),
+        Benchmark::Modules { examples } => modules::run(&examples)?,
         Benchmark::Containers { parts } => containers::run(&parts),
     }
     Ok(ExitCode::SUCCESS)

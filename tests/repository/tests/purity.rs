@@ -129,6 +129,7 @@ fn the_master_does_not_depend_on_the_replay_tools() {
 #[test]
 fn shared_server_code_depends_on_neither_daemon() {
     check("protocol-server", &ours_but(&["protocol"]));
+    check("modules", &ours_but(&["protocol"]));
 }
 
 #[test]

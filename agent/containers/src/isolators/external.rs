@@ -33,13 +33,13 @@ pub(super) struct ExternalIsolator(PathBuf);
 /// What a container is to have beside what it asked for.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Addition {
+pub(super) struct Addition {
     /// Variables, in place of others of their names.
-    environment: BTreeMap<String, String>,
+    pub(super) environment: BTreeMap<String, String>,
     /// Files (`cgroup.procs`) by which it enters cgroups before its program starts.
-    cgroups: Vec<PathBuf>,
+    pub(super) cgroups: Vec<PathBuf>,
     /// What else of the machine it finds, as by volumes of the type `HOST_PATH`.
-    mounts: Vec<Mount>,
+    pub(super) mounts: Vec<Mount>,
 }
 
 /// Why an answer is none.
@@ -49,11 +49,28 @@ struct NoAddition(serde_json::Error);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Mount {
-    source: PathBuf,
-    target: String,
+pub(super) struct Mount {
+    pub(super) source: PathBuf,
+    pub(super) target: String,
     #[serde(default)]
-    read_only: bool,
+    pub(super) read_only: bool,
+}
+
+impl Addition {
+    pub(super) fn apply(self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        spec.environment.retain(|(name, _)| !self.environment.contains_key(name));
+        spec.environment.extend(self.environment);
+        spec.cgroups.extend(self.cgroups);
+        for mount in &self.mounts {
+            let mode = if mount.read_only { Mode::Ro } else { Mode::Rw };
+            let place = MountTarget::new(&container.sandbox, &mount.target, mode);
+            let doing = || format!("cannot find {}", mount.source.display());
+            let source = fs::canonicalize(&mount.source)
+                .map_err(|source| IsolateError::Io { doing: doing(), source })?;
+            place.mount_covered(&source, spec)?;
+        }
+        Ok(())
+    }
 }
 
 impl ExternalIsolator {
@@ -114,18 +131,7 @@ impl Isolator for ExternalIsolator {
         }
         let addition: Addition =
             serde_json::from_slice(&answer).map_err(|error| self.refused(&NoAddition(error)))?;
-        spec.environment.retain(|(name, _)| !addition.environment.contains_key(name));
-        spec.environment.extend(addition.environment);
-        spec.cgroups.extend(addition.cgroups);
-        for mount in &addition.mounts {
-            let mode = if mount.read_only { Mode::Ro } else { Mode::Rw };
-            let place = MountTarget::new(&container.sandbox, &mount.target, mode);
-            let doing = || format!("cannot find {}", mount.source.display());
-            let source = fs::canonicalize(&mount.source)
-                .map_err(|source| IsolateError::Io { doing: doing(), source })?;
-            place.mount_covered(&source, spec)?;
-        }
-        Ok(())
+        addition.apply(container, spec)
     }
 
     fn isolate(&self, container_id: &str, process: Process) -> Result<(), IsolateError> {

@@ -9,6 +9,7 @@ mod filesystem;
 pub mod gpu;
 pub(crate) mod linux;
 mod log_rotation;
+pub mod module;
 mod namespaces;
 mod network;
 mod posix;

@@ -1,14 +1,16 @@
-//! Secret resolvers backed by a directory or an external program.
+//! Secret resolvers backed by a directory, an external program or a module.
 
 use std::fmt;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use agent_model::container_id::is_name;
 use agent_sys::subprocess::{SubprocessError, ask, read};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use modules::{CallError, Module, api};
 use protocol::v1::secret::Reference;
 use tokio::process::Command;
 
@@ -25,6 +27,8 @@ pub enum SecretError {
     Read(#[from] io::Error),
     #[error("the resolver {0}")]
     Resolver(#[from] SubprocessError),
+    #[error(transparent)]
+    Module(#[from] CallError),
 }
 
 /// What knows secrets by their names.
@@ -52,6 +56,13 @@ struct Directory(PathBuf);
 /// Run as `<program> <name> [<key>]`, it prints the secret.
 #[derive(Debug)]
 struct Program(PathBuf);
+
+impl SecretResolver for Arc<Module> {
+    fn resolve(&self, reference: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {
+        let module = Arc::clone(self);
+        async move { Ok(module.call(api::SecretResolver::RESOLVE, reference).await?.data) }.boxed()
+    }
+}
 
 impl SecretResolver for Nobody {
     fn resolve(&self, _: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {

@@ -119,7 +119,8 @@ impl Transition<'_> {
             ));
         }
         let principal = order.framework.principal.as_deref().map(Into::into);
-        let rights = Rights::new(self.settings.acls.clone(), principal);
+        let acls = self.live.launch_acls.as_ref().or(self.settings.acls.as_ref());
+        let rights = Rights::new(acls.cloned(), principal);
         let user = &order.framework.user;
         let program = order.executor.command.as_ref();
         let executor = program.map_or(Ok(()), |it| rights.check_command(user, Some(it)));

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::Process;
 use agent_model::totals::TaskTotals;
+use protocol::access::Acls;
 use protocol::agents::{Draining, Resources};
 use protocol::v1::agent::response::WaitContainer;
 use protocol::v1::{self, executor};
@@ -57,6 +58,8 @@ pub struct LiveState {
     pub timers: Timers,
     /// Why the checkpoint has no room for what the input at hand would have remembered, if it has none.
     pub shortage: Option<Shortage>,
+    /// The ACLs that an authorizer module supplied for the current input. They replace those in the settings.
+    pub launch_acls: Option<Arc<Acls>>,
     /// The newest reservations and volumes, while there is no room to remember them.
     pub postponed: Option<Resources>,
     /// Frameworks that the leader wants to hear the end of.

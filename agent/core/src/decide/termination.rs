@@ -41,6 +41,10 @@ pub(super) fn overstepped(exit: &Exit, gone: v1::TaskState) -> Option<Terminatio
         LimitedResource::Ports(ranges) => {
             (Reason::ContainerLimitation, v1::Resource::ranges("ports", ranges))
         }
+        LimitedResource::Custom => {
+            let (state, reason) = (v1::TaskState::TaskFailed, Reason::ContainerLimitation);
+            return Some(Termination { state, reason, message: message.clone(), limitation: None });
+        }
         LimitedResource::Unheld => {
             let (reason, message) = (Reason::ContainerUpdateFailed, message.clone());
             return Some(Termination { state: gone, reason, message, limitation: None });

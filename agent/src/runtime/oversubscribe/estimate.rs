@@ -13,14 +13,16 @@ pub(crate) trait ResourceEstimator: Debug + Send + Sync {
     fn estimate(&self, holders: &[Holder]) -> Vec<v1::Resource>;
 }
 
-/// The estimator that the flags ask for.
+/// Returns the built-in estimator. A module replaces it once the containerizer exists.
 pub(super) fn of(
     flags: &OversubscriptionFlags,
 ) -> Result<Box<dyn ResourceEstimator>, OversubscriptionError> {
     let text = flags.oversubscribed_resources.as_deref();
-    match (flags.resource_estimator, text) {
-        (EstimatorKind::Noop, None) => Ok(Box::new(Noop)),
-        (EstimatorKind::Noop, Some(_)) => Err(OversubscriptionError::NotFixed),
+    match (&flags.resource_estimator, text) {
+        (EstimatorKind::Noop | EstimatorKind::Module(_), None) => Ok(Box::new(Noop)),
+        (EstimatorKind::Noop | EstimatorKind::Module(_), Some(_)) => {
+            Err(OversubscriptionError::NotFixed)
+        }
         (EstimatorKind::Fixed, None) => Err(OversubscriptionError::NothingFixed),
         (EstimatorKind::Fixed, Some(text)) => Ok(Box::new(Fixed(revocable(text)?))),
     }

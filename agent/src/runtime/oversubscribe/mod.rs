@@ -2,6 +2,7 @@
 
 mod correct;
 mod estimate;
+mod module;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use agent_model::keys::ExecutorKey;
 use protocol::resource::TextError;
 use protocol::v1;
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 pub(crate) use self::correct::QosController;
@@ -93,22 +95,24 @@ impl Oversubscription {
         tokio::join!(this.keep_estimating(&known, &inputs), this.keep_correcting(&known, &inputs));
     }
 
-    async fn keep_estimating(&self, known: &SharedData, inputs: &mpsc::Sender<Input>) {
+    async fn keep_estimating(self: &Arc<Self>, known: &SharedData, inputs: &mpsc::Sender<Input>) {
         loop {
             sleep(self.estimate_pause).await;
-            let estimate = self.estimate(known);
+            let (this, known) = (Arc::clone(self), known.clone());
+            let estimate = spawn_blocking(move || this.estimate(&known)).await.unwrap_or_default();
             if inputs.send(Input::Estimated(estimate)).await.is_err() {
                 return;
             }
         }
     }
 
-    async fn keep_correcting(&self, known: &SharedData, inputs: &mpsc::Sender<Input>) {
-        let Some(controller) = &self.controller else { return };
-        loop {
+    async fn keep_correcting(self: &Arc<Self>, known: &SharedData, inputs: &mpsc::Sender<Input>) {
+        while self.controller.is_some() {
             sleep(self.correction_pause).await;
             let holders = holders(&known.read().state);
-            let corrections = controller.corrections(&holders);
+            let this = Arc::clone(self);
+            let correct = move || this.controller.as_ref().map(|it| it.corrections(&holders));
+            let corrections = spawn_blocking(correct).await.ok().flatten().unwrap_or_default();
             if !corrections.is_empty() && inputs.send(Input::Corrected(corrections)).await.is_err()
             {
                 return;

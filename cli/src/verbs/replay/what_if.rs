@@ -1,9 +1,11 @@
 //! `mesolith replay what-if`: simulates a period with different weights, quotas, flags or agents.
 
 use clap::Args;
-use master::config::{AllocationFlags, Weights, quantities};
+use master::config::{AllocationFlags, AllocatorModuleFlags, Weights, quantities};
+use master::leader::AllocatorSession;
+use modules::Modules;
 use protocol::role;
-use replay::{Amounts, Changes, Journal, Moment, what_if};
+use replay::{Amounts, Changes, Forecast, Journal, Moment, what_if, what_if_with_policy};
 
 use super::source::Source;
 use crate::say::say;
@@ -21,6 +23,7 @@ differed from the defaults.
 Examples:
   mesolith replay what-if DIR --from 2026-11-20T14:00:00Z --to 2026-11-20T15:00:00Z --weight eng=3
   mesolith replay what-if DIR --from 1200 --limit 'batch=cpus:16' --guarantee 'eng=cpus:8;mem:8192'
+  mesolith replay what-if DIR --from 1200 --modules modules.json --allocator priority
   mesolith replay what-if DIR --from 1200 --add-agent '4*cpus:8;mem:16384' --without-agent S3";
 
 #[derive(Debug, Args)]
@@ -63,6 +66,9 @@ pub(super) struct WhatIf {
 
     #[command(flatten)]
     allocation: AllocationFlags,
+
+    #[command(flatten)]
+    modules: AllocatorModuleFlags,
 }
 
 fn of_role(text: &str) -> Result<(String, Amounts), String> {
@@ -88,8 +94,7 @@ impl WhatIf {
             without_agents: self.without_agent.clone(),
             more_agents: added.flat_map(|(count, has)| vec![has.clone(); *count]).collect(),
         };
-        let settings = self.allocation.settings();
-        let forecast = what_if(journal, (self.from, self.to), &changes, settings)?;
+        let forecast = self.forecast(journal, &changes)?;
         let (asked, begin) = (journal.range(self.from, self.to)?, forecast.entries.0);
         for (first, last) in
             journal.gaps().filter(|(_, last)| asked.contains(last) && *last < begin)
@@ -97,6 +102,18 @@ impl WhatIf {
             say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
         Ok(table::print_report(&forecast, self.json)?)
+    }
+
+    fn forecast(&self, journal: &Journal, changes: &Changes) -> anyhow::Result<Forecast> {
+        let (period, settings) = ((self.from, self.to), self.allocation.settings());
+        let Some(name) = self.modules.module() else {
+            return Ok(what_if(journal, period, changes, settings)?);
+        };
+        let modules = Modules::start_one(&self.modules.manifests, "allocator", name)?;
+        let mut session = AllocatorSession::select(&modules, name)?;
+        Ok(what_if_with_policy(journal, period, changes, settings, &mut |state, now| {
+            session.propose_all(state, now).map(Into::into).map_err(|error| error.to_string())
+        })?)
     }
 }
 

@@ -31,9 +31,20 @@ pub(crate) async fn answer(
     let settings = Arc::new(master.config.settings());
     // a cycle over the whole cluster takes a while
     let subject = format!("/explain?{query} at {}", seen.index());
+    let allocator = master.modules.allocator.clone();
+    let reasons = match (&allocator, seen.state().frameworks.get(&question.framework)) {
+        (Some(allocator), Some(framework)) => {
+            allocator.reasons(framework.wire_id.to_string()).await
+        }
+        _ => None,
+    };
     let write = move || {
         let context = Context { now: clock::wall(), seed: 0, principal: None, settings };
-        to_vec(&history::explain(asked.state(), &context, &question))
+        let mut explanation = history::explain(asked.state(), &context, &question);
+        if let Some(allocator) = allocator {
+            allocator.annotate(&mut explanation, reasons.as_deref());
+        }
+        to_vec(&explanation)
     };
     Ok(seen.mark(json(read::text(master, subject, write).await?)))
 }

@@ -87,7 +87,7 @@ async fn dispatch(
         return Err(ApiError::NotFound);
     };
     if let Some(realm) = route.realm(&parts.method)
-        && let Some(principal) = master.access.authenticate(realm, &parts.headers)?
+        && let Some(principal) = master.access.authenticate(realm, &parts.headers).await?
     {
         parts.extensions.insert(Proven(principal));
     }

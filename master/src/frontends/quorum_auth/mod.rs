@@ -90,7 +90,7 @@ impl QuorumAuth {
             || Status::unauthenticated("authentication required: pass --credential FILE");
         let access = &peers.access;
         let is_read = matches!(path.rsplit('/').next(), Some("Identify" | "Show"));
-        if is_read && access.authenticate(Realm::ReadOnly, headers).is_ok() {
+        if is_read && access.authenticate(Realm::ReadOnly, headers).await.is_ok() {
             return Ok(());
         }
         if is_read || is_raft(path) {

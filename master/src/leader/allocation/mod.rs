@@ -6,8 +6,10 @@ use std::collections::BTreeSet;
 use statemachine::allocator::Allocate;
 use statemachine::{AgentId, Event, State, Time};
 
+pub(super) use self::delegation::Delegation;
 use self::pieces::Pieces;
 
+mod delegation;
 mod pieces;
 
 /// How many refused agents are offered to others before the interval is over. The rest waits for it: frameworks that refuse

@@ -19,7 +19,7 @@ use statemachine::{
     Written, decide,
 };
 
-use super::allocation::Demand;
+use super::allocation::{Delegation, Demand};
 use super::notices;
 use crate::config::Whitelist;
 use crate::telemetry::counters::Meter;
@@ -100,6 +100,8 @@ pub struct Core<T> {
     /// What may leave after which batch, and how large that is.
     parked: VecDeque<(u64, usize, Release<T>)>,
     demand: Demand,
+    /// Set if an allocator module runs the cycles.
+    pub(super) delegation: Option<Delegation>,
     next_allocation: Time,
     /// When operations were told again last; none by this leader yet.
     retold: Option<Time>,
@@ -116,6 +118,7 @@ impl<T> Core<T> {
             proposed: 0,
             committed: 0,
             parked: VecDeque::new(),
+            delegation: None,
             next_allocation: Time(0),
             retold: None,
             meter: Arc::default(),
@@ -155,6 +158,7 @@ impl<T> Core<T> {
     pub fn is_due(&self, now: Time) -> bool {
         self.next_allocation <= now
             || self.demand.is_there()
+            || self.delegation.as_ref().is_some_and(|it| it.response.is_some())
             || self.is_tick_due(now)
             || self.is_retelling_due(now)
     }
@@ -207,6 +211,12 @@ impl<T> Core<T> {
     }
 
     fn allocate(&mut self, turn: &mut Turn<T>) {
+        if let Some(command) = self.delegation.as_mut().and_then(Delegation::finish) {
+            self.run_cycle(turn, &command);
+        }
+        if self.delegation.as_ref().is_some_and(Delegation::is_pending) {
+            return;
+        }
         if self.next_allocation <= turn.now {
             self.demand.add_all();
         }
@@ -216,12 +226,21 @@ impl<T> Core<T> {
         if allocate.agents.is_none() {
             self.next_allocation = turn.now.after_ms(self.settings.allocation_interval_ms);
         }
+        match &mut self.delegation {
+            Some(delegation) => delegation.begin(allocate),
+            None => self.run_cycle(turn, &allocate.into()),
+        }
+    }
+
+    fn run_cycle(&mut self, turn: &mut Turn<T>, command: &Command) {
         let (began, records) = (Instant::now(), turn.records.len());
-        self.decide(turn, &allocate.into(), Caller::default(), None);
+        self.decide(turn, command, Caller::default(), None);
         self.meter.allocation_runs.fetch_add(1, Ordering::Relaxed);
         self.meter.allocation_latency.record(began - turn.began);
         self.meter.allocation_run.record(began.elapsed());
-        self.demand.settle();
+        if self.delegation.is_none() {
+            self.demand.settle();
+        }
         if turn.decided.last().is_some_and(|it| it.outcome == Ok(Reply::Unfinished)) {
             if turn.records.len() > records {
                 self.demand.add_all();

@@ -40,6 +40,7 @@ pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
     add_journal(&mut metrics, master);
     protocol_server::metrics::host::add(&mut metrics);
     master.access.security.add_metrics(&mut metrics);
+    master.modules.add_metrics(&mut metrics);
     if !rights.sees_all() {
         metrics.keep_unlabelled();
     }

@@ -58,19 +58,25 @@ async fn enqueue(
     master: &Master,
     client: Client<'_>,
     stream_id: Option<&[u8]>,
-    call: ValidCall,
+    mut call: ValidCall,
 ) -> Result<Option<Pending>, CallError> {
-    let identify = || {
+    let identify = |call: &ValidCall| {
         let committed = master.committed.load();
         let framework =
             subscribed_framework(master, &committed.state, client, stream_id, call.framework_id());
         let framework = framework.inspect_err(|_| master.counters.count("dropped_messages"));
         framework.map(|framework| (committed, framework))
     };
-    let (mut committed, mut framework) = identify()?;
+    let (mut committed, mut framework) = identify(&call)?;
     if throttle(master, &framework).await? {
         // The framework may have been removed or may have failed over during the wait.
-        (committed, framework) = identify()?;
+        (committed, framework) = identify(&call)?;
+    }
+    if !master.modules.hooks.is_empty()
+        && let Some(accept) = &mut call.call.accept
+    {
+        Box::pin(master.modules.decorate(&committed.state, &framework, accept)).await;
+        (committed, framework) = identify(&call)?;
     }
     let (r#type, bytes) = (call.r#type, call.bytes);
     metrics::per_framework(&master.counters, framework.id, r#type, &call.call);

@@ -1,7 +1,7 @@
 //! Measures allocation time at several cluster sizes and in Mesos's benchmark scenarios.
 
-mod cluster;
-mod measure;
+pub(crate) mod cluster;
+pub(crate) mod measure;
 mod quotas;
 mod scenarios;
 mod sizes;

@@ -1,0 +1,121 @@
+//! Resource estimator and quality-of-service controller modules. A failed call offers nothing and preempts nothing.
+
+use std::sync::Arc;
+
+use agent_config::oversubscription::{ControllerKind, EstimatorKind, OversubscriptionFlags};
+use agent_containers::containerizer::Containerizer;
+use agent_core::decide::Correction;
+use modules::{LoadError, Module, api};
+use protocol::{resource, v1};
+
+use super::{Holder, Oversubscription, QosController, ResourceEstimator};
+use crate::runtime::modules::AgentModules;
+
+const RESOURCE_NAMES_MAX: usize = 100;
+
+impl Oversubscription {
+    /// Installs the modules that the flags select.
+    pub(crate) fn with_modules(
+        mut self,
+        flags: &OversubscriptionFlags,
+        modules: &AgentModules,
+        containerizer: Arc<dyn Containerizer>,
+    ) -> Result<Self, LoadError> {
+        let select = move |flag, name: &str, method| {
+            let module = modules.all.select(flag, name, method)?;
+            let total = modules.info.resources.clone();
+            Ok::<_, LoadError>(UsageModule {
+                module,
+                total,
+                containerizer: Arc::clone(&containerizer),
+            })
+        };
+        if let EstimatorKind::Module(name) = &flags.resource_estimator {
+            self.estimator = Box::new(select(
+                "resource-estimator",
+                name,
+                api::ResourceEstimator::ESTIMATE.name,
+            )?);
+        }
+        if let ControllerKind::Module(name) = &flags.qos_controller {
+            self.controller =
+                Some(Box::new(select("qos-controller", name, api::QosController::CORRECT.name)?));
+        }
+        Ok(self)
+    }
+}
+
+/// A module that decides from the containers' resource usage.
+#[derive(Debug)]
+struct UsageModule {
+    module: Arc<Module>,
+    total: Vec<v1::Resource>,
+    containerizer: Arc<dyn Containerizer>,
+}
+
+impl UsageModule {
+    fn usage(&self, holders: &[Holder]) -> api::Usage {
+        let container = |holder: &Holder| api::ContainerUsage {
+            container_id: holder.container_id.clone(),
+            framework_id: holder.executor.framework_id.clone(),
+            executor_id: holder.executor.executor_id.clone(),
+            allocated: holder.resources.clone(),
+            statistics: Some(self.containerizer.usage(&holder.container_id)),
+            revocable: holder.is_revocable(),
+        };
+        api::Usage {
+            total: self.total.clone(),
+            containers: holders.iter().map(container).collect(),
+        }
+    }
+}
+
+impl ResourceEstimator for UsageModule {
+    fn estimate(&self, holders: &[Holder]) -> Vec<v1::Resource> {
+        let method = api::ResourceEstimator::ESTIMATE;
+        let response = self.module.call_blocking(method, self.usage(holders)).unwrap_or_default();
+        revocable(&response, &self.total).unwrap_or_else(|cause| {
+            self.module.fail(method, &cause);
+            Vec::new()
+        })
+    }
+}
+
+impl QosController for UsageModule {
+    fn corrections(&self, holders: &[Holder]) -> Vec<Correction> {
+        let response = self
+            .module
+            .call_blocking(api::QosController::CORRECT, self.usage(holders))
+            .unwrap_or_default();
+        let victims = holders
+            .iter()
+            .filter(|it| it.is_revocable() && response.kill.contains(&it.container_id));
+        victims
+            .map(|it| Correction {
+                executor: it.executor.clone(),
+                container_id: it.container_id.clone(),
+            })
+            .collect()
+    }
+}
+
+fn revocable(
+    response: &api::EstimateResponse,
+    total: &[v1::Resource],
+) -> Result<Vec<v1::Resource>, String> {
+    if response.revocable.len() > RESOURCE_NAMES_MAX {
+        return Err(format!("more than {RESOURCE_NAMES_MAX} resources"));
+    }
+    let mut resources = Vec::new();
+    for (name, amount) in &response.revocable {
+        if total.iter().any(|it| it.name == *name && it.scalar.is_none()) {
+            return Err(format!("'{name}' is not a scalar resource"));
+        }
+        let amount = (amount * 1000.0).round() / 1000.0;
+        let revocable = Some(v1::resource::RevocableInfo::default());
+        let estimated = v1::Resource { revocable, ..v1::Resource::scalar(name, amount) };
+        resource::validate(&estimated).map_err(|error| error.to_string())?;
+        resources.extend((amount > 0.0).then_some(estimated));
+    }
+    Ok(resources)
+}
