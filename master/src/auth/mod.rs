@@ -158,10 +158,14 @@ impl Access {
 
     /// Returns a principal's permissions under the current ACLs.
     pub(crate) fn rights(&self, principal: Option<&Principal>) -> Rights {
-        let acls = match &self.authorizer {
+        Rights(access::Rights::new(self.acls(principal), principal.map(|it| it.0.clone())))
+    }
+
+    /// Returns the ACLs that apply to a principal.
+    pub(crate) fn acls(&self, principal: Option<&Principal>) -> Option<Arc<access::Acls>> {
+        match &self.authorizer {
             Some(authorizer) => Some(authorizer.acls_blocking(principal.map(|it| &*it.0))),
             None => self.security.acls(),
-        };
-        Rights(access::Rights::new(acls, principal.map(|it| it.0.clone())))
+        }
     }
 }

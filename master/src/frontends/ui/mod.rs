@@ -38,8 +38,9 @@ pub(crate) async fn answer(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
 }
 
 fn viewer(master: &Master, parts: &Parts) -> Viewer {
-    // Reloaded ACLs have a new address, which invalidates cached responses.
-    let acls = master.access.security.acls().as_ref().map(Arc::as_ptr);
+    // A change of the ACLs, by a reload or an authorizer module, invalidates cached responses.
+    let acls = master.access.acls(caller::proven(parts));
+    let acls = acls.map(|it| blake3::hash(it.to_string().as_bytes()));
     let rights = caller::rights(master, parts);
     let redactor: Redactor = |rights, state| Rights(rights.clone()).redacted(state);
     Viewer {
