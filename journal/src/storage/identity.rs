@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::runtime;
 use crate::storage::store::{RealDisk, Tail};
 use crate::types::error::OpenError;
-use crate::types::format::FORMAT;
+use crate::types::format::{COMPACT_FORMAT, FORMAT};
 
 /// Which member a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        if ![FORMAT, FENCED_FORMAT].contains(&identity.format) {
+        if ![FORMAT, FENCED_FORMAT, COMPACT_FORMAT].contains(&identity.format) {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {
@@ -125,8 +125,20 @@ impl Identity {
     /// # Errors
     /// When the identity cannot be read or written.
     pub fn fence(dir: &Path) -> Result<(), OpenError> {
-        let unfenced = Self::load(dir)?.filter(|identity| identity.format != FENCED_FORMAT);
-        unfenced.map_or(Ok(()), |identity| Self { format: FENCED_FORMAT, ..identity }.save(dir))
+        Self::raise_format(dir, FENCED_FORMAT)
+    }
+
+    /// Switches new segments in `dir` to the compact format. Versions without it refuse to open `dir`.
+    ///
+    /// # Errors
+    /// When the identity cannot be read or written.
+    pub fn allow_compact_segments(dir: &Path) -> Result<(), OpenError> {
+        Self::raise_format(dir, COMPACT_FORMAT)
+    }
+
+    fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {
+        let older = Self::load(dir)?.filter(|identity| identity.format < format);
+        older.map_or(Ok(()), |identity| Self { format, ..identity }.save(dir))
     }
 
     /// Hash of all of it, as hex. One flipped bit would make this member another, whom the others shun without a word.

@@ -12,6 +12,9 @@ pub const FORMAT: u32 = 1;
 /// The format in which segments and snapshots are written: as [`FORMAT`], and packed.
 pub(crate) const PACKED_FORMAT: u32 = 2;
 
+/// The format of compact segments, and of the identity of a directory that may contain them.
+pub(crate) const COMPACT_FORMAT: u32 = 4;
+
 /// Index to encoded entry.
 pub(crate) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
 /// Everything else about a file, by name.

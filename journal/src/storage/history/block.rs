@@ -7,18 +7,19 @@ use bytes::Bytes;
 use redb::{ReadTransaction, TableDefinition};
 use zstd::bulk::Decompressor;
 
+use super::compact;
 use crate::types::chain::Hash;
 use crate::types::entry::{Entry, EntryError};
 use crate::types::error::{OpenError, ReadError};
-use crate::types::format::MAX_PROPOSAL_BYTES;
+use crate::types::format::{COMPACT_FORMAT, MAX_PROPOSAL_BYTES};
 
-/// Index of a block's first entry to the block.
+/// Index of a block's first entry to the block, or in a compact segment to its location.
 pub(super) const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
 
 /// A block is complete when its records have so many bytes: one entry costs unpacking them all.
-const BLOCK_BYTES: u64 = 64 << 10;
+pub(super) const BLOCK_BYTES: u64 = 64 << 10;
 /// No block has more, packed or not.
-const MAX_BLOCK_BYTES: usize = MAX_PROPOSAL_BYTES + (1 << 20);
+pub(super) const MAX_BLOCK_BYTES: usize = MAX_PROPOSAL_BYTES + (1 << 20);
 /// zstd's own default: twice the level saves 3 %.
 const LEVEL: i32 = 3;
 
@@ -43,6 +44,12 @@ pub(super) fn pack(base: Hash, entries: &[Entry]) -> std::io::Result<Vec<(u64, V
     Ok(blocks)
 }
 
+fn decompress(block: &[u8], decompressor: &mut Decompressor<'_>) -> Option<Bytes> {
+    let size = zstd::zstd_safe::get_frame_content_size(block).ok()??;
+    let size = usize::try_from(size).ok().filter(|size| *size <= MAX_BLOCK_BYTES)?;
+    decompressor.decompress(block, size).ok().map(Bytes::from)
+}
+
 /// The entries of a block, each checked against the one before, and the hash that the first is
 /// chained to.
 fn unpack(
@@ -51,10 +58,7 @@ fn unpack(
     decompressor: &mut Decompressor<'_>,
 ) -> Result<(Hash, Vec<Entry>), EntryError> {
     let damaged = || EntryError::Packed(first);
-    let size = zstd::zstd_safe::get_frame_content_size(block).ok().flatten();
-    let size = size.and_then(|size| usize::try_from(size).ok());
-    let size = size.filter(|size| *size <= MAX_BLOCK_BYTES).ok_or_else(damaged)?;
-    let bytes = Bytes::from(decompressor.decompress(block, size).map_err(|_| damaged())?);
+    let bytes = decompress(block, decompressor).ok_or_else(damaged)?;
     let (base, mut rest) = bytes.split_at_checked(32).ok_or_else(damaged)?;
     let base = Hash(base.try_into().map_err(|_| damaged())?);
     let (mut entries, mut previous, mut index) = (Vec::new(), base, first);
@@ -75,6 +79,7 @@ fn unpack(
 pub(super) fn read(
     transaction: &ReadTransaction,
     path: &Path,
+    format: u32,
     range: Range<u64>,
 ) -> Result<Vec<Entry>, ReadError> {
     let damaged = |source| ReadError::Entry { path: path.to_path_buf(), source };
@@ -88,8 +93,16 @@ pub(super) fn read(
     let mut next: Option<(u64, Hash)> = None;
     for block in table.range(from..range.end).map_err(redb)? {
         let (first, block) = block.map_err(redb)?;
-        let (base, found) =
-            unpack(first.value(), block.value(), &mut decompressor).map_err(damaged)?;
+        let decoded = if format == COMPACT_FORMAT {
+            let block =
+                compact::pages::read(transaction, block.value()).map_err(OpenError::redb(path))?;
+            decompress(&block, &mut decompressor)
+                .and_then(|block| compact::decode(first.value(), block))
+                .ok_or(EntryError::Packed(first.value()))
+        } else {
+            unpack(first.value(), block.value(), &mut decompressor)
+        };
+        let (base, found) = decoded.map_err(damaged)?;
         match next {
             Some((index, _)) if index != first.value() => {
                 return Err(ReadError::Missing { index, path: path.to_path_buf() });

@@ -1,6 +1,7 @@
 //! The history: immutable segment files that hold the entries moved out of the tail.
 
 mod block;
+mod compact;
 mod held;
 mod joined;
 mod segment;

@@ -11,16 +11,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use redb::{Database, ReadTransaction, ReadableDatabase};
 
 use super::block::{self, BLOCKS};
+use super::compact;
 use super::subjects::{self, Index};
 
 use crate::storage::corruption::{check_pages, guard, open_copy};
-use crate::storage::identity::{private, rename_durably};
+use crate::storage::identity::{Identity, private, rename_durably};
 use crate::storage::store::{check_format, format_of, read_entries};
 use crate::types::chain::Hash;
 use crate::types::entry::{Entry, EntryError};
 use crate::types::error::{OpenError, ReadError};
 use crate::types::format::range_in_name;
-use crate::types::format::{FORMAT, META, Mark, PACKED_FORMAT, check, key};
+use crate::types::format::{COMPACT_FORMAT, FORMAT, META, Mark, PACKED_FORMAT, check, key};
 use crate::types::subject::{Subject, Subjects};
 
 /// How many entries are read at a time.
@@ -61,7 +62,7 @@ impl Segment {
             .ok_or_else(|| OpenError::damaged(path, "the file name has no index range"))?;
         let bytes = fs::metadata(path).map_err(OpenError::io(path))?.len();
         let transaction = Arc::new(begin_read(path)?);
-        check_format(&transaction, path, &[PACKED_FORMAT, FORMAT])?;
+        check_format(&transaction, path, &[PACKED_FORMAT, COMPACT_FORMAT, FORMAT])?;
         let read = || -> Result<_, redb::Error> {
             let meta = transaction.open_table(META)?;
             let get = |name| -> Result<Vec<u8>, redb::Error> {
@@ -106,7 +107,8 @@ impl Segment {
         let path = super::path(dir, first.index, last.index);
         let temporary = path.with_extension("tmp");
         remove_if_there(&temporary).map_err(OpenError::io(&temporary))?;
-        let written = write(&temporary, base, entries, last, subjects);
+        let is_compact = matches!(Identity::load(dir), Ok(Some(it)) if it.format >= COMPACT_FORMAT);
+        let written = write(&temporary, base, entries, last, subjects, is_compact);
         // redb does not say whether what it writes at the end has reached the file
         let is_whole = |()| match begin_read(&temporary) {
             Ok(_) => Ok(()),
@@ -133,7 +135,9 @@ impl Segment {
         let read = || {
             let transaction = self.begin_read()?;
             match format_of(&transaction, &self.path)? {
-                PACKED_FORMAT => block::read(&transaction, &self.path, range.clone()),
+                format @ (PACKED_FORMAT | COMPACT_FORMAT) => {
+                    block::read(&transaction, &self.path, format, range.clone())
+                }
                 _ => read_entries(&transaction, &self.path, range.clone()),
             }
         };
@@ -245,27 +249,37 @@ fn write(
     entries: &[Entry],
     last: &Entry,
     subjects: Subjects,
+    is_compact: bool,
 ) -> Result<(), redb::Error> {
     let file = private().truncate(false).open(path)?;
-    let database = Database::builder().create_file(file)?;
+    let mut database = Database::builder().create_file(file)?;
     let transaction = database.begin_write()?;
     {
-        let mut table = transaction.open_table(BLOCKS)?;
-        for (first, block) in block::pack(base, entries)? {
-            table.insert(first, block.as_slice())?;
-        }
-        subjects::write(&transaction, entries, subjects)?;
+        let format = if is_compact {
+            compact::pages::write(&transaction, &compact::compress(base, entries)?)?;
+            COMPACT_FORMAT
+        } else {
+            let mut table = transaction.open_table(BLOCKS)?;
+            for (first, block) in block::pack(base, entries)? {
+                table.insert(first, block.as_slice())?;
+            }
+            PACKED_FORMAT
+        };
+        subjects::write(&transaction, entries, subjects, is_compact)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX).to_le_bytes();
         let last = last.mark().encode();
         let mut meta = transaction.open_table(META)?;
-        meta.insert(key::FORMAT, PACKED_FORMAT.to_le_bytes().as_slice())?;
+        meta.insert(key::FORMAT, format.to_le_bytes().as_slice())?;
         meta.insert(key::BASE, base.0.as_slice())?;
         meta.insert(key::LAST, last.as_slice())?;
         meta.insert(key::CLOSED_AT_MS, now_ms.as_slice())?;
         meta.insert(key::CHECK, check([&base.0, &last, &now_ms]).as_slice())?;
     }
     transaction.commit()?;
+    if is_compact {
+        database.compact()?;
+    }
     Ok(())
 }
 

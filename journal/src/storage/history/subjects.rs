@@ -15,6 +15,9 @@ use crate::types::subject::{Subject, Subjects};
 const PIECES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("about");
 /// So many subjects share a piece, about: who looks for one reads all of them.
 const PIECE_SUBJECTS: usize = 32;
+/// Smaller buckets consist mostly of hashes, which do not compress.
+const COMPRESSED_FROM_BYTES: usize = 1024;
+
 const CHECK_BYTES: usize = 16;
 
 /// How the index of one segment was made.
@@ -48,6 +51,7 @@ pub(super) fn write(
     transaction: &WriteTransaction,
     entries: &[Entry],
     subjects: Subjects,
+    is_compact: bool,
 ) -> Result<(), redb::Error> {
     let found = index(entries, subjects);
     let first = entries.first().map_or(0, |first| first.index);
@@ -62,7 +66,10 @@ pub(super) fn write(
     let mut table = transaction.open_table(PIECES)?;
     for (place, piece) in (0..).zip(&pieces) {
         // numbers have no value that rmp could refuse
-        let content = rmp_serde::to_vec(piece).unwrap_or_default();
+        let mut content = rmp_serde::to_vec(piece).unwrap_or_default();
+        if is_compact && content.len() >= COMPRESSED_FROM_BYTES {
+            content = zstd::bulk::compress(&content, 1)?;
+        }
         let check = plan.check(place, &content);
         table.insert(place, [&check[..], &content].concat().as_slice())?;
     }
@@ -152,6 +159,10 @@ impl Index {
         let (check, content) = found.value().split_first_chunk().ok_or_else(damaged)?;
         if *check != self.plan.check(place, content) {
             return Err(damaged());
+        }
+        if content.starts_with(&zstd::zstd_safe::MAGICNUMBER.to_le_bytes()) {
+            let content = zstd::decode_all(content).map_err(|_| damaged())?;
+            return rmp_serde::from_slice(&content).map_err(|_| damaged());
         }
         rmp_serde::from_slice(content).map_err(|_| damaged())
     }

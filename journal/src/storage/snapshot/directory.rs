@@ -138,8 +138,8 @@ impl Snapshots {
 /// The newest snapshot in `dir` that is whole. Writes nothing.
 pub(crate) fn newest_good(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     for (_, path) in named(dir)?.into_iter().rev() {
-        let checked =
-            SnapshotFile::open(&path).and_then(|snapshot| snapshot.verify().map(|()| snapshot));
+        let checked = SnapshotFile::open(&path)
+            .and_then(|snapshot| snapshot.verify_hashes().map(|()| snapshot));
         match checked {
             Ok(snapshot) => return Ok(Some(snapshot)),
             Err(error) => {

@@ -59,6 +59,15 @@ impl SnapshotFile {
         Ok(SnapshotReader { from, packed, chunk, at: 0, chain, ended: false })
     }
 
+    /// Checks the hash of every chunk without decompressing it.
+    pub(crate) fn verify_hashes(&self) -> io::Result<()> {
+        let mut content = self.content()?;
+        while !content.ended {
+            content.next_stored_chunk()?;
+        }
+        Ok(())
+    }
+
     /// Reads everything once.
     pub(crate) fn verify(&self) -> io::Result<()> {
         io::copy(&mut self.content()?, &mut io::sink()).map(drop)
@@ -150,7 +159,7 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    fn next_chunk(&mut self) -> io::Result<()> {
+    fn next_stored_chunk(&mut self) -> io::Result<()> {
         let mut length = [0; 4];
         self.from.read_exact(&mut length)?;
         let length = u32::from_le_bytes(length) as usize;
@@ -169,6 +178,11 @@ impl SnapshotReader {
         if hash != self.chain.0 {
             return Err(invalid("chunk checksum mismatch"));
         }
+        Ok(())
+    }
+
+    fn next_chunk(&mut self) -> io::Result<()> {
+        self.next_stored_chunk()?;
         if self.packed && !self.ended {
             self.chunk = zstd::bulk::decompress(&self.chunk, CHUNK_BYTES)?;
         }
