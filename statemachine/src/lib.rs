@@ -55,7 +55,7 @@ pub mod task;
 pub mod testing;
 
 pub use capability::{Capabilities, agent as agent_capability, framework as framework_capability};
-pub use codec::{Batch, DecodeError, Record, Written};
+pub use codec::{Batch, DecodeError, FRAMED_SNAPSHOT, Record, StateBuilder, TaskBlock, Written};
 pub use command::{Command, decide};
 pub use connection::Connection;
 pub use context::Context;

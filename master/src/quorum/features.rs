@@ -1,13 +1,13 @@
 //! Enforces the cluster feature level: finds the level that every member supports, keeps older masters from
 //! joining, and marks the data directory so that an older binary cannot open it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use journal::runtime::{planted, sleep, timeout};
-use journal::{Identity, Journal, MemberStatus};
+use journal::{Identity, Journal, MemberStatus, OpenError};
 use protocol::quorum::{self, IdentifyRequest};
 use protocol::rpc::{self, ConnectOptions};
 use statemachine::cluster::FeatureLevel;
@@ -168,17 +168,28 @@ fn advertised(identity: &quorum::Identity) -> FeatureLevel {
     identity.feature_level.max(1).try_into().unwrap_or(FeatureLevel::LATEST)
 }
 
-/// Waits until the cluster leaves the initial level, then fences the data directory.
+/// Raises the format of the data directory as the cluster's feature level rises.
 pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
+    fence_at(FeatureLevel::ADOPTION, &committed, &dir, Identity::fence).await;
+    fence_at(FeatureLevel::COMPACT_STORAGE, &committed, &dir, Identity::allow_compact_segments)
+        .await;
+}
+
+async fn fence_at(
+    level: FeatureLevel,
+    committed: &Reader,
+    dir: &Path,
+    fence: fn(&Path) -> Result<(), OpenError>,
+) {
     let mut applied = committed.listen();
-    while committed.load().state.cluster.feature_level.is_initial() {
+    while committed.load().state.cluster.feature_level < level {
         // A lagging receiver is harmless: the loop reads the newest state.
         let _ = applied.recv().await;
     }
     drop(applied);
     loop {
-        let dir = dir.clone();
-        let fenced = tokio::task::spawn_blocking(move || Identity::fence(&dir)).await;
+        let dir = dir.to_owned();
+        let fenced = tokio::task::spawn_blocking(move || fence(&dir)).await;
         let Ok(Err(error)) = fenced else { return };
         tracing::warn!(%error, "cannot record the feature level in the data directory; retrying");
         sleep(RETRY_INTERVAL * 30).await;

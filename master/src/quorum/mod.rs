@@ -6,5 +6,6 @@ pub(crate) mod handoff;
 pub(crate) mod leadership;
 pub(crate) mod replica;
 pub(crate) mod rpc;
+mod snapshot;
 pub(crate) mod threads;
 pub(crate) mod transport;

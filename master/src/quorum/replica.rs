@@ -147,9 +147,7 @@ impl Machine for Replica {
         let failed = |error: &dyn std::error::Error| ApplyError(error.to_string());
         let mut index = [0; 8];
         from.read_exact(&mut index).map_err(|error| failed(&error))?;
-        let mut bytes = Vec::new();
-        from.read_to_end(&mut bytes).map_err(|error| failed(&error))?;
-        let state = State::decode(&bytes).map_err(|error| failed(&error))?;
+        let state = super::snapshot::read(from).map_err(|error| failed(&error))?;
         self.current = CommittedState { index: u64::from_le_bytes(index), state };
         self.publish();
         let _ = self.published.applied.send(Applied::Snapshot);
@@ -160,7 +158,7 @@ impl Machine for Replica {
 impl SnapshotSource for CommittedState {
     fn write(&self, to: &mut dyn Write) -> io::Result<()> {
         to.write_all(&self.index.to_le_bytes())?;
-        to.write_all(&self.state.encode())
+        super::snapshot::write(&self.state, to)
     }
 }
 

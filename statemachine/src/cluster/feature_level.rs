@@ -25,8 +25,10 @@ impl FeatureLevel {
     pub const INITIAL: Self = Self(1);
     /// Adds epochs and adoption.
     pub const ADOPTION: Self = Self(2);
+    /// Adds framed snapshots and compact segments.
+    pub const COMPACT_STORAGE: Self = Self(3);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::ADOPTION;
+    pub const LATEST: Self = Self::COMPACT_STORAGE;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

@@ -12,8 +12,10 @@ use crate::id::Principal;
 use crate::state::State;
 use crate::time::Time;
 
+mod frames;
 mod reader;
 
+pub use frames::{FRAMED_SNAPSHOT, StateBuilder, TaskBlock};
 use reader::Reader;
 
 /// Precedes a snapshot above the initial feature level. `MessagePack` never uses this byte, so a version that
@@ -128,9 +130,13 @@ impl Decoder for FromBytes<'_> {
 /// `MessagePack` with named fields: our own types always serialise.
 fn to_bytes<T: Serialize>(content: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(128);
-    let mut serializer = rmp_serde::Serializer::new(&mut bytes).with_struct_map();
-    content.serialize(&mut serializer).expect("writing to memory cannot fail");
+    append(&mut bytes, content);
     bytes
+}
+
+fn append<T: Serialize>(bytes: &mut Vec<u8>, content: &T) {
+    let mut serializer = rmp_serde::Serializer::new(bytes).with_struct_map();
+    content.serialize(&mut serializer).expect("writing to memory cannot fail");
 }
 
 fn from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
@@ -167,7 +173,10 @@ impl Batch {
 
     /// The entry of the journal that these records make.
     pub fn join(at: Time, records: &[Written]) -> Vec<u8> {
-        to_bytes(&BatchOut { at, records })
+        let size: usize = records.iter().map(|it| it.bytes() + it.cause.len() + 8).sum();
+        let mut bytes = Vec::with_capacity(size + 20);
+        append(&mut bytes, &BatchOut { at, records });
+        bytes
     }
 
     /// An entry of the journal.
@@ -198,11 +207,14 @@ impl State {
         bytes
     }
 
-    /// From a snapshot.
+    /// Decodes the output of [`Self::encode`] or [`Self::encode_framed`].
     ///
     /// # Errors
     /// When the bytes are no state that this version can read.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        if let Some(frames) = bytes.strip_prefix(&FRAMED_SNAPSHOT) {
+            return frames::decode(frames);
+        }
         let mut state: Self = from_bytes(bytes.strip_prefix(&[LEVEL_MARKER]).unwrap_or(bytes))?;
         state.complete();
         Ok(state)

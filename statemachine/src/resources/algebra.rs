@@ -82,6 +82,17 @@ impl Resources {
         self.0.is_same(&other.0)
     }
 
+    /// Returns whether one can replace the other. `==` is not enough: it ignores the mount point and
+    /// the creator of a volume.
+    pub(crate) fn is_identical(&self, other: &Self) -> bool {
+        self.is_same(other) || (self == other && self.iter().all(|it| it.disk.is_none()))
+    }
+
+    /// Copies the resources into an allocation without spare capacity.
+    pub(crate) fn shrunk(&self) -> Self {
+        Self(self.0.to_vec().into())
+    }
+
     /// Takes `other` out as far as it goes: what is not all there stays.
     pub fn remove_all(&mut self, other: &Self) {
         if self.is_same(other) {

@@ -168,7 +168,8 @@ impl Fold for TaskLaunched {
 
 impl State {
     /// A task enters the books, and what it uses is in use.
-    pub(crate) fn add_task(&mut self, task: Task) -> Arc<Task> {
+    pub(crate) fn add_task(&mut self, mut task: Task) -> Arc<Task> {
+        self.share_with_neighbor(&mut task);
         if task.holds() {
             self.occupy(task.agent, task.key.framework, &task.role, &task.resources);
         }
@@ -178,6 +179,26 @@ impl State {
             agent.tasks.insert(task.key.clone());
         }
         task
+    }
+
+    /// Reuses the allocations of a task with an adjacent id, which is usually an instance of the same
+    /// application. Unlike an intern table, this needs no eviction.
+    fn share_with_neighbor(&self, task: &mut Task) {
+        let matches = |(_, it): &(&TaskKey, &Arc<Task>)| it.resources.is_identical(&task.resources);
+        let previous = self.tasks.get_prev(&task.key).filter(matches);
+        let Some((_, neighbor)) =
+            previous.or_else(|| self.tasks.get_next(&task.key).filter(matches))
+        else {
+            task.resources = task.resources.shrunk();
+            return;
+        };
+        task.resources.clone_from(&neighbor.resources);
+        if task.role == neighbor.role {
+            task.role.clone_from(&neighbor.role);
+        }
+        if task.executor == neighbor.executor {
+            task.executor.clone_from(&neighbor.executor);
+        }
     }
 
     /// An executor enters the books with the launch under way.

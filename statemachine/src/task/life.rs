@@ -76,7 +76,10 @@ impl State {
         let before = std::mem::replace(&mut task.state, latest);
         match task.statuses.last_mut() {
             Some(last) if last.state == status.state => *last = stripped(status),
-            _ => task.statuses.push(stripped(status)),
+            _ => {
+                task.statuses.reserve_exact(1);
+                task.statuses.push(stripped(status));
+            }
         }
         if status.update.is_some() {
             task.pending = Some(status.clone());

@@ -470,3 +470,13 @@ fn amount(text: &str) -> Value {
         (begin.parse().expect("a number"), end.parse().expect("a number"))
     })))
 }
+
+/// Returns the framed snapshot of a state.
+pub fn framed_snapshot(state: &State) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let Ok(()) = state.encode_framed(|piece| {
+        bytes.extend_from_slice(piece);
+        Ok::<_, std::convert::Infallible>(())
+    });
+    bytes
+}

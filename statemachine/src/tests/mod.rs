@@ -101,5 +101,8 @@ proptest! {
         for action in actions {
             act(&mut world, action);
         }
+        let restored = crate::State::decode(&crate::testing::framed_snapshot(&world.state));
+        prop_assert_eq!(restored.as_ref(), Ok(&world.state));
+        prop_assert_eq!(restored.map(|state| state.digest()), Ok(world.state.digest()));
     }
 }
