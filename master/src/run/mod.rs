@@ -34,6 +34,7 @@ use crate::quorum::rpc::{JoinState, QuorumService};
 use crate::quorum::threads::RaftRuntime;
 use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
+use crate::service::documents::Documents;
 use crate::service::effects;
 use crate::service::master::Master;
 use crate::service::modules::MasterModules;
@@ -264,6 +265,7 @@ fn start(
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
+    let documents = Documents::start(committed.clone());
     let fencing = fence_directory(committed.clone(), config.work_dir.clone());
     let master = Arc::new(Master {
         config: config.clone(),
@@ -280,6 +282,7 @@ fn start(
         confirmed: Confirmed::default(),
         rejected_agents: RejectionLog::default(),
         desk: RenderPool::of_this_machine(),
+        documents,
         listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
         started: clock::wall(),
     });

@@ -17,6 +17,7 @@ use crate::config::Config;
 use crate::leader::{Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
+use crate::service::documents::Documents;
 use crate::service::modules::MasterModules;
 use crate::service::queries::Queries;
 use crate::service::render::Rendered;
@@ -47,6 +48,7 @@ pub(crate) struct Master {
     /// Where long answers are written.
     pub(crate) desk: RenderPool<Rendered>,
     pub(crate) queries: Arc<Queries>,
+    pub(crate) documents: Arc<Documents>,
     /// Room for those who listen to events.
     pub(crate) listeners: Arc<Semaphore>,
     pub(crate) started: Time,

@@ -1,6 +1,7 @@
 //! Handles calls and delivers effects, independently of the transport.
 
 pub(crate) mod caller;
+pub(crate) mod documents;
 pub(crate) mod effects;
 pub(crate) mod leader_info;
 pub(crate) mod master;

@@ -3,6 +3,7 @@
 pub(crate) mod confirmed;
 pub(crate) mod liveness;
 pub(crate) mod outbox;
+pub(crate) mod pacer;
 pub(crate) mod rejection_log;
 pub(crate) mod render_pool;
 pub(crate) mod streams;

@@ -4,8 +4,13 @@ use serde::Serialize;
 
 /// Writes a view. Names are strings and memory takes all, so nothing can fail here.
 pub(crate) fn to_vec(view: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(view).unwrap_or_else(|error| {
+    let mut output = Vec::new();
+    append(&mut output, view);
+    output
+}
+
+pub(super) fn append(output: &mut Vec<u8>, view: &impl Serialize) {
+    if let Err(error) = serde_json::to_writer(output, view) {
         tracing::error!(%error, "cannot serialize a response");
-        Vec::new()
-    })
+    }
 }

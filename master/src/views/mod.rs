@@ -1,6 +1,9 @@
 //! Read-only views of the committed state. They work on a snapshot and never block the leader.
 
+pub(crate) mod cache;
 pub(crate) mod classic;
+pub(crate) mod document;
+pub(crate) mod encoded;
 pub(crate) mod json;
 pub(crate) mod operator;
 pub(crate) mod redaction;
@@ -14,7 +17,7 @@ use statemachine::agent::Agent;
 use statemachine::framework::Framework;
 use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
-use statemachine::{AgentId, OfferId, Role, State, TaskState};
+use statemachine::{AgentId, Connection, FrameworkId, OfferId, Role, State, TaskState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,20 +26,35 @@ pub(crate) fn is_active(framework: &Framework) -> bool {
     framework.connection.is_active() && framework.connection.is_connected()
 }
 
-/// Tasks that are not over or not acknowledged, and not out of reach.
-pub(crate) fn active_tasks<'a>(
+/// Splits a framework's live tasks into the reachable and the unreachable ones.
+fn partition_tasks<'a>(
     state: &'a State,
-    framework: &'a Framework,
-) -> impl Iterator<Item = &'a Arc<Task>> {
-    state.tasks_of(framework.id).filter(|task| task.state != TaskState::Unreachable)
+    framework: &Framework,
+) -> (Vec<&'a Arc<Task>>, Vec<&'a Arc<Task>>) {
+    state.tasks_of(framework.id).partition(|task| task.state != TaskState::Unreachable)
 }
 
-/// Tasks that are out of reach.
-pub(crate) fn unreachable_tasks<'a>(
-    state: &'a State,
-    framework: &'a Framework,
-) -> impl Iterator<Item = &'a Arc<Task>> {
-    state.tasks_of(framework.id).filter(|task| task.state == TaskState::Unreachable)
+/// Counts tasks in one pass. The result is indexed by state number.
+pub(crate) fn count_by_state<'a>(
+    tasks: impl Iterator<Item = &'a Arc<Task>>,
+) -> [u64; TaskState::ALL.len()] {
+    let mut counts = [0; TaskState::ALL.len()];
+    tasks.for_each(|task| counts[task.state as usize] += 1);
+    counts
+}
+
+/// Returns the reachable agents that have registered with this leader.
+fn registered_agents(state: &State) -> impl Iterator<Item = &Arc<Agent>> {
+    state.agents.values().filter(|it| it.unreachable_since.is_none() && !is_awaited(it))
+}
+
+/// Returns the agents that have not reregistered since the last election.
+fn recovered_agents(state: &State) -> impl Iterator<Item = &Arc<Agent>> {
+    state.agents.values().filter(|it| it.unreachable_since.is_none() && is_awaited(it))
+}
+
+fn is_awaited(agent: &Agent) -> bool {
+    matches!(agent.connection, Connection::Awaited { .. })
 }
 
 /// Custom executors that are not out of reach.
@@ -44,10 +62,30 @@ pub(crate) fn active_executors(state: &State) -> impl Iterator<Item = &Arc<Execu
     state.executors.values().filter(|executor| executor.holds)
 }
 
-/// What tasks and executors of a framework use, by the role that it is allocated to.
-pub(crate) fn used_by_framework(state: &State, framework: &Framework) -> BTreeMap<Role, Resources> {
-    let executors = active_executors(state).filter(|it| it.key.framework == framework.id);
-    used(state.tasks_of(framework.id), executors, [])
+/// Active executors by framework. The state orders them by agent.
+struct FrameworkExecutors<'a>(BTreeMap<FrameworkId, Vec<&'a Arc<Executor>>>);
+
+impl<'a> FrameworkExecutors<'a> {
+    fn new(state: &'a State) -> Self {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for executor in active_executors(state) {
+            groups.entry(executor.key.framework).or_default().push(executor);
+        }
+        Self(groups)
+    }
+
+    fn of(&self, framework: &Framework) -> impl Iterator<Item = &Arc<Executor>> {
+        self.0.get(&framework.id).into_iter().flatten().copied()
+    }
+}
+
+/// Sums the resources of a framework's tasks and executors by role.
+fn used_by_framework(
+    state: &State,
+    executors: &FrameworkExecutors<'_>,
+    framework: &Framework,
+) -> BTreeMap<Role, Resources> {
+    used(state.tasks_of(framework.id), executors.of(framework), [])
 }
 
 /// What tasks and executors on an agent use, and what lingers there, by the role that it is allocated to.
@@ -63,20 +101,13 @@ pub(crate) fn used<'a>(
     executors: impl Iterator<Item = &'a Arc<Executor>>,
     agents: impl IntoIterator<Item = &'a Agent>,
 ) -> BTreeMap<Role, Resources> {
-    let mut used: BTreeMap<(AgentId, Role), Vec<&Resources>> = BTreeMap::new();
-    for task in tasks.filter(|task| task.holds()) {
-        used.entry((task.agent, task.role.clone())).or_default().push(&task.resources);
-    }
-    for executor in executors.filter(|executor| executor.holds) {
-        let held = used.entry((executor.key.agent, executor.role.clone())).or_default();
-        held.push(&executor.resources);
-    }
-    for agent in agents {
-        for (_, role, held) in agent.lingers() {
-            used.entry((agent.id, role.clone())).or_default().push(held);
-        }
-    }
-    over_agents(used)
+    let tasks = tasks.filter(|it| it.holds()).map(|it| (it.agent, &it.role, &it.resources));
+    let executors =
+        executors.filter(|it| it.holds).map(|it| (it.key.agent, &it.role, &it.resources));
+    let lingering = agents
+        .into_iter()
+        .flat_map(|agent| agent.lingers().map(|(_, role, held)| (agent.id, role, held)));
+    sum_by_role(tasks.chain(executors).chain(lingering))
 }
 
 /// What is offered of some offers, by role; shared volumes once for each agent.
@@ -84,17 +115,22 @@ pub(crate) fn offered<'a>(
     state: &State,
     offers: impl IntoIterator<Item = &'a OfferId>,
 ) -> BTreeMap<Role, Resources> {
-    let mut offered: BTreeMap<(AgentId, Role), Vec<&Resources>> = BTreeMap::new();
-    for offer in offers.into_iter().filter_map(|offer| state.offers.get(offer)) {
-        offered.entry((offer.agent, offer.role.clone())).or_default().push(&offer.resources);
-    }
-    over_agents(offered)
+    let offers = offers.into_iter().filter_map(|offer| state.offers.get(offer));
+    sum_by_role(offers.map(|it| (it.agent, &it.role, &it.resources)))
 }
 
-fn over_agents(each: BTreeMap<(AgentId, Role), Vec<&Resources>>) -> BTreeMap<Role, Resources> {
+fn sum_by_role<'a>(
+    allocations: impl Iterator<Item = (AgentId, &'a Role, &'a Resources)>,
+) -> BTreeMap<Role, Resources> {
+    // Only shared volumes need to be grouped by agent.
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (agent, role, resources) in allocations {
+        let agent = resources.iter().any(|it| it.shared).then_some(agent);
+        groups.entry((agent, role)).or_default().push(resources);
+    }
     let mut by_role: BTreeMap<Role, Vec<Resources>> = BTreeMap::new();
-    for ((_, role), parts) in each {
-        by_role.entry(role).or_default().push(sum::sum(&parts).distinct());
+    for ((_, role), parts) in groups {
+        by_role.entry(role.clone()).or_default().push(sum::sum(&parts).distinct());
     }
     let total = |parts: &[Resources]| sum::sum(&parts.iter().collect::<Vec<_>>());
     by_role.into_iter().map(|(role, parts)| (role, total(&parts))).collect()

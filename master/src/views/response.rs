@@ -12,12 +12,12 @@ use protocol::v1::master::response::{
 use statemachine::framework::Framework;
 use statemachine::operation::Followed;
 use statemachine::resources::Resources;
-use statemachine::task::Task;
+use statemachine::task::{Executor, Task};
 use statemachine::{Connection, Role, State};
 
 use super::{
-    active_executors, active_tasks, is_active, offered, unreachable_tasks, used_by_framework,
-    used_on_agent,
+    FrameworkExecutors, active_executors, is_active, offered, partition_tasks, recovered_agents,
+    registered_agents, used_by_framework, used_on_agent,
 };
 use crate::wire::convert::{
     agent, constraints, framework, maintenance, offer, operation, resources, task, time_info,
@@ -38,8 +38,9 @@ pub(crate) fn tasks(state: &State) -> GetTasks {
     let mut answer = GetTasks::default();
     for framework in state.frameworks.values() {
         let write = |it: &Arc<Task>| redacted(task::write(state, framework, it));
-        answer.tasks.extend(active_tasks(state, framework).map(write));
-        answer.unreachable_tasks.extend(unreachable_tasks(state, framework).map(write));
+        let (active, unreachable) = partition_tasks(state, framework);
+        answer.tasks.extend(active.into_iter().map(write));
+        answer.unreachable_tasks.extend(unreachable.into_iter().map(write));
         answer.completed_tasks.extend(framework.completed.iter().map(write));
     }
     for completed in &state.completed_frameworks {
@@ -59,13 +60,14 @@ pub(crate) fn operations(state: &State) -> GetOperations {
 
 /// Custom executors. Mesos does not list those of agents out of reach either.
 pub(crate) fn executors(state: &State) -> GetExecutors {
-    let write = |executor: &Arc<statemachine::task::Executor>| get_executors::Executor {
+    let executors = active_executors(state).map(|it| executor(state, it)).collect();
+    GetExecutors { executors, ..GetExecutors::default() }
+}
+
+pub(super) fn executor(state: &State, executor: &Executor) -> get_executors::Executor {
+    get_executors::Executor {
         executor_info: redacted(task::write_executor(executor)),
         agent_id: state.agent_text(executor.key.agent).into(),
-    };
-    GetExecutors {
-        executors: active_executors(state).map(write).collect(),
-        ..GetExecutors::default()
     }
 }
 
@@ -79,15 +81,20 @@ pub(crate) fn frameworks(state: &State) -> GetFrameworks {
             offer_constraints: Some(constraints::write(&completed.framework.constraints)),
             ..framework_alone(&completed.framework)
         };
+    let executors = FrameworkExecutors::new(state);
     GetFrameworks {
-        frameworks: state.frameworks.values().map(|it| framework(state, it)).collect(),
+        frameworks: state.frameworks.values().map(|it| framework(state, &executors, it)).collect(),
         completed_frameworks: state.completed_frameworks.iter().map(over).collect(),
         ..GetFrameworks::default()
     }
 }
 
 /// One framework with all it holds.
-pub(crate) fn framework(state: &State, it: &Framework) -> get_frameworks::Framework {
+fn framework(
+    state: &State,
+    executors: &FrameworkExecutors<'_>,
+    it: &Framework,
+) -> get_frameworks::Framework {
     let capabilities = it.description.capabilities;
     let offers = it.offers.iter().filter_map(|id| state.offers.get(id));
     get_frameworks::Framework {
@@ -97,7 +104,7 @@ pub(crate) fn framework(state: &State, it: &Framework) -> get_frameworks::Framew
             .filter_map(|it| maintenance::inverse_offer(state, it))
             .collect(),
         offers: offers.filter_map(|it| offer::write(state, it, capabilities)).collect(),
-        allocated_resources: by_role(&used_by_framework(state, it)),
+        allocated_resources: by_role(&used_by_framework(state, executors, it)),
         offered_resources: by_role(&offered(state, &it.offers)),
         offer_constraints: Some(constraints::write(&it.constraints)),
         ..framework_alone(it)
@@ -120,19 +127,14 @@ pub(crate) fn framework_alone(it: &Framework) -> get_frameworks::Framework {
 
 /// Agents that can be reached, and those that were connected to the last leader (semantics 312).
 pub(crate) fn agents(state: &State) -> GetAgents {
-    let mut answer = GetAgents::default();
-    for agent in state.agents.values().filter(|agent| agent.unreachable_since.is_none()) {
-        if let Connection::Awaited { .. } = agent.connection {
-            answer.recovered_agents.push(agent_info(state, agent));
-        } else {
-            answer.agents.push(self::agent(state, agent));
-        }
+    GetAgents {
+        agents: registered_agents(state).map(|it| agent(state, it)).collect(),
+        recovered_agents: recovered_agents(state).map(|it| agent_info(state, it)).collect(),
     }
-    answer
 }
 
 /// Every agent of ours keeps a checkpoint, and masters alone say so.
-fn agent_info(state: &State, agent: &statemachine::agent::Agent) -> v1::AgentInfo {
+pub(super) fn agent_info(state: &State, agent: &statemachine::agent::Agent) -> v1::AgentInfo {
     v1::AgentInfo { checkpoint: Some(true), ..agent::write(state, agent) }
 }
 

@@ -1,15 +1,20 @@
 //! Tests of which tasks, agents and frameworks are listed where.
 
 use prost::Message;
+use protocol::media::ContentType;
 use protocol::v1::TaskInfo;
+use protocol::v1::master::Response;
+use protocol::v1::master::response::Type;
 use serde_json::Value;
 use statemachine::agent::MarkGone;
 use statemachine::framework::{Disconnect, Teardown};
 use statemachine::offer::Operation;
 use statemachine::task::ExecutorSpec;
 use statemachine::testing::{World, command_task, resources};
-use statemachine::{AgentId, FrameworkId, OperatorMessage, TaskState};
+use statemachine::{AgentId, FrameworkId, OperatorMessage, State, TaskState};
 
+use super::cache::ViewCache;
+use super::encoded::ResponseEncoder;
 use super::{classic, operator, response};
 
 const HAS: &str = "cpus:8;mem:8192";
@@ -173,8 +178,9 @@ fn tasks_are_paged_in_the_order_of_their_first_status() {
 #[test]
 fn a_task_has_the_keys_that_clients_know() {
     let (world, _) = world();
-    let all = classic::frameworks(&world.state, None);
-    let all = serde_json::to_value(all).expect("JSON");
+    let all =
+        classic::frameworks(&world.state, &ViewCache::default().renderer(String::new()), None);
+    let all: Value = serde_json::from_slice(&all.into_chunks().concat()).expect("JSON");
     let task = &all["frameworks"][0]["completed_tasks"][0];
     for key in ["id", "name", "framework_id", "executor_id", "slave_id", "state", "role"] {
         assert!(task[key].is_string(), "{key} of {task}");
@@ -204,4 +210,54 @@ fn executors_are_listed_while_they_can_be_reached() {
     world.disconnect(agent);
     world.pass_ms(600_000);
     assert_eq!(listed(&world), 0);
+}
+
+#[test]
+fn cached_responses_equal_uncached_ones_after_every_event() {
+    let (mut world, framework) = world();
+    world.must(statemachine::framework::Revive { framework, roles: Vec::new() });
+    world.allocate();
+    let offers = world.offers(framework);
+    let mut task = command_task("custom", world.state.offers[&offers[0]].agent, "cpus:0.1;mem:32");
+    task.executor = Some(ExecutorSpec {
+        id: "x".into(),
+        resources: resources("cpus:1"),
+        payload: Vec::new().into(),
+    });
+    world.accept(framework, &offers, vec![Operation::Launch(vec![task])]);
+    assert_eq!(world.state.executors.len(), 1);
+    world.lead(2);
+    world.pass_ms(600_000);
+    let (mut state, cache) = (State::default(), ViewCache::default());
+    for event in &world.events {
+        statemachine::apply(&mut state, world.now, event, &mut Vec::new());
+        check_cache(&state, &cache);
+    }
+}
+
+fn check_cache(state: &State, cache: &ViewCache) {
+    let (renderer, empty) = (&cache.renderer(String::new()), ViewCache::default());
+    for view in [classic::slaves, classic::frameworks] {
+        let expected = view(state, &empty.renderer(String::new()), None).into_chunks().concat();
+        assert_eq!(view(state, renderer, None).into_chunks().concat(), expected);
+    }
+    let all = response::state(state);
+    let of_type = |it: Type| Response { r#type: Some(it as i32), ..Response::default() };
+    let expected = [
+        Response { get_state: Some(all.clone()), ..of_type(Type::GetState) },
+        Response { get_tasks: all.get_tasks, ..of_type(Type::GetTasks) },
+        Response { get_agents: all.get_agents, ..of_type(Type::GetAgents) },
+        Response { get_executors: all.get_executors, ..of_type(Type::GetExecutors) },
+        Response { get_frameworks: all.get_frameworks, ..of_type(Type::GetFrameworks) },
+    ];
+    let [json, protobuf] = [ContentType::Json, ContentType::Protobuf].map(|encoding| {
+        let it = ResponseEncoder { state, renderer, encoding };
+        [it.get_state(), it.get_tasks(), it.get_agents(), it.get_executors(), it.get_frameworks()]
+            .map(|document| document.into_chunks().concat())
+    });
+    assert_eq!(protobuf.map(|bytes| Response::decode(&bytes[..]).expect("valid")), expected);
+    assert_eq!(
+        json.map(String::from_utf8),
+        expected.map(|it| String::from_utf8(protocol::json::to_vec(&it)))
+    );
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use protocol::access::Action;
+use protocol::media::ContentType;
 use protocol::v1::VersionInfo;
 use protocol::{build_info, duration_text, jsonp};
 use statemachine::State;
@@ -20,12 +21,13 @@ use super::http::body::{ApiError, Body, json, redirect, status, whole};
 use super::http::change;
 use super::http::read;
 use super::http::route::{Endpoint, parameter};
-use super::http::{caller, leader, outcome};
+use super::http::{caller, document, leader, outcome};
 use crate::auth::Rights;
 use crate::service::master::Master;
 use crate::service::metrics;
 use crate::service::{leader_info, operator};
 use crate::views::classic::{self, Host, Page};
+use crate::views::document::Document;
 use crate::views::json::to_vec;
 use crate::wire::convert::seconds;
 
@@ -87,6 +89,11 @@ pub(crate) async fn answer(
             leader::readable(master, &parts.uri).await?;
             return outcome::answer(master, parts.uri.query().unwrap_or_default()).await;
         }
+        Endpoint::State
+        | Endpoint::StateSummary
+        | Endpoint::Slaves
+        | Endpoint::Frameworks
+        | Endpoint::Tasks => return cluster_view(master, endpoint, parts).await,
         _ => drop(read::seen(master, parts).await?),
     }
     let query = parts.uri.query().unwrap_or_default();
@@ -98,12 +105,58 @@ pub(crate) async fn answer(
     }
     .map_err(ApiError::Forbidden)?;
     let subject = format!("{endpoint:?} with '{query}'");
-    let asked = query.to_owned();
     let write = move |master: &Master, state: &State, rights: &Rights| {
-        Some(write((master, state, rights), endpoint, &asked).into())
+        Some(write((master, state, rights), endpoint).into())
     };
     let (seen, written) = read::view(master, rights, &subject, write).await?;
     Ok(seen.mark(json_or_jsonp(query, written.unwrap_or_default())?))
+}
+
+/// Serves the endpoints whose responses grow with the cluster.
+async fn cluster_view(
+    master: &Arc<Master>,
+    endpoint: Endpoint,
+    parts: &Parts,
+) -> Result<Response<Body>, ApiError> {
+    read::seen(master, parts).await?;
+    let query = parts.uri.query().unwrap_or_default().to_owned();
+    let callback = parameter(&query, jsonp::PARAMETER);
+    let content_type = match &callback {
+        Some(name) => jsonp::wrap(name, b"")
+            .map(|_| jsonp::MEDIA_TYPE)
+            .map_err(|error| ApiError::BadRequest(error.to_string()))?,
+        None => ContentType::Json.as_str(),
+    };
+    let subject = format!("{endpoint:?} with '{query}'");
+    document::respond(
+        master,
+        parts,
+        &subject,
+        content_type,
+        move |master, state, rights, renderer| {
+            let json = match endpoint {
+                Endpoint::StateSummary => {
+                    let hostname = master.config.public_hostname();
+                    classic::summary(state, &hostname, master.config.cluster.as_deref()).into()
+                }
+                Endpoint::Slaves => {
+                    classic::slaves(state, renderer, parameter(&query, "slave_id").as_deref())
+                }
+                Endpoint::Frameworks => classic::frameworks(
+                    state,
+                    renderer,
+                    parameter(&query, "framework_id").as_deref(),
+                ),
+                Endpoint::Tasks => Document::json(&classic::tasks(state, &page(&query))),
+                _ => classic::state(state, renderer, &host(master, rights)),
+            };
+            match callback {
+                Some(name) => json.enclose(format!("{name}(").as_bytes(), b")"),
+                None => json,
+            }
+        },
+    )
+    .await
 }
 
 /// JSON, in a call of the function that the query names, if it does.
@@ -114,11 +167,7 @@ pub(crate) fn json_or_jsonp(query: &str, body: Bytes) -> Result<Response<Body>, 
     Ok(whole(jsonp::MEDIA_TYPE, wrapped))
 }
 
-fn write(
-    (master, state, rights): (&Master, &State, &Rights),
-    endpoint: Endpoint,
-    query: &str,
-) -> Vec<u8> {
+fn write((master, state, rights): (&Master, &State, &Rights), endpoint: Endpoint) -> Vec<u8> {
     match endpoint {
         Endpoint::Version => to_vec(&Version {
             mesos: build_info::version(),
@@ -133,18 +182,6 @@ fn write(
             to_vec(&metrics.values().collect::<BTreeMap<_, _>>())
         }
         Endpoint::SystemStats => to_vec(&protocol_server::metrics::host::statistics()),
-        Endpoint::State => classic::state(state, &host(master, rights)),
-        Endpoint::StateSummary => {
-            let hostname = master.config.public_hostname();
-            classic::summary(state, &hostname, master.config.cluster.as_deref())
-        }
-        Endpoint::Slaves => {
-            to_vec(&classic::slaves(state, parameter(query, "slave_id").as_deref()))
-        }
-        Endpoint::Frameworks => {
-            to_vec(&classic::frameworks(state, parameter(query, "framework_id").as_deref()))
-        }
-        Endpoint::Tasks => to_vec(&classic::tasks(state, &page(query))),
         Endpoint::Roles => to_vec(&classic::roles(state, rights)),
         Endpoint::Health
         | Endpoint::Redirect
@@ -160,6 +197,11 @@ fn write(
         | Endpoint::Unreserve
         | Endpoint::CreateVolumes
         | Endpoint::DestroyVolumes
+        | Endpoint::State
+        | Endpoint::StateSummary
+        | Endpoint::Slaves
+        | Endpoint::Frameworks
+        | Endpoint::Tasks
         | Endpoint::Outcome => Vec::new(),
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod caller;
 pub(crate) mod change;
 mod compress;
 mod cross_site;
+pub(crate) mod document;
 pub(crate) mod leader;
 pub(crate) mod outcome;
 pub(crate) mod read;

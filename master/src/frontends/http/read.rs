@@ -39,7 +39,8 @@ pub(crate) fn mark_now(master: &Master, answer: &mut Response<Body>) {
     }
 }
 
-fn mark(answer: &mut Response<Body>, index: u64) {
+/// Sets the `Mesolith-Index` header.
+pub(super) fn mark(answer: &mut Response<Body>, index: u64) {
     answer.headers_mut().insert(INDEX, HeaderValue::from(index));
 }
 

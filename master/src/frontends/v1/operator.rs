@@ -14,11 +14,12 @@ use super::{resume, stream};
 use crate::auth::Rights;
 use crate::frontends::http::body::{ApiError, Body, status, whole};
 use crate::frontends::http::change::{self, tagged};
-use crate::frontends::http::{caller, leader, outcome, read};
+use crate::frontends::http::{caller, document, leader, outcome, read};
 use crate::service::master::Master;
 use crate::service::operator::{
     self, Subscription, agents, log_file, maintenance, quota, resources, weights,
 };
+use crate::views::encoded::ResponseEncoder;
 
 /// Handles one call.
 pub(crate) async fn answer(
@@ -81,9 +82,35 @@ pub(crate) async fn answer(
         }
         Type::ListFiles => return Ok(encode(log_file::list(master, &rights, call).await?)),
         Type::ReadFile => return Ok(encode(log_file::read(master, &rights, call).await?)),
+        Type::GetState
+        | Type::GetTasks
+        | Type::GetAgents
+        | Type::GetFrameworks
+        | Type::GetExecutors => return cluster_view(master, parts, r#type, content_type).await,
         _ => return query(master, rights, r#type, content_type).await,
     }
     Ok(status(StatusCode::OK))
+}
+
+/// Serves the calls whose responses grow with the cluster.
+async fn cluster_view(
+    master: &Arc<Master>,
+    parts: &Parts,
+    r#type: Type,
+    encoding: ContentType,
+) -> Result<Response<Body>, ApiError> {
+    let subject = format!("{} as {}", r#type.as_str_name(), encoding.as_str());
+    document::respond(master, parts, &subject, encoding.as_str(), move |_, state, _, renderer| {
+        let encoder = ResponseEncoder { state, renderer, encoding };
+        match r#type {
+            Type::GetTasks => encoder.get_tasks(),
+            Type::GetAgents => encoder.get_agents(),
+            Type::GetFrameworks => encoder.get_frameworks(),
+            Type::GetExecutors => encoder.get_executors(),
+            _ => encoder.get_state(),
+        }
+    })
+    .await
 }
 
 async fn query(

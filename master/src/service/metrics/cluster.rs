@@ -6,7 +6,7 @@ use statemachine::agent::Spared;
 use statemachine::resources::{Name, Resources};
 use statemachine::{Source, State, TaskState};
 
-use crate::views::is_active;
+use crate::views::{count_by_state, is_active};
 
 /// Adds resources, agents, frameworks and tasks.
 pub(super) fn add(metrics: &mut Metrics, state: &State) {
@@ -103,12 +103,13 @@ fn add_frameworks(metrics: &mut Metrics, state: &State) {
 }
 
 fn add_tasks(metrics: &mut Metrics, state: &State) {
+    let live = count_by_state(state.tasks.values());
     let sum = |of: TaskState| -> f64 {
         let ended = state.ended.iter().filter(|((ended, ..), _)| *ended == of);
         let count = if of.is_terminal() {
             ended.map(|(_, count)| *count).sum::<u64>()
         } else {
-            state.tasks.values().filter(|task| task.state == of).count() as u64
+            live[of as usize]
         };
         count as f64
     };

@@ -9,6 +9,7 @@ use statemachine::{State, TaskState};
 
 use super::cluster::short;
 use crate::telemetry::counters::Counters;
+use crate::views::count_by_state;
 use crate::wire::convert::framework;
 
 /// Adds all frameworks that are not over.
@@ -35,12 +36,13 @@ fn add_state(state: &State, framework: &Framework, add: &mut impl FnMut(Kind, &s
     add(Kind::Counter, "offers/accepted", counts.offers_accepted as f64);
     add(Kind::Counter, "offers/declined", counts.offers_declined as f64);
     add(Kind::Counter, "offers/rescinded", counts.offers_rescinded as f64);
+    let live = count_by_state(state.tasks_of(framework.id));
     for of in TaskState::ALL {
         if of.is_terminal() {
             let ended = counts.tasks_ended.get(&of).copied().unwrap_or(0);
             add(Kind::Counter, &format!("tasks/terminal/task_{}", short(of)), ended as f64);
         } else {
-            let active = state.tasks_of(framework.id).filter(|task| task.state == of).count();
+            let active = live[of as usize];
             add(Kind::Gauge, &format!("tasks/active/task_{}", short(of)), active as f64);
         }
     }

@@ -85,26 +85,6 @@ fn respond(master: &Master, state: &State, rights: &Rights, r#type: Type) -> Opt
 /// Builds the responses that depend only on the replicated state.
 fn cluster_view(state: &State, rights: &Rights, r#type: Type) -> Option<Response> {
     Some(match r#type {
-        Type::GetState => {
-            let get_state = Some(views::response::state(state));
-            Response { get_state, ..of_type(response::Type::GetState) }
-        }
-        Type::GetTasks => {
-            let get_tasks = Some(views::response::tasks(state));
-            Response { get_tasks, ..of_type(response::Type::GetTasks) }
-        }
-        Type::GetAgents => {
-            let get_agents = Some(views::response::agents(state));
-            Response { get_agents, ..of_type(response::Type::GetAgents) }
-        }
-        Type::GetFrameworks => {
-            let get_frameworks = Some(views::response::frameworks(state));
-            Response { get_frameworks, ..of_type(response::Type::GetFrameworks) }
-        }
-        Type::GetExecutors => {
-            let get_executors = Some(views::response::executors(state));
-            Response { get_executors, ..of_type(response::Type::GetExecutors) }
-        }
         Type::GetMaintenanceSchedule => {
             let schedule = maintenance::schedule(state, rights);
             let get_maintenance_schedule = Some(GetMaintenanceSchedule { schedule });

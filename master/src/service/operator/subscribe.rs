@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use protocol::media::ContentType;
-use protocol::v1::master::{Event, event};
-use statemachine::State;
+use protocol::v1::master::event;
 use statemachine::cluster::Tick;
 use tokio::sync::oneshot;
 
@@ -14,7 +13,8 @@ use crate::service::effects::{HEARTBEAT_SECONDS, record};
 use crate::service::master::Master;
 use crate::service::render;
 use crate::sessions::streams::Opened;
-use crate::views::{self, operator};
+use crate::views::encoded::ResponseEncoder;
+use crate::views::operator;
 
 /// An open event stream with its encoded fixed records.
 pub(crate) struct Subscription {
@@ -42,16 +42,15 @@ pub(crate) async fn subscribe(
     // Subscribers that start at the same event share one rendering.
     let (number, name) = (state.cluster.events.0, content_type.as_str());
     let subject = format!("SUBSCRIBE at {number} as {name}{}", rights.whose());
-    let begin = move || begin(&rights.redacted(&state), content_type);
+    let documents = master.documents.clone();
+    let begin = move || {
+        let (state, renderer) = (&rights.redacted(&state), &documents.renderer(&rights));
+        let event = ResponseEncoder { state, renderer, encoding: content_type }
+            .subscribed(HEARTBEAT_SECONDS);
+        // Some clients require each RecordIO record to be one HTTP chunk.
+        let length = format!("{}\n", event.size());
+        event.enclose(length.as_bytes(), b"").into_chunks().concat()
+    };
     let subscribed = render::text(master, subject, begin).await?;
     Ok(Subscription { events: opened, subscribed, heartbeat })
-}
-
-fn begin(state: &State, content_type: ContentType) -> Bytes {
-    let subscribed = event::Subscribed {
-        get_state: Some(views::response::state(state)),
-        heartbeat_interval_seconds: Some(HEARTBEAT_SECONDS),
-    };
-    let of_type = operator::of_type(event::Type::Subscribed);
-    record(content_type, &Event { subscribed: Some(subscribed), ..of_type })
 }

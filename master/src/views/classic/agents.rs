@@ -1,52 +1,38 @@
 //! Agents in `/state` and `/slaves`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use protocol::v1::value::Type;
 use protocol::v1::{Attribute, DomainInfo, DrainInfo, Resource};
 use protocol_server::flat_resources::FlatResources;
 use serde::Serialize;
 use serde::ser::SerializeMap;
+use statemachine::State;
 use statemachine::agent::Agent;
 use statemachine::resources::Resources;
-use statemachine::{Connection, State};
 
+use super::list;
 use super::resources::flat;
-use super::{List, list};
-use crate::views::{offered, total, used_on_agent};
+use crate::views::cache::{Format, Renderer};
+use crate::views::document::Document;
+use crate::views::{json, offered, recovered_agents, registered_agents, total, used_on_agent};
 use crate::wire::convert::{self, agent, seconds};
 
-#[derive(Serialize)]
-struct Slaves<A: Serialize, R: Serialize> {
-    slaves: A,
-    recovered_slaves: R,
-}
-
-/// `/slaves`: those that can be reached, and those that were connected to the last leader.
-pub(crate) fn slaves<'a>(state: &'a State, id: Option<&'a str>) -> impl Serialize + 'a {
-    let wanted = move |it: &&Agent| id.is_none_or(|id| state.agent_text(it.id) == id);
-    Slaves {
-        slaves: list(registered(state).filter(wanted).map(move |it| Whole::of(state, it))),
-        recovered_slaves: list(recovered(state).filter(wanted).map(move |it| Known::of(state, it))),
-    }
-}
-
-/// Agents that have come to this leader and can be reached.
-pub(super) fn registered(state: &State) -> impl Iterator<Item = &Agent> {
-    reachable(state).filter(|agent| !is_awaited(agent))
-}
-
-/// Agents that were connected to the last leader, and have not come to this one yet.
-pub(super) fn recovered(state: &State) -> impl Iterator<Item = &Agent> {
-    reachable(state).filter(|agent| is_awaited(agent))
-}
-
-fn reachable(state: &State) -> impl Iterator<Item = &Agent> {
-    state.agents.values().map(AsRef::as_ref).filter(|agent| agent.unreachable_since.is_none())
-}
-
-fn is_awaited(agent: &Agent) -> bool {
-    matches!(agent.connection, Connection::Awaited { .. })
+/// Renders `/slaves`, optionally for a single agent.
+pub(crate) fn slaves(state: &State, renderer: &Renderer<'_>, id: Option<&str>) -> Document {
+    let id = id.map(|text| state.parse_agent(text).filter(|id| state.agent_text(*id) == text));
+    let wanted = |it: &&Arc<Agent>| id.is_none_or(|id| id == Some(it.id));
+    let name = if id.is_some() { "selected agent" } else { "agents in full" };
+    let registered = renderer.list(
+        (Format::Classic, name, None),
+        registered_agents(state).filter(wanted),
+        |it, output| json::append(output, &Whole::of(state, it)),
+    );
+    let recovered = recovered_agents(state).filter(wanted).map(|it| Known::of(state, it));
+    Document::empty_object()
+        .with("slaves", Document::array([registered]))
+        .with("recovered_slaves", Document::json(&list(recovered)))
 }
 
 /// What is known of an agent that has not come to this leader.
@@ -164,9 +150,15 @@ impl Whole {
     }
 }
 
-/// Agents as `/state` and `/state-summary` list them.
-pub(super) fn all(state: &State) -> List<impl Iterator<Item = Slave>> {
-    list(registered(state).map(move |agent| Slave::of(state, agent)))
+/// Renders the agents of `/state`. They can be cached because the ledger modifies an agent whenever its
+/// used or offered resources change.
+pub(super) fn all(state: &State, renderer: &Renderer<'_>) -> Document {
+    let render = |it: &Agent, output: &mut Vec<u8>| json::append(output, &Slave::of(state, it));
+    Document::array([renderer.list(
+        (Format::Classic, "agents", None),
+        registered_agents(state),
+        render,
+    )])
 }
 
 fn unreserved(resources: &Resources) -> impl Iterator<Item = &statemachine::resources::Resource> {

@@ -4,41 +4,48 @@ use std::sync::Arc;
 
 use protocol::v1::Label;
 use protocol::v1::resource::AllocationInfo;
-use protocol::v1::scheduler::OfferConstraints;
 use serde::Serialize;
-use statemachine::framework::{CompletedFramework, Framework};
+use statemachine::framework::Framework;
 use statemachine::offer::Offer;
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 use statemachine::{Connection, State, Time};
 
 use super::executors::ExecutorView;
+use super::list;
 use super::resources::flat;
 use super::tasks::TaskView;
-use super::{List, list};
+use crate::views::cache::{Format, Renderer};
+use crate::views::document::Document;
 use crate::views::{
-    active_executors, active_tasks, is_active, offered, total, unreachable_tasks, used_by_framework,
+    FrameworkExecutors, is_active, json, offered, partition_tasks, total, used_by_framework,
 };
 use crate::wire::convert::{constraints, framework, seconds};
 
-#[derive(Serialize)]
-#[expect(clippy::struct_field_names, reason = "they are the keys that clients know")]
-struct Frameworks<F: Serialize, C: Serialize> {
-    frameworks: F,
-    completed_frameworks: C,
-    unregistered_frameworks: [(); 0],
+/// Renders `/frameworks`, optionally for a single framework.
+pub(crate) fn frameworks(state: &State, renderer: &Renderer<'_>, id: Option<&str>) -> Document {
+    add_to(Document::empty_object(), state, renderer, id)
+        .with("unregistered_frameworks", Document::array([]))
 }
 
-/// `/frameworks`, with those that are over.
-pub(crate) fn frameworks<'a>(state: &'a State, id: Option<&'a str>) -> impl Serialize + 'a {
-    let wanted = move |it: &Framework| id.is_none_or(|id| *it.wire_id == *id);
-    let current = state.frameworks.values().filter(move |it| wanted(it));
-    let over = state.completed_frameworks.iter().filter(move |it| wanted(&it.framework));
-    Frameworks {
-        frameworks: list(current.map(move |it| whole(state, it, None))),
-        completed_frameworks: list(over.map(move |it| completed(state, it))),
-        unregistered_frameworks: [],
-    }
+/// Adds the current and the completed frameworks to a JSON object.
+pub(super) fn add_to(
+    object: Document,
+    state: &State,
+    renderer: &Renderer<'_>,
+    id: Option<&str>,
+) -> Document {
+    let executors = FrameworkExecutors::new(state);
+    let render = |it: &Framework, ended_at| {
+        id.is_none_or(|id| *it.wire_id == *id)
+            .then(|| whole(state, renderer, &executors, it, ended_at))
+    };
+    let current = state.frameworks.values().filter_map(|it| render(it, None));
+    let completed =
+        state.completed_frameworks.iter().filter_map(|it| render(&it.framework, Some(it.ended_at)));
+    object
+        .with("frameworks", Document::array(current))
+        .with("completed_frameworks", Document::array(completed))
 }
 
 /// The fields that `/state-summary` has too.
@@ -59,7 +66,7 @@ pub(super) struct Brief {
 }
 
 #[derive(Serialize)]
-struct Whole<T: Serialize, U: Serialize, C: Serialize> {
+struct Whole {
     #[serde(flatten)]
     brief: Brief,
     user: String,
@@ -78,12 +85,6 @@ struct Whole<T: Serialize, U: Serialize, C: Serialize> {
     reregistered_time: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     labels: Option<Vec<Label>>,
-    tasks: T,
-    unreachable_tasks: U,
-    completed_tasks: C,
-    offers: Vec<OfferView>,
-    executors: Vec<ExecutorView>,
-    offer_constraints: OfferConstraints,
 }
 
 #[derive(Serialize)]
@@ -108,13 +109,13 @@ impl OfferView {
 }
 
 impl Brief {
-    pub(super) fn of(state: &State, it: &Framework) -> Self {
+    pub(super) fn of(state: &State, it: &Framework, used: &Resources) -> Self {
         let info = framework::write(it);
         let names = info.capabilities.iter().map(|capability| capability.r#type().as_str_name());
         let small = |held: &Resources| serde_json::to_value(flat(held)).unwrap_or_default();
         Self {
             id: it.wire_id.to_string(),
-            used_resources: small(&total(&used_by_framework(state, it))),
+            used_resources: small(used),
             offered_resources: small(&total(&offered(state, &it.offers))),
             capabilities: names.collect(),
             hostname: info.hostname().to_owned(),
@@ -128,35 +129,23 @@ impl Brief {
     }
 }
 
-/// Frameworks that are not over, for `/state`.
-pub(super) fn current(state: &State) -> List<impl Iterator<Item = impl Serialize>> {
-    list(state.frameworks.values().map(move |it| whole(state, it, None)))
-}
-
-/// Frameworks that are over, for `/state`.
-pub(super) fn over(state: &State) -> List<impl Iterator<Item = impl Serialize>> {
-    list(state.completed_frameworks.iter().map(move |it| completed(state, it)))
-}
-
-fn completed<'a>(state: &'a State, it: &'a CompletedFramework) -> impl Serialize + 'a {
-    whole(state, &it.framework, Some(it.ended_at))
-}
-
-fn whole<'a>(state: &'a State, it: &'a Framework, ended_at: Option<Time>) -> impl Serialize + 'a {
-    let mut brief = Brief::of(state, it);
+fn whole(
+    state: &State,
+    renderer: &Renderer<'_>,
+    executors: &FrameworkExecutors<'_>,
+    it: &Framework,
+    ended_at: Option<Time>,
+) -> Document {
+    let mut all = total(&used_by_framework(state, executors, it));
+    let mut brief = Brief::of(state, it, &all);
     if ended_at.is_some() {
         (brief.active, brief.connected) = (false, false);
     }
-    let held = total(&used_by_framework(state, it));
-    let mut all = held;
     all.add_all(&total(&offered(state, &it.offers)));
     let info = framework::write(it);
     let is_multi_role = !info.roles.is_empty() || brief.capabilities.contains(&"MULTI_ROLE");
-    let view = move |task: &'a Arc<Task>| TaskView::of(state, it, task);
-    let offers = it.offers.iter().filter_map(|id| state.offers.get(id));
-    let executors = active_executors(state).filter(|executor| executor.key.framework == it.id);
     let roles: Vec<_> = it.description.roles.iter().map(ToString::to_string).collect();
-    Whole {
+    let fields = Whole {
         brief,
         user: it.description.user.to_string(),
         failover_timeout: info.failover_timeout(),
@@ -169,11 +158,23 @@ fn whole<'a>(state: &'a State, it: &'a Framework, ended_at: Option<Time>) -> imp
         roles: is_multi_role.then_some(roles),
         reregistered_time: it.reregistered_at.map(seconds),
         labels: info.labels.map(|labels| labels.labels),
-        tasks: list(active_tasks(state, it).map(view)),
-        unreachable_tasks: list(unreachable_tasks(state, it).map(view)),
-        completed_tasks: list(it.completed.iter().map(view)),
-        offers: offers.map(|offer| OfferView::of(state, it, offer)).collect(),
-        executors: executors.map(|executor| ExecutorView::of(state, it, executor)).collect(),
-        offer_constraints: constraints::write(&it.constraints),
-    }
+    };
+    let id = |name| (Format::Classic, name, Some(it.id));
+    let tasks = |name, tasks: Vec<&Arc<Task>>| {
+        Document::array([renderer.list(id(name), tasks, |task, output| {
+            json::append(output, &TaskView::of(state, it, task));
+        })])
+    };
+    let executors = renderer.list(id("executors"), executors.of(it), |executor, output| {
+        json::append(output, &ExecutorView::of(state, it, executor));
+    });
+    let offers = it.offers.iter().filter_map(|id| state.offers.get(id));
+    let (active, unreachable) = partition_tasks(state, it);
+    Document::json(&fields)
+        .with("tasks", tasks("active", active))
+        .with("unreachable_tasks", tasks("unreachable", unreachable))
+        .with("completed_tasks", tasks("completed", it.completed.iter().collect()))
+        .with("offers", Document::json(&list(offers.map(|offer| OfferView::of(state, it, offer)))))
+        .with("executors", Document::array([executors]))
+        .with("offer_constraints", Document::json(&constraints::write(&it.constraints)))
 }

@@ -9,6 +9,9 @@ use statemachine::State;
 
 use super::agents::{self, Known};
 use super::{frameworks, list};
+use crate::views::cache::Renderer;
+use crate::views::document::Document;
+use crate::views::{recovered_agents, registered_agents};
 use crate::wire::convert::seconds;
 
 /// What the master that answers says of itself.
@@ -26,7 +29,7 @@ pub(crate) struct Host {
 }
 
 #[derive(Serialize)]
-struct Whole<'a, S, R, F, C> {
+struct Whole<'a> {
     version: &'a str,
     git_sha: &'a str,
     git_branch: &'a str,
@@ -54,12 +57,6 @@ struct Whole<'a, S, R, F, C> {
     log_dir: &'a str,
     external_log_file: &'a str,
     flags: &'a BTreeMap<&'static str, String>,
-    slaves: S,
-    recovered_slaves: R,
-    frameworks: F,
-    completed_frameworks: C,
-    orphan_tasks: [(); 0],
-    unregistered_frameworks: [(); 0],
 }
 
 #[derive(Serialize)]
@@ -84,10 +81,10 @@ impl<'a> LeaderInfo<'a> {
     }
 }
 
-/// `/state`, as bytes.
-pub(crate) fn state(state: &State, host: &Host) -> Vec<u8> {
-    let agents = || agents::registered(state);
-    let recovered = agents::recovered(state).map(|it| Known::of(state, it));
+/// Renders `/state`.
+pub(crate) fn state(state: &State, renderer: &Renderer<'_>, host: &Host) -> Document {
+    let agents = || registered_agents(state);
+    let recovered = recovered_agents(state).map(|it| Known::of(state, it));
     let unreachable = state.agents.values().filter(|it| it.unreachable_since.is_some()).count();
     let flag = |name: &str| host.flags.get(name).map_or("", String::as_str);
     let whole = Whole {
@@ -114,12 +111,11 @@ pub(crate) fn state(state: &State, host: &Host) -> Vec<u8> {
         log_dir: flag("log_dir"),
         external_log_file: flag("external_log_file"),
         flags: &host.flags,
-        slaves: agents::all(state),
-        recovered_slaves: list(recovered),
-        frameworks: frameworks::current(state),
-        completed_frameworks: frameworks::over(state),
-        orphan_tasks: [],
-        unregistered_frameworks: [],
     };
-    crate::views::json::to_vec(&whole)
+    let object = Document::json(&whole)
+        .with("slaves", agents::all(state, renderer))
+        .with("recovered_slaves", Document::json(&list(recovered)));
+    frameworks::add_to(object, state, renderer, None)
+        .with("orphan_tasks", Document::array([]))
+        .with("unregistered_frameworks", Document::array([]))
 }

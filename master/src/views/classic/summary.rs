@@ -1,15 +1,15 @@
 //! `/state-summary`: agents and frameworks with task counts by state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap};
 
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
-use statemachine::framework::Framework;
 use statemachine::{AgentId, FrameworkId, State, TaskState};
 
-use super::agents::{Slave, registered};
+use super::agents::Slave;
 use super::frameworks::Brief;
 use super::list;
+use crate::views::{FrameworkExecutors, registered_agents, total, used_by_framework};
 
 /// States that are counted.
 const COUNTED: [(TaskState, &str); 10] = [
@@ -28,16 +28,16 @@ const COUNTED: [(TaskState, &str); 10] = [
 /// How many tasks are in which state, and with whom they are shared.
 #[derive(Default)]
 struct Counts {
-    states: BTreeMap<TaskState, usize>,
-    agents: BTreeSet<AgentId>,
-    frameworks: BTreeSet<FrameworkId>,
+    states: [usize; TaskState::ALL.len()],
+    agents: Vec<AgentId>,
+    frameworks: Vec<FrameworkId>,
 }
 
 impl Serialize for Counts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         for (state, name) in COUNTED {
-            map.serialize_entry(name, self.states.get(&state).unwrap_or(&0))?;
+            map.serialize_entry(name, &self.states[state as usize])?;
         }
         map.end()
     }
@@ -75,36 +75,41 @@ pub(crate) fn summary(state: &State, hostname: &str, cluster: Option<&str>) -> V
     let (by_agent, by_framework) = count(state);
     let none = Counts::default();
     let wire_id = |id: &FrameworkId| state.frameworks.get(id).map(|it| it.wire_id.to_string());
-    let slaves = registered(state).map(|agent| {
+    let slaves = registered_agents(state).map(|agent| {
         let counts = by_agent.get(&agent.id).unwrap_or(&none);
         let framework_ids = counts.frameworks.iter().filter_map(wire_id).collect();
         SlaveRow { slave: Slave::of(state, agent), counts, framework_ids }
     });
+    let executors = FrameworkExecutors::new(state);
     let frameworks = state.frameworks.values().map(|framework| {
         let counts = by_framework.get(&framework.id).unwrap_or(&none);
         let slave_ids = counts.agents.iter().map(|agent| state.agent_text(*agent)).collect();
-        FrameworkRow { brief: Brief::of(state, framework), counts, slave_ids }
+        let used = total(&used_by_framework(state, &executors, framework));
+        FrameworkRow { brief: Brief::of(state, framework, &used), counts, slave_ids }
     });
     let summary = Summary { hostname, cluster, slaves: list(slaves), frameworks: list(frameworks) };
     crate::views::json::to_vec(&summary)
 }
 
-type Counted = (BTreeMap<AgentId, Counts>, BTreeMap<FrameworkId, Counts>);
+type Counted = (HashMap<AgentId, Counts>, BTreeMap<FrameworkId, Counts>);
 
 fn count(state: &State) -> Counted {
-    let mut counted = Counted::default();
-    let mut add = |framework: &Framework, agent: AgentId, task_state: TaskState| {
-        let of_agent = counted.0.entry(agent).or_default();
-        *of_agent.states.entry(task_state).or_default() += 1;
-        of_agent.frameworks.insert(framework.id);
-        let of_framework = counted.1.entry(framework.id).or_default();
-        *of_framework.states.entry(task_state).or_default() += 1;
-        of_framework.agents.insert(agent);
-    };
-    for framework in state.frameworks.values() {
-        for task in state.tasks_of(framework.id).chain(&framework.completed) {
-            add(framework, task.agent, task.state);
+    let (mut by_agent, mut by_framework) = Counted::default();
+    for (id, framework) in &state.frameworks {
+        let of_framework = by_framework.entry(*id).or_default();
+        // Reading the tasks in a separate loop lets their cache misses overlap.
+        let tasks = state.tasks_of(*id).chain(&framework.completed);
+        let tasks: Vec<_> = tasks.map(|task| (task.agent, task.state)).collect();
+        for (agent, task_state) in tasks {
+            let of_agent = by_agent.entry(agent).or_default();
+            of_agent.states[task_state as usize] += 1;
+            of_framework.states[task_state as usize] += 1;
+            if of_agent.frameworks.last() != Some(id) {
+                of_agent.frameworks.push(*id);
+                of_framework.agents.push(agent);
+            }
         }
+        of_framework.agents.sort_unstable();
     }
-    counted
+    (by_agent, by_framework)
 }

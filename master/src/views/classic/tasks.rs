@@ -6,9 +6,9 @@ use protocol::redact::redacted;
 use protocol::v1::value::Scalar;
 use protocol::v1::{self, TaskStatus};
 use serde::Serialize;
-use statemachine::State;
 use statemachine::framework::Framework;
 use statemachine::task::Task;
+use statemachine::{State, Time};
 
 use super::list;
 use super::resources::flat;
@@ -113,6 +113,9 @@ struct Tasks<T: Serialize> {
     tasks: T,
 }
 
+/// The time of a task's first status, and its position to break ties.
+type SortKey = (Option<Time>, usize);
+
 /// `/tasks`: all that are known, by the time of their first status.
 pub(crate) fn tasks(state: &State, page: &Page) -> impl Serialize {
     let wanted = |framework: &&Framework| {
@@ -127,15 +130,15 @@ pub(crate) fn tasks(state: &State, page: &Page) -> impl Serialize {
             all.filter(|task| page.task_id.as_ref().is_none_or(|id| **id == *task.key.task));
         found.extend(named.map(|task| (framework, task.as_ref())));
     }
-    found.sort_by_key(|(_, task)| task.statuses.first().map(|status| status.at));
-    if !page.ascending {
-        found.reverse();
+    let times = found.iter().map(|(_, task)| task.statuses.first().map(|status| status.at));
+    let mut keys: Vec<SortKey> = times.zip(0..).collect();
+    let order = |a: &SortKey, b: &SortKey| if page.ascending { a.cmp(b) } else { b.cmp(a) };
+    let end = page.offset.saturating_add(page.limit);
+    if end < keys.len() {
+        keys.select_nth_unstable_by(end, order);
+        keys.truncate(end);
     }
-    let shown: Vec<_> = found
-        .into_iter()
-        .skip(page.offset)
-        .take(page.limit)
-        .map(|(framework, task)| TaskView::of(state, framework, task))
-        .collect();
-    Tasks { tasks: list(shown) }
+    keys.sort_unstable_by(order);
+    let shown = keys.into_iter().skip(page.offset).map(move |(_, position)| found[position]);
+    Tasks { tasks: list(shown.map(|(framework, task)| TaskView::of(state, framework, task))) }
 }

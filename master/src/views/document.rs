@@ -1,0 +1,159 @@
+//! A large response as a sequence of chunks, most of which it shares with the view cache.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use flate2::{Compress, Compression, Crc, FlushCompress};
+use serde::Serialize;
+
+use super::json;
+
+const GZIP_HEADER: &[u8] = &[0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
+/// An empty, final deflate block.
+const DEFLATE_END: &[u8] = &[3, 0];
+/// Smaller chunks are not worth the setup of a compressor.
+const COMPRESSED_FROM_BYTES: usize = 256;
+
+/// Rendered bytes and, once a client has asked for gzip, their compressed form.
+#[derive(Debug)]
+pub(super) struct Chunk {
+    pub(super) bytes: Bytes,
+    deflated: OnceLock<(Bytes, Crc)>,
+}
+
+impl Chunk {
+    pub(super) fn new(bytes: impl Into<Bytes>) -> Arc<Self> {
+        Arc::new(Self { bytes: bytes.into(), deflated: OnceLock::new() })
+    }
+
+    /// Returns byte-aligned, non-final deflate blocks, which can be joined with those of any other chunk.
+    fn deflated(&self) -> &(Bytes, Crc) {
+        self.deflated.get_or_init(|| {
+            let mut crc = Crc::new();
+            crc.update(&self.bytes);
+            if self.bytes.len() < COMPRESSED_FROM_BYTES {
+                let length = self.bytes.len() as u16;
+                let stored =
+                    [&[0][..], &length.to_le_bytes(), &(!length).to_le_bytes(), &self.bytes];
+                return (stored.concat().into(), crc);
+            }
+            (deflate(&self.bytes), crc)
+        })
+    }
+}
+
+fn deflate(input: &[u8]) -> Bytes {
+    let (mut compressor, mut output) = (Compress::new(Compression::fast(), false), Vec::new());
+    // The flush is complete when it leaves room in the output.
+    while output.len() == output.capacity() {
+        output.reserve(input.len());
+        let rest = &input[compressor.total_in() as usize..];
+        compressor
+            .compress_vec(rest, &mut output, FlushCompress::Sync)
+            .expect("the stream is open");
+    }
+    Bytes::copy_from_slice(&output)
+}
+
+/// A response, or a part of one.
+#[derive(Debug, Default)]
+pub(crate) struct Document {
+    chunks: Vec<Arc<Chunk>>,
+    /// Uncached bytes that follow the chunks.
+    tail: Vec<u8>,
+}
+
+impl From<Vec<u8>> for Document {
+    fn from(tail: Vec<u8>) -> Self {
+        Self { chunks: Vec::new(), tail }
+    }
+}
+
+impl From<Arc<Chunk>> for Document {
+    fn from(chunk: Arc<Chunk>) -> Self {
+        Self { chunks: vec![chunk], tail: Vec::new() }
+    }
+}
+
+impl Document {
+    pub(crate) fn json(value: &impl Serialize) -> Self {
+        json::to_vec(value).into()
+    }
+
+    /// Concatenates the non-empty parts.
+    pub(super) fn join(separator: &[u8], parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut joined = Self::default();
+        for (position, part) in parts.into_iter().filter(|part| part.size() > 0).enumerate() {
+            if position > 0 {
+                joined.tail.extend_from_slice(separator);
+            }
+            joined.append(part);
+        }
+        joined
+    }
+
+    /// Builds a JSON array from parts that each hold any number of elements.
+    pub(super) fn array(parts: impl IntoIterator<Item = Self>) -> Self {
+        Self::join(b",", parts).enclose(b"[", b"]")
+    }
+
+    pub(super) fn empty_object() -> Self {
+        b"{}".to_vec().into()
+    }
+
+    /// Adds a member to a JSON object. The key must not need escaping.
+    pub(super) fn with(mut self, key: &'static str, value: Self) -> Self {
+        self.tail.pop();
+        let comma = if self.tail.ends_with(b"{") { "" } else { "," };
+        self.tail.extend_from_slice(format!("{comma}\"{key}\":").as_bytes());
+        self.append(value);
+        self.tail.push(b'}');
+        self
+    }
+
+    pub(crate) fn enclose(self, prefix: &[u8], suffix: &[u8]) -> Self {
+        let mut enclosed = Self::from(prefix.to_vec());
+        enclosed.append(self);
+        enclosed.tail.extend_from_slice(suffix);
+        enclosed
+    }
+
+    pub(super) fn append(&mut self, other: Self) {
+        if !other.chunks.is_empty() {
+            self.seal();
+            self.chunks.extend(other.chunks);
+        }
+        self.tail.extend(other.tail);
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.chunks.iter().map(|chunk| chunk.bytes.len()).sum::<usize>() + self.tail.len()
+    }
+
+    pub(crate) fn into_chunks(mut self) -> Vec<Bytes> {
+        self.seal();
+        self.chunks.iter().map(|chunk| chunk.bytes.clone()).collect()
+    }
+
+    /// Returns a single gzip member. Cached chunks are compressed only once.
+    pub(crate) fn into_gzip(mut self) -> Vec<Bytes> {
+        self.seal();
+        let (mut output, mut total) = (vec![Bytes::from_static(GZIP_HEADER)], Crc::new());
+        for (bytes, crc) in self.chunks.iter().map(|chunk| chunk.deflated()) {
+            output.push(bytes.clone());
+            total.combine(crc);
+        }
+        output.push(
+            [DEFLATE_END, &total.sum().to_le_bytes(), &total.amount().to_le_bytes()]
+                .concat()
+                .into(),
+        );
+        output
+    }
+
+    fn seal(&mut self) {
+        if !self.tail.is_empty() {
+            self.chunks.push(Chunk::new(std::mem::take(&mut self.tail)));
+        }
+    }
+}
