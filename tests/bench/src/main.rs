@@ -43,6 +43,8 @@ enum Benchmark {
         /// Directory that keeps the journal for later runs
         dir: Option<PathBuf>,
     },
+    /// Journal bytes per offer and decline on an idle cluster
+    Declines(history::Idle),
     /// Journal commits per second, compared with the disk's fdatasync rate
     Commit,
     /// JSON and protobuf encoding of an offer
@@ -71,6 +73,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         Benchmark::Allocator { filter } => allocator::run(&filter.unwrap_or_default()),
         Benchmark::Apply { tasks } => apply::run(tasks),
         Benchmark::History { events, dir } => history::run(events, dir),
+        Benchmark::Declines(idle) => idle.run(),
         Benchmark::Commit => commit::run()?,
         Benchmark::Json => json::run(),
         Benchmark::Modules { examples } => modules::run(&examples)?,

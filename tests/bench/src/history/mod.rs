@@ -2,6 +2,7 @@
 
 mod ask;
 mod cluster;
+mod idle;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use replay::Journal;
 
 use ask::{ask, milliseconds, timed};
 use cluster::Cluster;
+pub(crate) use idle::Idle;
 use writer::Writer;
 
 /// How many batches are written in one go while it is measured what readers cost.
@@ -31,6 +33,7 @@ pub(crate) fn run(events: u64, dir: Option<PathBuf>) {
 fn write(events: u64, dir: &Path) {
     let mut cluster = Cluster::default();
     let mut writer = Writer::open(dir);
+    journal::Identity::allow_compact_segments(dir).expect("writable");
     let ((), time) = timed(|| {
         while cluster.events < events {
             writer.write((0..BATCHES).map(|_| cluster.next()).collect());
