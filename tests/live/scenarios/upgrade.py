@@ -40,7 +40,7 @@ def run(mesolith: str, dice: Random) -> None:
 
             for name in ("master-1", "master-3"):
                 switch(work, name, mesolith)
-            wait("feature level 2", lambda: all(is_raised(cluster, name) for name in cluster.masters))
+            wait("the feature level to rise", lambda: all(is_raised(cluster, name) for name in cluster.masters))
             transfer(work, "master-3")
             work.start("old-agent", client, "agent-1")
             work.check()
@@ -89,7 +89,7 @@ def check_old_master_is_rejected(work: Workload) -> None:
     downgraded = subprocess.run(
         [PREVIOUS, *cluster.masters["master-2"]["command"][1:]], capture_output=True, text=True, timeout=60, check=False
     )
-    assert downgraded.returncode != 0 and "format 3" in downgraded.stderr, downgraded.stderr
+    assert downgraded.returncode != 0 and "format 4" in downgraded.stderr, downgraded.stderr
     cluster.start("master-2")
 
     port = free_ports(1)
