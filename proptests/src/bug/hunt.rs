@@ -36,21 +36,27 @@ pub struct Caught {
 }
 
 impl Hunt {
-    /// The first seed that shows the bug; none if all of them pass.
+    /// Returns the first seed that violates an expected invariant, or else the first that violates any.
     pub fn catch(self) -> Option<Caught> {
         let (started, mut simulated_ms) = (Instant::now(), 0);
-        (0..self.seeds).map(|more| self.seed.wrapping_add(more)).find_map(|seed| {
-            let plan = plan(seed, self.bug);
-            let outcome = run(&plan, Some(self.bug), false);
-            simulated_ms += outcome.simulated_ms;
-            let violation = outcome.violation?;
-            // what fails without the bug too says nothing of it
-            let same = run_until(&plan, None, false, outcome.simulated_ms + 200);
-            if same.violation.is_some() {
-                return None;
-            }
-            Some(Caught { seed, violation, simulated_ms, took: started.elapsed() })
-        })
+        let mut detections =
+            (0..self.seeds).map(|more| self.seed.wrapping_add(more)).filter_map(|seed| {
+                let plan = plan(seed, self.bug);
+                let outcome = run(&plan, Some(self.bug), false);
+                simulated_ms += outcome.simulated_ms;
+                let violation = outcome.violation?;
+                // what fails without the bug too says nothing of it
+                let same = run_until(&plan, None, false, outcome.simulated_ms + 200);
+                if same.violation.is_some() {
+                    return None;
+                }
+                Some(Caught { seed, violation, simulated_ms, took: started.elapsed() })
+            });
+        let first = detections.next()?;
+        if first.is_expected(self.bug) {
+            return Some(first);
+        }
+        detections.find(|it| it.is_expected(self.bug)).or(Some(first))
     }
 }
 

@@ -34,7 +34,7 @@ fn shape(bug: Bug) -> Shape {
         Bug::EndLost | Bug::LaunchesNotOwed | Bug::ShutdownsNotOwed | Bug::UpdatesForgotten => {
             Shape { agents: 1, schedulers: 1, tasks: 12, ..shape }
         }
-        Bug::VolumeLostAfterRestore => Shape { tasks: 3, ..shape },
+        Bug::VolumeLostAfterRestore => Shape { agents: 1, schedulers: 6, tasks: 4, ..shape },
         _ => shape,
     }
 }
@@ -42,15 +42,15 @@ fn shape(bug: Bug) -> Shape {
 /// Returns the faults for a bug that needs several masters.
 fn quorum_faults(bug: Bug, pick: u8) -> Option<Vec<(u64, Action)>> {
     let crash = Action::CrashMasters { down_ms: 50 };
-    let slow = |pick| (0, Action::SlowFsync { pick, sync_ms: 200 });
+    let slow = |pick| Action::SlowDisk { pick, for_ms: 600 };
     let full = |pick| Action::FillDisk { pick, for_ms: 1_500 };
     Some(match bug {
         Bug::AnswerBeforeSync | Bug::VoteForgotten => {
-            vec![slow(0), slow(1), slow(2), (3_000, crash)]
+            vec![(2_000, slow(0)), (0, slow(1)), (0, slow(2)), (600, crash)]
         }
         Bug::FullDiskConfirmed => vec![(2_000, full(0)), (0, full(1)), (0, full(2)), (200, crash)],
         Bug::LeaderResumesTerm | Bug::ReplicaSkipsEvents => vec![(2_000, crash)],
-        Bug::ShortHeartbeatDeadline => vec![(5_000, Action::Latency { round_trip_ms: 45 })],
+        Bug::ShortHeartbeatDeadline => vec![(3_000, Action::Latency { round_trip_ms: 45 })],
         Bug::LevelRaisedEarly => vec![
             (0, Action::HoldFeatureLevel { pick: 2, level: 1, for_ms: 9_000 }),
             (500, Action::Reconcile { pick }),
@@ -88,8 +88,16 @@ fn client_faults(bug: Bug, pick: u8) -> Vec<(u64, Action)> {
         Bug::ReservationLeaked => {
             (0..3).map(|pick| (3_000, Action::RetireAgent { pick })).collect()
         }
+        // Only the scheduler with volumes runs, and it starts between the backup and the restore.
         Bug::VolumeLostAfterRestore => {
-            vec![(1_500, Action::Restore { after_ms: 4_000 }), (6_000, Action::Reconcile { pick })]
+            let crash = |pick, down_ms| Action::CrashScheduler { pick, down_ms };
+            let mut faults = vec![(201, crash(5, 1_800))];
+            faults.extend((0..5).map(|pick| (0, crash(pick, 9_000))));
+            faults.extend([
+                (1_500, Action::Restore { after_ms: 2_000 }),
+                (8_000, Action::Reconcile { pick }),
+            ]);
+            faults
         }
         Bug::ShutdownsNotOwed => vec![crash_agent(900), (300, Action::Teardown { pick })],
         Bug::LaunchesNotOwed => vec![

@@ -3,7 +3,7 @@
 use proptests::{Action, Plan, Shape, Step, run};
 
 fn check(steps: &[(u64, Action)], expected: &[&str]) {
-    let shape = Shape { masters: 3, agents: 1, schedulers: 2, tasks: 4 };
+    let shape = Shape { masters: 3, agents: 1, schedulers: 1, tasks: 12 };
     let steps = steps.iter().map(|&(after_ms, action)| Step { after_ms, action }).collect();
     let outcome = run(&Plan { seed: 1, shape, steps }, None, true);
     assert_eq!(outcome.violation, None);
@@ -16,7 +16,7 @@ fn check(steps: &[(u64, Action)], expected: &[&str]) {
 #[test]
 fn a_restored_master_adopts_the_agent() {
     check(
-        &[(2_000, Action::Restore { after_ms: 10_000 }), (10_000, Action::Reconcile { pick: 0 })],
+        &[(2_000, Action::Restore { after_ms: 15_000 }), (15_000, Action::Reconcile { pick: 0 })],
         &["is restored", "AgentAdopted"],
     );
 }
