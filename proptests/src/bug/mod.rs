@@ -53,7 +53,7 @@ bugs! {
     /// Commits to the tail are not synced.
     SyncSkipped: "a master restarts" | "committed entries";
     /// A restarted leader resumes its term.
-    LeaderResumesTerm: "a term has one leader" | "committed entries";
+    LeaderResumesTerm: "a term has one leader" | "committed entries" | "effects follow the commit";
     /// Heartbeats time out after 40 ms, so a round trip of 45 ms leaves the cluster without a leader.
     ShortHeartbeatDeadline: "the quorum recovers";
     /// The leader raises the feature level without probing its peers.
