@@ -98,10 +98,10 @@ impl Engine {
                     .parse::<u64>()
                     .map_err(|it| invalid("index", &it))?;
                 let (journal, committed) = self.store.journal(Moment::Index(index))?;
-                return encode(&crate::Shown {
-                    committed: index <= committed,
-                    ..show(&journal, index)?
-                });
+                let mut entry = show(&journal, index)?;
+                entry.committed = index <= committed;
+                entry.mask_configuration();
+                return encode(&entry);
             }
             "why" => {
                 let (task, framework) = (request.required("task_id")?, request.get("framework_id"));

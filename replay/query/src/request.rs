@@ -95,7 +95,7 @@ impl Request {
             return Err(Error::Forbidden(text.into()));
         }
         if self.endpoint == "entry" {
-            // An entry includes commands and environments, which the view ACLs alone do not reveal.
+            // An entry includes task commands, which the view ACLs alone do not reveal.
             self.viewer.rights.check_all(Action::AccessSandboxes).map_err(Error::Forbidden)?;
         }
         Ok(())

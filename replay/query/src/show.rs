@@ -13,7 +13,9 @@ use history::moment::{self, Moment};
 use history::names::Names;
 use history::past::PastError;
 use history::renderer::{LineRenderer, Place};
+use protocol::redact::MASK;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use statemachine::{Batch, State};
 
 /// One entry.
@@ -31,6 +33,33 @@ pub struct Shown {
     pub records: Vec<ShownRecord>,
     /// What differs after it; none when too little of the history is left to know.
     pub changes: Option<Vec<Change>>,
+}
+
+impl Shown {
+    /// Masks environment values, Docker parameters and `data`, which often hold plaintext passwords.
+    pub(crate) fn mask_configuration(&mut self) {
+        let events = self.records.iter_mut().flat_map(|it| &mut it.events);
+        for (_, message) in events.flat_map(|it| &mut it.messages) {
+            mask("", message);
+        }
+    }
+}
+
+fn mask(parent: &str, value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|it| mask(parent, it)),
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                match (parent, name.as_str()) {
+                    ("variables" | "parameters" | "parameter", "value") | (_, "data") => {
+                        *field = MASK.into();
+                    }
+                    _ => mask(name, field),
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 /// What came of one command.
@@ -64,7 +93,7 @@ fn read_messages<'de, D: serde::Deserializer<'de>>(
 ) -> Result<Vec<EmbeddedMessage>, D::Error> {
     let names = ["agent_info", "executor_info", "framework_info", "task_info", "task_status"];
     let intern = |name: &str| names.into_iter().find(|it| *it == name).unwrap_or("message");
-    let messages = Vec::<(String, serde_json::Value)>::deserialize(from)?;
+    let messages = Vec::<(String, Value)>::deserialize(from)?;
     Ok(messages.into_iter().map(|(name, message)| (intern(&name), message)).collect())
 }
 

@@ -1,11 +1,20 @@
-//! Rejects cross-site writes. A browser that is logged in to the web UI adds its credentials to them.
+//! Blocks cross-site requests. A browser that is logged in to the web UI adds its credentials to them.
 
-use http::header::{CONTENT_TYPE, HOST, ORIGIN};
+use http::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderValue, ORIGIN};
 use http::request::Parts;
 use http::uri::Authority;
 
 use super::body::ApiError;
+use super::caller;
 
+/// Stops other sites from loading an authenticated response as a script, which `?jsonp=` permits.
+pub(super) fn restrict_reads(request: &Parts, response: &mut HeaderMap) {
+    if request.method.is_safe() && caller::proven(request).is_some() {
+        response.insert("cross-origin-resource-policy", HeaderValue::from_static("same-site"));
+    }
+}
+
+/// Rejects cross-site writes.
 pub(super) fn check(parts: &Parts) -> Result<(), ApiError> {
     let Some(origin) = parts.headers.get(ORIGIN).filter(|_| !parts.method.is_safe()) else {
         return Ok(());

@@ -58,6 +58,7 @@ pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> R
     let mut answered =
         dispatch(&master, &mut parts, body).await.unwrap_or_else(ApiError::into_response);
     read::mark_now(&master, &mut answered);
+    cross_site::restrict_reads(&parts, answered.headers_mut());
     let mut answered = compress::compress(&master, &parts.headers, answered).await;
     if is_head {
         behead(&mut answered);

@@ -17,7 +17,7 @@ use query::{Redactor, Viewer};
 
 use super::http::body::{ApiError, Body};
 use super::http::caller;
-use crate::auth::Rights;
+use crate::auth::{Realm, Rights};
 use crate::service::master::Master;
 
 pub(crate) async fn answer(master: &Arc<Master>, parts: &Parts, body: Bytes) -> Response<Body> {
@@ -32,6 +32,11 @@ pub(crate) async fn answer(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
             sandbox::answer(master, parts, request).await
         }
+        // Task commands stay private in a cluster that leaves only the read-only realm open.
+        (_, "entry") => match master.access.authenticate(Realm::ReadWrite, &parts.headers).await {
+            Ok(_) => reads::answer(&master.queries, parts, request).await,
+            Err(error) => Err(error.into()),
+        },
         _ => reads::answer(&master.queries, parts, request).await,
     };
     assets::secure(response, &[])

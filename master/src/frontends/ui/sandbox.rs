@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Response;
 use http::request::Parts;
+use http::{Response, StatusCode};
+use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::access::Action;
 use query::{Engine, Request};
 use statemachine::AgentId;
+use statemachine::agent::Agent;
 
 use super::{proxy, reads};
+use crate::auth::Realm;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::caller;
 use crate::service::master::Master;
@@ -27,16 +30,39 @@ pub(super) async fn answer(
     query.extend(
         ["offset", "length"].into_iter().filter_map(|name| Some(pair(name, request.get(name)?))),
     );
-    let forwarded =
-        proxy::on_behalf_of(parts, &format!("/{}?{}", request.endpoint, query.join("&")));
-    let trust = proxy::trust(master).filter(|_| agent.description.speaks_tls);
-    let response = proxy::send(&agent.description.address, trust, forwarded, Bytes::new()).await?;
+    let path = format!("/{}?{}", request.endpoint, query.join("&"));
+    let response = fetch(master, parts, &agent, &path).await?;
     let media_type = if request.endpoint == "files/download" {
         "application/octet-stream"
     } else {
         "application/json"
     };
     Ok(proxy::relay(response, media_type, &["content-disposition"]))
+}
+
+/// Sends the client's credentials only to an agent that demands them and can be trusted with them.
+async fn fetch(
+    master: &Master,
+    parts: &Parts,
+    agent: &Agent,
+    path: &str,
+) -> Result<Response<Incoming>, ApiError> {
+    let (address, has_tls) = (&agent.description.address, agent.description.speaks_tls);
+    let trust = || proxy::trust(master).filter(|_| has_tls);
+    let response = proxy::send(address, trust(), http::Request::get(path), Bytes::new()).await?;
+    if response.status() != StatusCode::UNAUTHORIZED {
+        return Ok(response);
+    }
+    let condition = if !master.access.requires(Realm::Agents) {
+        "with --authenticate-agents"
+    } else if !has_tls && proxy::trust(master).is_some() {
+        "to agents that use TLS"
+    } else {
+        return proxy::send(address, trust(), proxy::on_behalf_of(parts, path), Bytes::new()).await;
+    };
+    Err(ApiError::Forbidden(format!(
+        "The agent requires authentication, and the master forwards credentials only {condition}"
+    )))
 }
 
 fn pair(name: &str, value: &str) -> String {
