@@ -23,11 +23,14 @@ pub(crate) struct Queries {
     pub(crate) settings: Arc<Settings>,
     live: Arc<Semaphore>,
     historical: Arc<Semaphore>,
+    /// The `why` story of an old task is slow, and must not block time travel.
+    stories: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct RunningMaster {
     committed: Reader,
+    journal: journal::Journal,
     applied: watch::Receiver<u64>,
     work_dir: PathBuf,
 }
@@ -40,8 +43,12 @@ impl Source for RunningMaster {
         Past { index: newest.index.max(applied), state: newest.state.clone() }
     }
 
+    fn first(&self) -> u64 {
+        self.journal.status().first_index
+    }
+
     fn open(&self) -> Result<Arc<Journal>, JournalError> {
-        Journal::open(&self.work_dir).map(Arc::new)
+        Journal::open_since(&self.work_dir, self.first()).map(Arc::new)
     }
 }
 
@@ -53,6 +60,7 @@ impl Queries {
     ) -> Arc<Self> {
         let source = RunningMaster {
             committed,
+            journal: journal.clone(),
             applied: journal.watch_applied(),
             work_dir: config.work_dir.clone(),
         };
@@ -61,12 +69,13 @@ impl Queries {
 
     /// Starts sampling the timeline, until the result is dropped.
     pub(crate) fn start(source: Box<dyn Source>, settings: Settings) -> Arc<Self> {
-        let [live, historical] = [(); 2].map(|()| Arc::new(Semaphore::new(CONCURRENCY)));
+        let [live, historical, stories] = [(); 3].map(|()| Arc::new(Semaphore::new(CONCURRENCY)));
         let queries = Arc::new(Self {
             engine: Engine::new(source),
             settings: Arc::new(settings),
             live,
             historical,
+            stories,
         });
         let weak = Arc::downgrade(&queries);
         tokio::spawn(async move {
@@ -84,7 +93,11 @@ impl Queries {
         request: Arc<Request>,
         query: impl FnOnce(&Engine, &Request) -> T + Send + 'static,
     ) -> Option<T> {
-        let permits = if request.is_historical() { &self.historical } else { &self.live };
+        let permits = match request.endpoint.as_str() {
+            "why" => &self.stories,
+            _ if request.is_historical() => &self.historical,
+            _ => &self.live,
+        };
         let permit =
             tokio::time::timeout(QUEUE_TIMEOUT, permits.clone().acquire_owned()).await.ok()?;
         let queries = self.clone();

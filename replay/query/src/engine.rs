@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use history::Moment;
+use history::{Moment, PastError};
 use statemachine::quota::Amounts;
-use statemachine::{Context, State};
+use statemachine::{Context, State, Time};
 
 use crate::audit::{self, Listings};
 use crate::frame::Frame;
@@ -12,7 +12,7 @@ use crate::request::{Error, Request, encode, invalid};
 use crate::store::{Source, Store};
 use crate::tables::{agents, frameworks, roles, tasks};
 use crate::timeline::{self, Timeline};
-use crate::{offer_reasons, show, why};
+use crate::{WhyError, offer_reasons, show, why};
 
 /// Answers queries. The caller limits their concurrency.
 #[derive(Debug)]
@@ -77,6 +77,26 @@ impl Engine {
         self.store.frame(request.moment("at")?, request.parse("min_index")?.unwrap_or(0))
     }
 
+    fn story(&self, request: &Request) -> Result<String, Error> {
+        let (task, framework) = (request.required("task_id")?, request.get("framework_id"));
+        let launched = request.parse::<u64>("launched")?.map(|it| Moment::Time(Time(it)));
+        let at = match launched.unwrap_or(request.moment("at")?) {
+            Moment::Time(time) if time >= self.store.source.newest().state.cluster.now => {
+                Moment::Now
+            }
+            at => at,
+        };
+        let (journal, _) = self.store.journal(Moment::Now)?;
+        let story = match why(&journal, task, framework, at) {
+            // The launch was pruned, but the oldest retained state still has the task.
+            Err(WhyError::Past(PastError::Outside { extent, .. })) if launched.is_some() => {
+                why(&journal, task, framework, Moment::Index(extent.first))
+            }
+            story => story,
+        };
+        encode(&story?)
+    }
+
     fn dispatch(&self, request: &Request) -> Result<String, Error> {
         let render = match request.endpoint.as_str() {
             "summary" => timeline::summary,
@@ -103,16 +123,7 @@ impl Engine {
                 entry.mask_configuration();
                 return encode(&entry);
             }
-            "why" => {
-                let (task, framework) = (request.required("task_id")?, request.get("framework_id"));
-                let at = match request.moment("at")? {
-                    Moment::Time(time) if time >= self.store.source.newest().state.cluster.now => {
-                        Moment::Now
-                    }
-                    at => at,
-                };
-                return encode(&why(&self.store.journal(Moment::Now)?.0, task, framework, at)?);
-            }
+            "why" => return self.story(request),
             other => return Err(Error::NotFound(format!("unknown endpoint '{other}'"))),
         };
         self.frame(request)?.respond(request, render)

@@ -18,6 +18,8 @@ pub(crate) const CACHE_AGE_MAX: Duration = Duration::from_secs(60);
 pub trait Source: Debug + Send + Sync {
     /// Returns the newest committed state.
     fn newest(&self) -> Past;
+    /// Returns the index of the oldest retained entry.
+    fn first(&self) -> u64;
     /// Opens the journal as it is now.
     fn open(&self) -> Result<Arc<Journal>, JournalError>;
 }
@@ -63,6 +65,7 @@ impl Store {
     pub(crate) fn journal(&self, at: Moment) -> Result<(Arc<Journal>, u64), JournalError> {
         let mut cached = lock(&self.journal);
         let newest = self.source.newest().index;
+        cached.take_if(|it| it.journal.first() < self.source.first());
         if let Some(it) = &*cached {
             let needed = match at {
                 Moment::Index(index) => index,

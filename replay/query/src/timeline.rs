@@ -115,6 +115,20 @@ impl Timeline {
         push(&mut lock(&self.samples), newest);
     }
 
+    /// Replaces the samples of pruned history with one of the oldest retained state.
+    fn prune(&self, store: &Store) {
+        let first = store.source.first().saturating_sub(1);
+        if lock(&self.samples).first().is_none_or(|it| it.index >= first) {
+            return;
+        }
+        let oldest = store.journal(Moment::Now).and_then(|it| it.0.oldest()).ok();
+        let oldest =
+            oldest.map(|it| Sample::of(it.index, &it.state)).filter(|it| it.index >= first);
+        let mut samples = lock(&self.samples);
+        samples.retain(|sample| sample.index > oldest.map_or(first, |it| it.index));
+        samples.splice(..0, oldest);
+    }
+
     pub(crate) fn answer(
         self: &Arc<Self>,
         store: &Arc<Store>,
@@ -134,6 +148,9 @@ impl Timeline {
         }
         let since: u64 = request.parse("since")?.unwrap_or(0);
         let outcome = self.outcome.get();
+        if outcome.is_some() {
+            self.prune(store);
+        }
         let samples = lock(&self.samples);
         let start = samples.partition_point(|it| it.time <= since).saturating_sub(1);
         let items = encode(&thin(&samples[start..], RETURNED_MAX))?;

@@ -32,6 +32,10 @@ impl Source for JournalCopy {
         self.1.clone()
     }
 
+    fn first(&self) -> u64 {
+        self.0.first()
+    }
+
     fn open(&self) -> Result<Arc<Journal>, JournalError> {
         Ok(self.0.clone())
     }

@@ -72,11 +72,7 @@ export function Tasks({ filter }: { filter?: Params }): VNode {
 
 function Why({ task }: { task: Task }): VNode {
   // The launch time selects among tasks that share an id.
-  const result = useApi<Story>(
-    "why",
-    { task_id: task.task_id, framework_id: task.framework_id, at: new Date(task.launched).toISOString() },
-    false,
-  );
+  const result = useApi<Story>("why", { task_id: task.task_id, framework_id: task.framework_id, launched: task.launched }, false);
   return (
     <Card name="What happened" aside="Select a time to view that moment">
       <Load result={result}>
