@@ -41,7 +41,7 @@ pub(super) async fn answer(
                 forwarded = forwarded.header(name, value);
             }
         }
-        let response = proxy::send(&leader, proxy::trust(master), forwarded, body).await?;
+        let response = proxy::send(&leader, None, proxy::trust(master), forwarded, body).await?;
         return Ok(proxy::relay(response, JSON, &["etag", "mesolith-index", "mesolith-outcome"]));
     }
     if request.endpoint == "call" {

@@ -32,8 +32,10 @@ pub(super) fn on_behalf_of(client: &Parts, path: &str) -> Builder {
         .fold(request, |request, it| request.header(AUTHORIZATION, it))
 }
 
+/// Sends a request. The server's certificate must match the host of `address`, or `hostname`.
 pub(super) async fn send(
     address: &str,
+    hostname: Option<&str>,
     trust: Option<Trust>,
     request: Builder,
     body: Bytes,
@@ -44,7 +46,15 @@ pub(super) async fn send(
         let name = host.to_owned().try_into()?;
         let stream = TcpStream::connect(address).await?;
         let stream = match trust {
-            Some(trust) => Either::Right(trust.connector.connect(name, stream).await?),
+            Some(trust) => {
+                let mut secured = trust.connector.connect(name, stream).await;
+                if let Some(hostname) = hostname.filter(|_| secured.is_err()) {
+                    let name = hostname.to_owned().try_into()?;
+                    let stream = TcpStream::connect(address).await?;
+                    secured = trust.connector.connect(name, stream).await;
+                }
+                Either::Right(secured?)
+            }
             None => Either::Left(stream),
         };
         let (mut sender, connection) =

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::request::Parts;
+use http::request::{Builder, Parts};
 use http::{Response, StatusCode};
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -48,8 +48,11 @@ async fn fetch(
     path: &str,
 ) -> Result<Response<Incoming>, ApiError> {
     let (address, has_tls) = (&agent.description.address, agent.description.speaks_tls);
-    let trust = || proxy::trust(master).filter(|_| has_tls);
-    let response = proxy::send(address, trust(), http::Request::get(path), Bytes::new()).await?;
+    let send = |request: Builder| {
+        let trust = proxy::trust(master).filter(|_| has_tls);
+        proxy::send(address, Some(&*agent.description.hostname), trust, request, Bytes::new())
+    };
+    let response = send(http::Request::get(path)).await?;
     if response.status() != StatusCode::UNAUTHORIZED {
         return Ok(response);
     }
@@ -58,7 +61,7 @@ async fn fetch(
     } else if !has_tls && proxy::trust(master).is_some() {
         "to agents that use TLS"
     } else {
-        return proxy::send(address, trust(), proxy::on_behalf_of(parts, path), Bytes::new()).await;
+        return send(proxy::on_behalf_of(parts, path)).await;
     };
     Err(ApiError::Forbidden(format!(
         "The agent requires authentication, and the master forwards credentials only {condition}"

@@ -34,6 +34,7 @@ pub(super) async fn quorum(master: &Master) -> Response<Body> {
     let probes = status.members.into_iter().map(|member| async move {
         let probe = proxy::send(
             &member.address,
+            None,
             proxy::trust(master),
             Request::get("/health"),
             Bytes::new(),
