@@ -52,11 +52,11 @@ export class Cluster {
   daemons = new Map();
   masters = [];
 
-  async start() {
+  async start(size = 3, extraFlags = []) {
     const credentials = ["ops", "guest", "auditor"].map((principal) => ({ principal, secret: SECRET }));
     const files = Object.entries({ credentials: { credentials }, credential: credentials[0], acls: ACLS });
     for (const [name, content] of files) writeFileSync(`${this.dir}/${name}`, JSON.stringify(content), { mode: 0o600 });
-    while (this.masters.length < 3) this.masters.push(`127.0.0.1:${await freePort()}`);
+    while (this.masters.length < size) this.masters.push(`127.0.0.1:${await freePort()}`);
     const flags = [
       ...files.map(([name]) => `--${name}=${this.dir}/${name}`),
       `--masters=${this.masters}`,
@@ -64,6 +64,9 @@ export class Cluster {
       "--authenticate-http-readonly",
       "--authenticate-http-readwrite",
       "--journal-snapshot-entries=50",
+      // A loaded machine must not cause elections.
+      "--raft-election-timeout=5secs",
+      ...extraFlags,
     ];
     for (const address of this.masters) this.spawn(address, "master", address.split(":")[1], flags);
     await this.leader();
@@ -81,10 +84,16 @@ export class Cluster {
     this.daemons.set(name, { child, exited: once(child, "exit") });
   }
 
-  async addAgent(hostname, resources, attributes) {
+  async addAgent(hostname, resources, attributes, extraFlags = []) {
     const flags = [`--master=${this.masters}`, `--hostname=${hostname}`, `--resources=${resources}`, `--attributes=${attributes}`];
-    this.spawn(hostname, "agent", await freePort(), [...flags, "--launcher=posix", "--isolation=posix/cpu,posix/mem"]);
+    this.spawn(hostname, "agent", await freePort(), [...flags, ...extraFlags, "--launcher=posix", "--isolation=posix/cpu,posix/mem"]);
     return (await this.row("agents", { hostname })).agent_id;
+  }
+
+  /** Adds an agent that requires HTTP authentication. */
+  addClosedAgent(hostname, extraFlags = []) {
+    const files = [`--credential=${this.dir}/credential`, `--http-credentials=${this.dir}/credentials`];
+    return this.addAgent(hostname, "cpus:4;mem:4096;disk:1000", "rack:a", [...files, ...extraFlags, "--authenticate-http-readonly"]);
   }
 
   async kill(name) {

@@ -20,6 +20,13 @@ async function* records(stream) {
   }
 }
 
+/** A task with an executor is launched as a task group. */
+function operation({ executor, ...task }) {
+  return executor
+    ? { type: "LAUNCH_GROUP", launch_group: { executor, task_group: { tasks: [task] } } }
+    : { type: "LAUNCH", launch: { task_infos: [task] } };
+}
+
 export class Scheduler {
   /** Tasks stay queued until their first status update. */
   queue = [];
@@ -74,7 +81,7 @@ export class Scheduler {
       const task = this.queue.find((it) => !this.sent.has(it) && it.resources.every(fits));
       this.sent.add(task);
       const answer = { offer_ids: [id], filters: { refuse_seconds: task ? 0 : this.refuseSeconds } };
-      if (task) await this.send("ACCEPT", { ...answer, operations: [{ type: "LAUNCH", launch: { task_infos: [{ ...task, agent_id }] } }] });
+      if (task) await this.send("ACCEPT", { ...answer, operations: [operation({ ...task, agent_id })] });
       else await this.send("DECLINE", answer);
     }
   }

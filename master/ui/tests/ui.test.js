@@ -18,6 +18,15 @@ const follow = (name) => page.getByRole("link", { name, exact: true }).first().c
 const waitForFile = (name) => `while [ ! -e ${cluster.dir}/${name} ] && [ -d ${cluster.dir} ]; do sleep 0.3; done`;
 const taskId = (task_id) => ({ framework_id: framework, task_id });
 
+/** For views that do not poll: the page's master may lag behind the one that the test queried. */
+function seeOnRefresh(text, scope = "main") {
+  return until(async () => {
+    await page.evaluate('dispatchEvent(new Event("refresh"))');
+    await page.locator(scope).getByText(text).first().waitFor({ timeout: 10_000 });
+    return true;
+  });
+}
+
 async function confirm(name, fields = {}, scope = page) {
   await scope.getByRole("button", { name, exact: true }).click();
   const dialog = page.getByRole("dialog");
@@ -141,10 +150,14 @@ test("replay --master prints what replay DIR prints", async () => {
     ["why-not", "--framework", framework, "--at", ended],
   ];
   for (const [verb, ...rest] of commands) {
-    assert.equal(
-      await cluster.cli("replay", verb, "--master", master, ...rest),
-      await cluster.cli("replay", verb, `${cluster.dir}/${master}`, ...rest),
-    );
+    // The commit index on disk can lag behind the master's.
+    await until(async () => {
+      assert.equal(
+        await cluster.cli("replay", verb, "--master", master, ...rest),
+        await cluster.cli("replay", verb, `${cluster.dir}/${master}`, ...rest),
+      );
+      return true;
+    });
   }
   await assert.rejects(cluster.cli("replay", "why", "imprt", "--master", master), /import/);
 });
@@ -180,9 +193,9 @@ test("a follower's page edits quota and weights, and explains missing offers", a
   await see("mem:512");
   await cluster.row("why-not", { framework_id: framework, verdict: "LIMIT" });
   await open(`/frameworks/${framework}?tab=why`);
-  await see(/consumes 1 of its limit of 1 cpus, set by ops at \d{4}-/);
+  await seeOnRefresh(/consumes 1 of its limit of 1 cpus, set by ops at \d{4}-/);
   await open("/audit?principal=ops");
-  await see("WeightsUpdated", "table");
+  await seeOnRefresh("WeightsUpdated", "table");
 
   const groups = [{ attribute_constraints: [{ selector: { attribute_name: "rack" }, predicate: { text_equals: { value: "b" } } }] }];
   new Scheduler(cluster, { name: "batch", roles: ["batch"] }, { offer_constraints: { role_constraints: { batch: { groups } } } });
@@ -193,6 +206,7 @@ test("a follower's page edits quota and weights, and explains missing offers", a
 test("find a failed task, read its stderr, go back in time, and survive the leader's death", async () => {
   origin = await cluster.leader();
   await open("/tasks");
+  await see("1–3 of 3");
   await page.getByRole("searchbox").fill("fail");
   await see("1–1 of 1");
   await follow("import");
@@ -213,7 +227,8 @@ test("find a failed task, read its stderr, go back in time, and survive the lead
   await page.getByTitle("Leader failover").first().waitFor();
   await page.getByTitle("1 failed task").waitFor();
   await follow("Tasks");
-  await page.getByRole("slider").press("Home");
+  await see("1–3 of 3");
+  await page.getByRole("slider", { name: "Moment" }).press("Home");
   await see("No tasks.");
   await follow("Back to live");
   await see("1–3 of 3");
@@ -225,7 +240,7 @@ test("kill, drain, reactivate and tear down", async () => {
   await cluster.leader();
   await open(`/tasks/${framework}/web`);
   await confirm("Kill task");
-  await see("because an operator requested a kill");
+  await seeOnRefresh("because an operator requested a kill");
   await follow("node-1");
   await confirm("Drain", { grace: "1" });
   await confirm("Reactivate");
@@ -233,6 +248,11 @@ test("kill, drain, reactivate and tear down", async () => {
   await open(`/frameworks/${framework}`);
   await confirm("Tear down");
   await see("Completed", ".heading");
+});
+
+test("credentials are not forwarded to unauthenticated agents", async () => {
+  const agent_id = await cluster.addClosedAgent("node-2");
+  await assert.rejects(cluster.api("files/read", { agent_id, path: "/slave/log", offset: 0 }), /403 .*--authenticate-agents/);
 });
 
 test("pages stay readable without a leader", async () => {
