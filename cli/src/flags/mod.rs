@@ -11,6 +11,7 @@ mod ip_discovery;
 mod mesos_only;
 pub(crate) mod near_miss;
 mod settings;
+mod ssl_prefix;
 mod stock_modules;
 #[cfg(test)]
 mod tests;
@@ -81,6 +82,7 @@ pub(crate) fn resolve(
     if !command_line::read(&mut settings, &[&words[1..at], &words[at + 1..]].concat()) {
         return (root, agent::accept_underscores(words), Report::default());
     }
+    let variables = &ssl_prefix::upgrade(variables);
     environment::read(&mut settings, variables);
     if let Some(etc) = settings.take("etc-dir") {
         etc::read(&mut settings, etc.value.as_ref(), variables);

@@ -110,3 +110,16 @@ fn client_commands_accept_mesos_syntax() {
     assert_eq!(accepted("reserve --wait 30s S0", ""), "--wait=30s S0");
     assert_eq!(accepted("reserve --wait S0", ""), "--wait S0");
 }
+
+#[test]
+fn the_deprecated_ssl_prefix_enables_tls() {
+    let line = "master --work_dir=d";
+    assert_eq!(
+        accepted(
+            line,
+            "SSL_ENABLED=true SSL_CERT_FILE=c SSL_KEY_FILE=old LIBPROCESS_SSL_KEY_FILE=k"
+        ),
+        "--ssl-cert-file=c --ssl-enabled=true --ssl-key-file=k --work-dir=d"
+    );
+    assert_eq!(accepted(line, "SSL_CERT_FILE=bundle"), "--work-dir=d");
+}

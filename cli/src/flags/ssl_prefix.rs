@@ -1,0 +1,20 @@
+//! Reads `SSL_*`, the deprecated spelling of the `LIBPROCESS_SSL_*` variables that Mesos still honors.
+
+use super::Variables;
+use super::values::boolean;
+
+/// Adds each `SSL_*` variable under its current name, unless that is set.
+///
+/// Does nothing unless a variable enables TLS, because OpenSSL uses `SSL_CERT_FILE` for the host's CA bundle.
+pub(super) fn upgrade(variables: &Variables) -> Variables {
+    let mut upgraded = variables.clone();
+    let enabled = variables.get("LIBPROCESS_SSL_ENABLED").or(variables.get("SSL_ENABLED"));
+    if enabled.is_some_and(|value| boolean(&value.to_string_lossy()) != Some(false)) {
+        for (name, value) in variables {
+            if name.starts_with("SSL_") && name != "SSL_CERT_DIR" {
+                upgraded.entry(format!("LIBPROCESS_{name}")).or_insert_with(|| value.clone());
+            }
+        }
+    }
+    upgraded
+}
