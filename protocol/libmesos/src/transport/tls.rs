@@ -78,11 +78,18 @@ impl Tls {
 }
 
 fn flag(name: &str) -> Result<bool> {
-    env::flag(&format!("LIBPROCESS_SSL_{name}"))
+    env::flag(&variable(name, |it| env::text(it).is_some()))
 }
 
 fn text(name: &str) -> Option<String> {
-    env::text(&format!("LIBPROCESS_SSL_{name}"))
+    env::text(&variable(name, |it| env::text(it).is_some()))
+}
+
+/// Returns a setting's variable. The deprecated `SSL_` prefix applies only with `SSL_ENABLED`, because OpenSSL uses
+/// `SSL_CERT_FILE` for the host's CA bundle.
+fn variable(name: &str, is_set: impl Fn(&str) -> bool) -> String {
+    let current = format!("LIBPROCESS_SSL_{name}");
+    if !is_set(&current) && is_set("SSL_ENABLED") { format!("SSL_{name}") } else { current }
 }
 
 fn roots() -> Result<RootCertStore> {
@@ -139,5 +146,17 @@ impl ServerCertVerifier for AnyServer {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::variable;
+
+    #[test]
+    fn the_deprecated_prefix_is_a_fallback() {
+        assert_eq!(variable("CERT_FILE", |it| it.starts_with("SSL_")), "SSL_CERT_FILE");
+        assert_eq!(variable("CERT_FILE", |_| true), "LIBPROCESS_SSL_CERT_FILE");
+        assert_eq!(variable("CERT_FILE", |it| it == "SSL_CERT_FILE"), "LIBPROCESS_SSL_CERT_FILE");
     }
 }
