@@ -14,6 +14,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_util::either::Either;
 
 use super::address::Address;
+use crate::flags::{ssl_prefix, variables};
 use crate::say::chain;
 
 static TRUST: OnceLock<Trust> = OnceLock::new();
@@ -101,10 +102,15 @@ impl FromArgMatches for ClientSecurity {
         let useless = |error: anyhow::Error| {
             clap::Error::raw(ErrorKind::ValueValidation, format!("{}\n", chain(&error)))
         };
-        // there is one command line
-        if let Some(ca_file) = &flags.authorities {
-            let own = flags.certificate.as_deref().zip(flags.key.as_deref());
-            let trust = Trust::load(Some(ca_file), own).map_err(|error| useless(error.into()))?;
+        let variables = ssl_prefix::upgrade(&variables());
+        let path = |name: &str| variables.get(&format!("LIBPROCESS_SSL_{name}")).map(PathBuf::from);
+        let ca_file = flags.authorities.or_else(|| path("CA_FILE"));
+        if ca_file.is_some() || ssl_prefix::is_enabled(&variables) {
+            let certificate = flags.certificate.or_else(|| path("CERT_FILE"));
+            let key = flags.key.or_else(|| path("KEY_FILE"));
+            let own = certificate.as_deref().zip(key.as_deref());
+            let trust =
+                Trust::load(ca_file.as_deref(), own).map_err(|error| useless(error.into()))?;
             let _ = TRUST.set(trust);
         }
         if let Some(path) = &flags.credential {

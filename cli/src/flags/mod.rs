@@ -11,7 +11,7 @@ mod ip_discovery;
 mod mesos_only;
 pub(crate) mod near_miss;
 mod settings;
-mod ssl_prefix;
+pub(crate) mod ssl_prefix;
 mod stock_modules;
 #[cfg(test)]
 mod tests;

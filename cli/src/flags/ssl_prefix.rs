@@ -3,13 +3,18 @@
 use super::Variables;
 use super::values::boolean;
 
+/// Returns whether a variable enables TLS. An invalid value does not disable it.
+pub(crate) fn is_enabled(variables: &Variables) -> bool {
+    let enabled = variables.get("LIBPROCESS_SSL_ENABLED").or(variables.get("SSL_ENABLED"));
+    enabled.is_some_and(|it| !it.is_empty() && boolean(&it.to_string_lossy()) != Some(false))
+}
+
 /// Adds each `SSL_*` variable under its current name, unless that is set.
 ///
 /// Does nothing unless a variable enables TLS, because OpenSSL uses `SSL_CERT_FILE` for the host's CA bundle.
-pub(super) fn upgrade(variables: &Variables) -> Variables {
+pub(crate) fn upgrade(variables: &Variables) -> Variables {
     let mut upgraded = variables.clone();
-    let enabled = variables.get("LIBPROCESS_SSL_ENABLED").or(variables.get("SSL_ENABLED"));
-    if enabled.is_some_and(|value| boolean(&value.to_string_lossy()) != Some(false)) {
+    if is_enabled(variables) {
         for (name, value) in variables {
             if name.starts_with("SSL_") && name != "SSL_CERT_DIR" {
                 upgraded.entry(format!("LIBPROCESS_{name}")).or_insert_with(|| value.clone());
