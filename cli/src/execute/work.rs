@@ -15,6 +15,8 @@ use super::framework::FrameworkFlags;
 use super::input;
 use super::job::Job;
 use super::package::PackageFlags;
+use crate::flags::near_miss;
+use crate::say::say;
 
 /// Flags that a task file replaces.
 const TASK_FLAGS: [&str; 9] =
@@ -44,12 +46,12 @@ pub(crate) struct Work {
     #[arg(long, value_name = "NUMBER", value_parser = amount)]
     cpus: Option<f64>,
 
-    /// Memory to allocate, in MB [default: 32]
-    #[arg(long, value_name = "MB", value_parser = amount)]
+    /// Memory to allocate, in MB or with a unit, such as 2GB [default: 32]
+    #[arg(long, value_name = "MB", value_parser = protocol::size_text::parse_megabytes)]
     mem: Option<f64>,
 
-    /// Disk space to allocate, in MB [default: 0]
-    #[arg(long, value_name = "MB", value_parser = amount)]
+    /// Disk space to allocate, in MB or with a unit, such as 2GB [default: 0]
+    #[arg(long, value_name = "MB", value_parser = protocol::size_text::parse_megabytes)]
     disk: Option<f64>,
 
     /// Any resources to allocate, such as `gpus:1;ports:[31000-31001]`, or a JSON array
@@ -199,6 +201,9 @@ fn resources(text: &str) -> Result<Box<[Resource]>, String> {
         if text.starts_with("file://") { input::value(text)?.to_string() } else { text.to_owned() };
     let mut all = resource::parse(&text, "*").map_err(|error| error.to_string())?;
     all.iter_mut().for_each(resource::upgrade);
+    for warning in all.iter().filter_map(|it| near_miss::resource(&it.name)) {
+        say(&warning);
+    }
     Ok(all.into())
 }
 

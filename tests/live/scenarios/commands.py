@@ -40,6 +40,8 @@ def run(mesolith: str, dice: random.Random) -> None:
         assert "no agent is registered" in command("execute", "--offer-timeout=1secs", "true", status=125).stderr
         tls = environment | {"SSL_ENABLED": "true", "SSL_CA_FILE": str(directory / "missing.pem")}
         assert "missing.pem" in cli(mesolith, "status", env=tls, status=2).stderr
+        sizes = ["--mem=1G", "--disk=1.5GB", "--resources=cpu:1"]
+        assert "did you mean 'cpus'" in command("execute", "--offer-timeout=1secs", *sizes, "true", status=125).stderr
         agent = [mesolith, "agent", f"--master=127.0.0.1:{port}", "--ip=127.0.0.1", "--hostname=node1", "--attributes=rack:r1;slot:4"]
         agent.append("--resources=cpus:4;mem:1024;disk:1024")
         process = start(directory, port + 1, *agent)
