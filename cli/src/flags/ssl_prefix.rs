@@ -15,8 +15,12 @@ pub(crate) fn is_enabled(variables: &Variables) -> bool {
 pub(crate) fn upgrade(variables: &Variables) -> Variables {
     let mut upgraded = variables.clone();
     if is_enabled(variables) {
+        let has_key = ["SSL_KEY_FILE", "LIBPROCESS_SSL_KEY_FILE"]
+            .iter()
+            .any(|it| variables.contains_key(*it));
         for (name, value) in variables {
-            if name.starts_with("SSL_") && name != "SSL_CERT_DIR" {
+            let is_bundle = name == "SSL_CERT_FILE" && !has_key;
+            if name.starts_with("SSL_") && name != "SSL_CERT_DIR" && !is_bundle {
                 upgraded.entry(format!("LIBPROCESS_{name}")).or_insert_with(|| value.clone());
             }
         }

@@ -122,4 +122,8 @@ fn the_deprecated_ssl_prefix_enables_tls() {
         "--ssl-cert-file=c --ssl-enabled=true --ssl-key-file=k --work-dir=d"
     );
     assert_eq!(accepted(line, "SSL_CERT_FILE=bundle"), "--work-dir=d");
+    assert_eq!(
+        accepted(line, "SSL_ENABLED=1 SSL_CERT_FILE=bundle"),
+        "--ssl-enabled=1 --work-dir=d"
+    );
 }
