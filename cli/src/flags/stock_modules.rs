@@ -50,7 +50,17 @@ pub(super) fn translate(settings: &mut Settings<'_>) {
         }
     }
     for name in modules.iter().filter_map(|module| module["name"].as_str()) {
-        settings.notice(name, "ignored: C++ modules cannot be loaded");
+        let is_stock = LOGGERS.contains(&name) || BUILT_IN.iter().any(|it| it.1 == name);
+        if is_stock || name.starts_with("com_mesosphere_") {
+            settings.notice(name, "ignored: C++ modules cannot be loaded");
+        } else {
+            // An anonymous module takes effect without any flag selecting it.
+            settings.problem(
+                name,
+                "cannot load a C++ library built for Apache Mesos; remove it from the manifest, or \
+                 set `file` to an executable that serves the module API (see docs/modules.md)",
+            );
+        }
     }
 }
 
