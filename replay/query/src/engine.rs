@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use history::{Moment, PastError};
+use protocol::explanation::Explanation;
 use statemachine::quota::Amounts;
 use statemachine::{Context, State, Time};
 
@@ -38,18 +39,24 @@ impl Engine {
         self.listings.expire();
     }
 
-    /// Returns the JSON response. `context` and `needs` are the allocator's inputs for `why-not`.
+    /// Returns the JSON response. `context` and `needs` are the allocator's inputs for `why-not`, and
+    /// `annotate` can change its verdicts before they are counted and paged.
     pub fn answer(
         &self,
         request: &Request,
         context: &Context,
         needs: &Amounts,
+        annotate: &dyn Fn(&mut Explanation),
     ) -> Result<String, Error> {
         request.authorize()?;
         let attempt = || match request.endpoint.as_str() {
-            "why-not" => {
-                offer_reasons::answer(&self.store, request, context.clone(), needs.clone())
-            }
+            "why-not" => offer_reasons::answer(
+                &self.store,
+                request,
+                context.clone(),
+                needs.clone(),
+                annotate,
+            ),
             _ => self.dispatch(request),
         };
         match attempt() {

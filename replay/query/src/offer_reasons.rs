@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use history::Moment;
 use history::explanation::explain_with_origins;
-use protocol::explanation::AgentExplanation;
+use protocol::explanation::{AgentExplanation, Explanation};
 use serde_json::json;
 use statemachine::Context;
 use statemachine::quota::Amounts;
@@ -20,6 +20,7 @@ pub(crate) fn answer(
     request: &Request,
     mut context: Context,
     needs: Amounts,
+    annotate: &dyn Fn(&mut Explanation),
 ) -> Result<String, Error> {
     let at = request.moment("at")?;
     let frame = store.frame(at, u64::MAX)?;
@@ -52,6 +53,7 @@ pub(crate) fn answer(
             .or_insert_with(|| journal.batch(origin.index).ok().flatten().map(|it| it.at));
         Some(origin)
     });
+    annotate(&mut explanation);
     let (mut rows, mut counts) = (Vec::new(), BTreeMap::<_, u64>::new());
     for role in &mut explanation.roles {
         for agent in std::mem::take(&mut role.agents) {

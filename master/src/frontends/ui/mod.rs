@@ -2,6 +2,7 @@
 
 mod actions;
 mod assets;
+mod offer_reasons;
 pub(crate) mod offline;
 mod proxy;
 mod reads;
@@ -28,6 +29,7 @@ pub(crate) async fn answer(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         (&Method::POST, "call" | "kill") => actions::answer(master, parts, &request, body).await,
         (method, "call" | "kill") => Err(ApiError::MethodNotAllowed("POST", method.to_string())),
         (&Method::GET, "status") => Ok(status::own(master, parts)),
+        (&Method::GET, "why-not") => offer_reasons::answer(master, parts, request).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
             sandbox::answer(master, parts, request).await

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
+use http::header::{ACCEPT, AUTHORIZATION, HOST, VIA, WWW_AUTHENTICATE};
 use http::request::{Builder, Parts};
+use http::uri::PathAndQuery;
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -17,6 +18,27 @@ use crate::frontends::http::body::{ApiError, Body, boxed, whole};
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const JSON: &str = "application/json";
+const FORWARDED: &str = "1.1 mesolith";
+/// Headers that describe the client's exchange with this master.
+const NOT_FORWARDED: &[&str] = &[
+    "accept",
+    "accept-encoding",
+    "connection",
+    "content-encoding",
+    "content-length",
+    "expect",
+    "host",
+    "keep-alive",
+    "origin",
+    "referer",
+    "sec-fetch-site",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "via",
+];
 
 pub(super) fn trust(master: &Master) -> Option<Trust> {
     master.access.security.connect_options().tls.map(|it| it.trust())
@@ -30,6 +52,31 @@ pub(super) fn on_behalf_of(client: &Parts, path: &str) -> Builder {
         .get(AUTHORIZATION)
         .into_iter()
         .fold(request, |request, it| request.header(AUTHORIZATION, it))
+}
+
+/// Forwards a request to the leader with the client's headers, because an authenticator module can use any of them.
+pub(super) async fn to_leader(
+    master: &Master,
+    leader: &str,
+    client: &Parts,
+    body: Bytes,
+) -> Result<Response<Body>, ApiError> {
+    if client.headers.get(VIA).is_some_and(|it| it == FORWARDED) {
+        return Err(ApiError::Unavailable("No leader elected".into()));
+    }
+    let path = client.uri.path_and_query().map_or("", PathAndQuery::as_str);
+    let mut request = Request::builder()
+        .method(&client.method)
+        .uri(path)
+        .header(VIA, FORWARDED)
+        .header(ACCEPT, JSON);
+    for (name, value) in &client.headers {
+        if !NOT_FORWARDED.contains(&name.as_str()) {
+            request = request.header(name, value);
+        }
+    }
+    let response = send(leader, None, trust(master), request, body).await?;
+    Ok(relay(response, JSON, &["etag", "mesolith-index", "mesolith-outcome"]))
 }
 
 /// Sends a request. The server's certificate must match the host of `address`, or `hostname`.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{Method, Response};
+use protocol::explanation::Explanation;
 use query::{Engine, Error, Request, Viewer};
 use statemachine::Context;
 
@@ -26,6 +27,16 @@ pub(super) async fn answer(
     parts: &Parts,
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
+    answer_annotated(queries, parts, request, |_| {}).await
+}
+
+/// Like [`answer`], and applies `annotate` to the result of `why-not`.
+pub(super) async fn answer_annotated(
+    queries: &Arc<Queries>,
+    parts: &Parts,
+    request: Arc<Request>,
+    annotate: impl Fn(&mut Explanation) + Send + 'static,
+) -> Result<Response<Body>, ApiError> {
     if parts.method != Method::GET {
         return Err(ApiError::MethodNotAllowed("GET", parts.method.to_string()));
     }
@@ -40,7 +51,7 @@ pub(super) async fn answer(
     };
     let render = move |engine: &Engine, request: &Request| match request.endpoint.as_str() {
         "get-state" => Ok(json(to_vec(&crate::get_state(&engine.state(request)?)))),
-        _ => engine.answer(request, &context, &needs).map(json),
+        _ => engine.answer(request, &context, &needs, &annotate).map(json),
     };
     Ok(queries.run(request, render).await.ok_or_else(busy)??)
 }
