@@ -132,6 +132,54 @@ fn docker_containers_get_writable_files_and_the_default_dns() {
 }
 
 #[test]
+fn a_rate_limit_removes_the_default_raw_socket_capability() {
+    if !busybox::can_be_had(&[BUSYBOX]) {
+        return;
+    }
+    isolated(async |_peer| {
+        let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        busybox::save_with(&json!({}), &images.path().join("tiny:1.tar"));
+        let registry = format!("--docker_registry={}", images.path().display());
+        let flags =
+            ["--containerizers=docker,mesos", "--egress_rate_per_cpu=1MB", registry.as_str()];
+        let (master, _agent) = connected(work.path(), &flags).await;
+        for (id, mode, added, expected) in [
+            ("limited", "BRIDGE", "CHOWN", false),
+            ("added", "BRIDGE", "NET_RAW", true),
+            ("host", "HOST", "CHOWN", true),
+        ] {
+            let parameters = json!([{ "key": "cap-add", "value": added }]);
+            let docker = json!({ "image": "tiny:1", "network": mode, "parameters": parameters });
+            let container = json!({ "type": "DOCKER", "docker": docker });
+            let probe = in_container(task(id, "busybox grep CapBnd /proc/self/status"), &container);
+            let output = said(&master, work.path(), probe).await;
+            let bits = u64::from_str_radix(output.trim_start_matches("CapBnd:").trim(), 16);
+            assert_eq!(bits.expect("a bit set") & (1 << 13) != 0, expected, "{id}");
+        }
+    });
+}
+
+#[test]
+fn an_invalid_bridge_definition_fails_the_task() {
+    isolated(async |_peer| {
+        let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        let flag = format!("--network_cni_config_dir={}", files.path().display());
+        let (master, _agent) = connected(work.path(), &[ISOLATION, &flag]).await;
+        let file = files.path().join("10-bridge.conf");
+        for (id, text) in [("comma", r#"{ "name": "bridge", "type": "bridge", }"#), ("empty", "")] {
+            fs::write(&file, text).expect("written");
+            let error = refusal(&master, on("bridge", task(id, "true"))).await;
+            assert!(error.contains("10-bridge.conf"), "{error}");
+        }
+        fs::write(&file, r#"{ "name": "other", "type": "bridge", }"#).expect("written");
+        assert_eq!(
+            said(&master, work.path(), on("bridge", task("other", "echo ok"))).await,
+            "ok\n"
+        );
+    });
+}
+
+#[test]
 fn a_mesos_port_mapper_configuration_works_and_del_is_retried() {
     if !can_be_had() {
         return;

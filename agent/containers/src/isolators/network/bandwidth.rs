@@ -10,12 +10,14 @@ use agent_model::allocation::{Allocation, scalar};
 use agent_model::launch::IsolateError;
 use agent_model::layout::{NETWORKS, PORT_MAPPING};
 use agent_shim::container::spec::Spec;
+use caps::Capability;
 use protocol::v1;
 
 use super::kernel::links::{self, Links};
 use super::kernel::shaping::{self, BURST_MIN, Limit};
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
+use crate::isolators::linux::capabilities;
 
 /// The scalar resource that sets both limits of a container, in Mbit/s.
 const RESOURCE: &str = "network_bandwidth";
@@ -76,7 +78,11 @@ impl Isolator for Bandwidth {
         let owner = namespace.parent().and_then(Path::file_name).unwrap_or_default();
         let mut all = self.limits();
         let limits = *all.entry(owner.to_string_lossy().into_owned()).or_insert(own);
-        if limits == [None; 2] { Ok(()) } else { apply(namespace, limits) }
+        if limits != [None; 2] {
+            apply(namespace, limits)?;
+            drop_default_raw_sockets(container, spec);
+        }
+        Ok(())
     }
 
     fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
@@ -111,6 +117,20 @@ impl Isolator for Bandwidth {
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
         self.limits().remove(container_id);
         Ok(())
+    }
+}
+
+/// Removes `NET_RAW` from Docker's default capabilities, because packet sockets can bypass traffic control.
+fn drop_default_raw_sockets(container: &Container, spec: &mut Spec) {
+    let (raw, options) = (Capability::CAP_NET_RAW.bitmask(), &container.docker.security);
+    let is_requested = options.is_privileged
+        || options.cap_add & raw != 0
+        || container.linux().is_some_and(capabilities::are_wanted);
+    if let Some(granted) =
+        spec.capabilities.as_mut().filter(|_| container.is_docker() && !is_requested)
+    {
+        granted.effective &= !raw;
+        granted.bounding &= !raw;
     }
 }
 

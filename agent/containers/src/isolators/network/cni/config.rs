@@ -38,6 +38,20 @@ impl Network {
         Err(format!("cannot find network '{name}' in {}{broken}", directory.display()))
     }
 
+    /// Returns the error of an invalid file that is meant to define `name`, judging by its text or file name.
+    pub(super) fn definition_error(directory: &Path, name: &str) -> Option<String> {
+        let field = format!("\"name\":\"{name}\"");
+        Self::all(directory).ok()?.find_map(|(path, network)| {
+            let error = network.err()?;
+            let bytes = fs::read(&path).unwrap_or_default();
+            let text: String = String::from_utf8_lossy(&bytes).split_whitespace().collect();
+            let is_named =
+                path.extension().is_some() && path.file_stem()?.to_string_lossy().ends_with(name);
+            (text.contains(&field) || (is_named && !text.contains("\"name\":")))
+                .then(|| format!("cannot load network '{name}' from {}: {error}", path.display()))
+        })
+    }
+
     /// What the files of a directory describe, in the order of their names.
     pub(super) fn all(
         directory: &Path,

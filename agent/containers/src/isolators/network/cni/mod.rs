@@ -160,7 +160,7 @@ impl Networks {
         let mut named = BTreeSet::new();
         for (number, info) in wanted.iter().enumerate() {
             let network = match self.find(info.name()) {
-                Err(_) if info.name() == bridge::NETWORK => bridge::network(&self.flags),
+                Err(_) if info.name() == bridge::NETWORK => self.default_bridge()?,
                 Err(_) if info.name() == NONE && info.port_mappings.is_empty() => continue,
                 found => found?,
             };
@@ -189,6 +189,15 @@ impl Networks {
             None => {
                 Err(format!("cannot find network '{name}': --network-cni-config-dir is not set"))
             }
+        }
+    }
+
+    /// Returns the built-in bridge, unless an invalid file is meant to replace it.
+    fn default_bridge(&self) -> Result<Network, String> {
+        let directory = self.flags.network_cni_config_dir.as_ref();
+        match directory.and_then(|it| Network::definition_error(it, bridge::NETWORK)) {
+            Some(error) => Err(error),
+            None => Ok(bridge::network(&self.flags)),
         }
     }
 
