@@ -11,6 +11,7 @@ from unittest import SkipTest
 from scenarios import (
     access,
     commands,
+    configuration,
     crashes,
     discovery,
     docker,
@@ -88,6 +89,9 @@ SCENARIOS = {
     "module-kinds": module_kinds.run,
     "module-fallback": module_kinds.run_fallback,
     "zookeeper": zk.run,
+    "configuration": configuration.run,
+    "reboot": configuration.reboot,
+    "zk-quorum": configuration.zk_quorum,
     "libmesos": libmesos.run,
     "libmesos-tls": libmesos.run_tls,
     "spark-coarse": spark.run_coarse,

@@ -64,6 +64,9 @@ pub(super) fn expand(settings: &mut Settings<'_>) {
             settings.notice(&setting.origin, "ignored: the value is empty");
             Ok(None)
         } else {
+            if !text.is_empty() {
+                settings.notice(&setting.origin, format!("'{text}' is empty"));
+            }
             Ok(Some(value))
         }
     });
