@@ -124,7 +124,7 @@ fn read(file: &Path) -> io::Result<String> {
     if text.len() as u64 > MANIFEST_BYTES_MAX {
         return Err(io::Error::other("the file is larger than 1 MiB"));
     }
-    Ok(text)
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 fn parse(json: &str, base: &Path, declared: &mut Vec<Declaration>) -> Result<(), String> {

@@ -114,7 +114,7 @@ fn read(directory: Option<&Path>, name: &str) -> Result<Profile, String> {
     if !is_inside {
         return Err(format!("profile name '{name}' escapes --seccomp-config-dir"));
     }
-    fs::read(directory.join(file))
+    protocol::text_file::read_bytes(directory.join(file))
         .map_err(|error| error.to_string())
         .and_then(|text| Profile::parse(&text))
         .map_err(|error| format!("cannot use the seccomp profile '{name}': {error}"))
