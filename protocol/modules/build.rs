@@ -1,7 +1,5 @@
 //! Generates the messages of the module API, a typed constant per method, and the descriptor set.
 
-#![expect(clippy::print_stdout, reason = "cargo reads what a build script prints")]
-
 use std::fmt::Write;
 use std::path::PathBuf;
 

@@ -11,6 +11,7 @@ use crate::xfs::XfsFlags;
 
 /// How containers are kept apart and within their limits.
 #[derive(Debug, Clone, PartialEq, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub struct IsolationFlags {
     /// Comma-separated isolators or modules, replacing the default list. An absolute path names an external isolator program.
     /// Default: `cgroups/cpu,cgroups/mem,cgroups/pids`, where the host supports them

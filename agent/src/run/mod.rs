@@ -164,6 +164,7 @@ fn boxed(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, Res
     Box::pin(run_agent(config, stop))
 }
 
+#[expect(clippy::too_many_lines, reason = "the startup sequence, in its required order")]
 async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), RunError> {
     let goodbyes = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     keep_apart();

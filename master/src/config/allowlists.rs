@@ -49,14 +49,14 @@ impl AllowlistFlags {
             let Ok(read) = tokio::task::spawn_blocking(move || read_hosts(&path)).await else {
                 continue;
             };
-            let had_failed = std::mem::replace(&mut has_failed, read.is_err());
+            let is_logged = std::mem::replace(&mut has_failed, read.is_err());
             match read {
                 Ok(hosts) if hosts != *whitelist.hosts.get() => {
                     tracing::info!(agents = hosts.len(), "reloaded the whitelist");
                     whitelist.hosts.set(hosts.into());
                 }
-                Err(error) if !had_failed => {
-                    tracing::error!("{error}; keeping the previous whitelist")
+                Err(error) if !is_logged => {
+                    tracing::error!("{error}; keeping the previous whitelist");
                 }
                 _ => {}
             }

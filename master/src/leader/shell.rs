@@ -126,7 +126,7 @@ impl Shell {
         let mut reign = LeaderTerm {
             term,
             clock,
-            core: Core::new(state, self.settings.clone()).measured(self.meter.clone()),
+            core: self.configure(Core::new(state, self.settings.clone())),
             meter: self.meter.clone(),
             committed: self.committed.clone(),
             journal: self.journal.clone(),
@@ -135,11 +135,8 @@ impl Shell {
             allocator: self.allocator.clone(),
             allocation: JoinSet::new(),
         };
-        reign.core.follow_whitelist(self.whitelist.as_ref());
-        reign.core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
-        reign
-            .turn(std::iter::once(lead).chain(raised.map(|level| raise(level, term_start))))
-            .await?;
+        let raising = raised.map(|level| raise(level, term_start));
+        reign.turn(std::iter::once(lead).chain(raising)).await?;
         let mut tick = Box::pin(runtime::sleep(Duration::ZERO));
         let mut deferred = DeferredReconciliations::new(&self.settings);
         let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
@@ -182,6 +179,12 @@ impl Shell {
                 }
             }
         }
+    }
+
+    fn configure<T>(&self, mut core: Core<T>) -> Core<T> {
+        core.follow_whitelist(self.whitelist.as_ref());
+        core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
+        core.measured(self.meter.clone())
     }
 
     /// Collects the requests for one batch, for as long as `pacer` allows. Cancelling it loses none.

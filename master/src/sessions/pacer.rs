@@ -69,10 +69,10 @@ mod tests {
     #[test]
     fn only_concurrent_requests_to_a_busy_master_are_delayed() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
-        let paced = [second, second * 2].map(|it| it.saturating_sub(BURST));
+        let delays = [second, second * 2].map(|it| it.saturating_sub(BURST));
         let unpaced = [Duration::ZERO; 2];
         for (events, requests, expected) in
-            [(100, 20, unpaced), (50_000, 1, unpaced), (50_000, 2, paced)]
+            [(100, 20, unpaced), (50_000, 1, unpaced), (50_000, 2, delays)]
         {
             let mut pacer = Pacer { requests, ..Pacer::new(2, start) };
             let now = start + second * 2;

@@ -31,7 +31,7 @@ fn check(package: &str, forbidden: &[&str]) {
     assert!(found.is_empty(), "{package} depends on {found:?}");
 }
 
-const OURS: [&str; 9] = [
+const OURS: [&str; 10] = [
     "statemachine",
     "journal",
     "protocol",

@@ -34,9 +34,7 @@ impl CommitLatency {
         let (duration, mut samples) = (runtime::elapsed(started), self.lock());
         samples.running_since = None;
         samples.recent = duration.max(samples.recent / 2);
-        if duration > SLOW
-            && samples.warned_at.is_none_or(|at| runtime::elapsed(at) > WARNING_INTERVAL)
-        {
+        if duration > SLOW && samples.warned_at.is_none_or(runtime::elapsed > WARNING_INTERVAL) {
             samples.warned_at = Some(started);
             drop(samples);
             tracing::warn!(?duration, "slow fsync on the journal's disk delays every write");

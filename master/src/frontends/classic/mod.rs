@@ -94,7 +94,7 @@ pub(crate) async fn answer(
         | Endpoint::Slaves
         | Endpoint::Frameworks
         | Endpoint::Tasks => return cluster_view(master, endpoint, parts).await,
-        _ => drop(read::seen(master, parts).await?),
+        Endpoint::Roles => drop(read::seen(master, parts).await?),
     }
     let query = parts.uri.query().unwrap_or_default();
     let rights = caller::rights(master, parts);

@@ -22,7 +22,7 @@ impl Agent {
                 oracle.updates.made(self.number, &task, update_id(status.uuid()));
             }
             Event::FrameworkShutDown { directive_index: 0, .. } => {
-                oracle.updates.abandoned(self.number)
+                oracle.updates.abandoned(self.number);
             }
             Event::UpdateAcknowledged { framework_id, task_id } => {
                 let key = TaskKey { framework_id: framework_id.clone(), task_id: task_id.clone() };
