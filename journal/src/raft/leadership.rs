@@ -186,6 +186,18 @@ async fn confirm(raft: &Raft, limit: Duration) -> Option<Instant> {
     matches!(runtime::timeout(limit, read).await, Ok(Ok(_))).then_some(asked)
 }
 
+/// Returns whether a majority has acknowledged requests that were sent less than the read lease before `at`.
+///
+/// openraft matches responses to requests by log index, so it can credit a response to a later request without entries,
+/// which the follower may never receive. Its own lease can therefore last too long.
+pub(crate) fn is_acknowledged(core: &JournalContext, raft: &Raft, at: Instant) -> bool {
+    let metrics = raft.metrics();
+    let now = metrics.borrow_watched();
+    let configs = now.membership_config.membership().get_joint_config();
+    configs.iter().all(|voters| core.network.peers.grants_lease(now.id, voters, at))
+        || runtime::planted("StaleReads")
+}
+
 /// Returns whether no other member can have been elected leader yet.
 pub(crate) fn holds_read_lease(core: &JournalContext, raft: &Raft) -> bool {
     let metrics = raft.metrics();

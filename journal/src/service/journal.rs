@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::raft::applier::Applier;
 use crate::raft::leader_contact::LeaderContact;
-use crate::raft::leadership::{Leadership, LeadershipPublisher, holds_read_lease};
+use crate::raft::leadership::{Leadership, LeadershipPublisher, holds_read_lease, is_acknowledged};
 use crate::raft::membership::{self, ChangeError};
 use crate::raft::network::{Network, PeerHealth, PeerResponse, SnapshotResult, to_bytes};
 use crate::raft::propose::{Completion, Outcome, Proposals};
@@ -233,10 +233,14 @@ impl Journal {
     /// As [`read_index`](Self::read_index).
     pub async fn read_barrier(&self) -> Result<(), ChangeError> {
         let raft = self.run()?.raft;
-        if holds_read_lease(&self.core, &raft) {
-            return Ok(());
+        let began = runtime::now();
+        if !holds_read_lease(&self.core, &raft) {
+            membership::read_index(&raft).await?;
         }
-        membership::read_index(&raft).await.map(drop)
+        while !is_acknowledged(&self.core, &raft, began) {
+            membership::read_index(&raft).await?;
+        }
+        Ok(())
     }
 
     /// Returns for how long `node` has been unreachable. Only the leader is in constant contact with all members.

@@ -12,8 +12,8 @@ use openraft::base::{BoxFuture as RaftFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
+    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
@@ -173,7 +173,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let mut input = input.peekable();
             Pin::new(&mut input).peek().await;
             let pace = Arc::new(FollowerPace::default());
+            // Responses arrive in the order of their requests.
+            let (sending, mut send_times) = tokio::sync::mpsc::unbounded_channel();
             let requests: Frames = Box::pin(coalesce(input, pace.clone()).map(move |request| {
+                let _ = sending.send(runtime::now());
                 address.seal(encode(&request)?.into(), log.hash_after(&request))
             }));
             let (peers, node, log) = (&self.peers, self.address.node, &self.log);
@@ -187,6 +190,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 let answer = answer.and_then(|answer| decode::<AppendResult>(&answer));
                 let answer = answer.and_then(|answer| answer.map_err(TransportError));
                 peers.record(node, &answer);
+                if let Ok(sent) = send_times.try_recv()
+                    && matches!(&answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_))))
+                {
+                    peers.record_acknowledgement(node, sent);
+                }
                 if let Ok(Ok(Some(matched))) = &answer {
                     pace.acknowledged(matched.index, log.committed());
                 }

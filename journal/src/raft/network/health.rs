@@ -1,10 +1,11 @@
 //! Tracks which peers respond, and how quickly, across all connections to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::runtime;
+use crate::types::lease::READ_LEASE;
 use crate::types::transport::TransportError;
 
 /// Bounds how far one late response extends the time allowed for an election.
@@ -20,6 +21,8 @@ struct PeerState {
     waiting_since: Option<Instant>,
     has_failed: bool,
     round_trip: Option<Duration>,
+    /// When the latest acknowledged append or heartbeat was sent.
+    acknowledged: Option<Instant>,
 }
 
 impl PeerHealth {
@@ -38,6 +41,23 @@ impl PeerHealth {
 
     pub(super) fn record_round_trip(&self, node: u64, duration: Duration) {
         self.lock().entry(node).or_default().round_trip = Some(duration.min(ROUND_TRIP_MAX));
+    }
+
+    /// Records that `node` accepted this leader's request that was sent at `sent`.
+    pub(super) fn record_acknowledgement(&self, node: u64, sent: Instant) {
+        let mut peers = self.lock();
+        let peer = peers.entry(node).or_default();
+        peer.acknowledged = peer.acknowledged.max(Some(sent));
+    }
+
+    /// Returns whether a majority of `voters` acknowledged a request whose read lease lasts beyond `at`.
+    pub(crate) fn grants_lease(&self, leader: u64, voters: &BTreeSet<u64>, at: Instant) -> bool {
+        let peers = self.lock();
+        let grants = |node: &&u64| {
+            let sent = peers.get(*node).and_then(|peer| peer.acknowledged);
+            **node == leader || sent.is_some_and(|sent| at < sent + READ_LEASE)
+        };
+        voters.iter().filter(grants).count() > voters.len() / 2
     }
 
     /// Returns the latest round trip to the nearest peer. The minimum ignores a peer that was paused.
@@ -69,6 +89,22 @@ impl PeerHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lease_runs_from_the_requests_that_a_majority_acknowledged() {
+        let (peers, voters) = (PeerHealth::default(), BTreeSet::from([1, 2, 3, 4, 5]));
+        let start = Instant::now();
+        let end = start + READ_LEASE;
+        assert!(peers.grants_lease(1, &BTreeSet::from([1]), start));
+        peers.record_acknowledgement(2, end);
+        peers.record_acknowledgement(6, end);
+        assert!(!peers.grants_lease(1, &voters, start), "a learner does not count");
+        peers.record_acknowledgement(3, start);
+        assert_eq!([start, end].map(|at| peers.grants_lease(1, &voters, at)), [true, false]);
+        peers.record_acknowledgement(3, end);
+        peers.record_acknowledgement(3, start);
+        assert!(peers.grants_lease(1, &voters, end), "a late response does not shorten it");
+    }
 
     #[test]
     fn only_changes_of_reachability_are_logged() {
