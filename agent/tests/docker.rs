@@ -167,7 +167,11 @@ async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privile
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    let flags = ["--sandbox_directory=/box", "--docker_ignore_parameters=log-driver"];
+    let flags = [
+        "--docker_user=image",
+        "--sandbox_directory=/box",
+        "--docker_ignore_parameters=log-driver",
+    ];
     let (master, _agent) = with_containerizer(work.path(), images.path(), &flags).await;
     let plain = said(&master, work.path(), task("plain", "readlink /proc/self/ns/mnt")).await;
     assert_eq!(Path::new(plain.trim()), fs::read_link("/proc/self/ns/mnt").expect("a link"));
@@ -190,12 +194,12 @@ async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privile
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_operator_can_restrict_docker_containers_to_the_task_user() {
+async fn docker_containers_keep_a_non_root_task_user_by_default() {
     if !can_be_had(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    let flags = ["--docker_user=task", "--docker_allow_privileged"];
+    let flags = ["--docker_allow_privileged"];
     let (master, _agent) = with_containerizer(work.path(), images.path(), &flags).await;
     let task = as_nobody("t", "busybox id -u; busybox grep NoNew /proc/1/status", &docker(&[]));
     assert_eq!(said(&master, work.path(), task).await, "65534\nNoNewPrivs:\t1\n");

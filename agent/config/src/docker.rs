@@ -15,8 +15,7 @@ pub struct DockerFlags {
     #[arg(long, env = "MESOLITH_DOCKER_ALLOW_PRIVILEGED")]
     pub docker_allow_privileged: bool,
 
-    /// User of a DOCKER container whose task user is not root. Default: `image` if --containerizers includes `docker`,
-    /// otherwise `task`
+    /// User of a DOCKER container whose task user is not root. `image` bypasses the `run_tasks` ACL. Default: `task`
     #[arg(long, env = "MESOLITH_DOCKER_USER")]
     pub docker_user: Option<DockerUser>,
 

@@ -170,13 +170,7 @@ pub(crate) struct DockerSupport {
 
 impl DockerSupport {
     fn new(config: &Config) -> Self {
-        let user = config.docker.docker_user.unwrap_or_else(|| {
-            if !config.isolation.has_docker() {
-                return DockerUser::Task;
-            }
-            tracing::info!("DOCKER containers run as their image's user, even root; --docker-user=task restricts this");
-            DockerUser::Image
-        });
+        let user = config.docker.docker_user.unwrap_or(DockerUser::Task);
         Self {
             flags: config.docker.clone(),
             user,
