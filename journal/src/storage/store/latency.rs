@@ -34,7 +34,9 @@ impl CommitLatency {
         let (duration, mut samples) = (runtime::elapsed(started), self.lock());
         samples.running_since = None;
         samples.recent = duration.max(samples.recent / 2);
-        if duration > SLOW && samples.warned_at.is_none_or(runtime::elapsed > WARNING_INTERVAL) {
+        if duration > SLOW
+            && samples.warned_at.is_none_or(|at| runtime::elapsed(at) > WARNING_INTERVAL)
+        {
             samples.warned_at = Some(started);
             drop(samples);
             tracing::warn!(?duration, "slow fsync on the journal's disk delays every write");
@@ -45,7 +47,7 @@ impl CommitLatency {
     /// Returns the recent commit latency, including that of a commit in progress.
     pub(super) fn estimate(&self) -> Duration {
         let samples = self.lock();
-        let running = samples.running_since.map_or(Duration::ZERO, |at| runtime::elapsed(at));
+        let running = samples.running_since.map_or(Duration::ZERO, runtime::elapsed);
         samples.recent.max(running).min(ESTIMATE_MAX)
     }
 
