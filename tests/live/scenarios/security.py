@@ -79,7 +79,7 @@ def check_masking(cluster):
         outputs.append(wait("the failure", lambda port=port: failed_state(cluster, port)))
         assert "hush" not in cluster.request(port, "/state")[1]
     for output in outputs:
-        assert "hush" not in output and "me:***@" in output, output
+        assert "hush" not in output and "http://***@" in output, output
 
 
 def failed_state(cluster, port):
