@@ -16,7 +16,8 @@ use crate::support::{connected, end_shims, networks, poll, task};
 
 const ISOLATION: &str = "--isolation=network/port_mapping";
 const RESOURCES: &str = "--resources=cpus:4;mem:4096;ephemeral_ports:[61440-63487]";
-const CALL_AGENT: &str = r#"python3 -c "import http.client as h; c = h.HTTPConnection('$MESOS_AGENT_ENDPOINT', timeout=60); c.request('GET', '/health'); print(c.getresponse().status)""#;
+const CALL_AGENT: &str = r#"python3 -c "import http.client as h; c = h.HTTPConnection('$MESOS_AGENT_ENDPOINT', timeout=60)
+c.request('GET', '/health'); print(c.getresponse().status)""#;
 
 #[test]
 fn a_container_is_reachable_only_on_its_ports() {

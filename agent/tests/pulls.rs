@@ -114,7 +114,10 @@ async fn a_credential_helper_unlocks_a_nested_index() {
     let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
     let (digest, content) = repository(files.path());
     let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
-    let entry = |digest: &str, variant: &str| json!({ "digest": digest, "platform": { "os": "linux", "architecture": architecture, "variant": variant } });
+    let entry = |digest: &str, variant: &str| {
+        let platform = json!({ "os": "linux", "architecture": architecture, "variant": variant });
+        json!({ "digest": digest, "platform": platform })
+    };
     let inner = json!({ "manifests": [{ "digest": "sha256:0" }, entry("sha256:0", "v4"), entry(&digest, "")] }).to_string();
     let inner_digest =
         format!("sha256:{}", &shell(&format!("printf %s '{inner}' | sha256sum"))[..64]);

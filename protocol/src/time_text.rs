@@ -23,7 +23,12 @@ pub fn parse(text: &str, now: SystemTime) -> Result<Timestamp, String> {
     relative(text.trim(), now)
         .map(|since_epoch| Timestamp { since_epoch, precision: MILLISECOND })
         .or_else(|| absolute(&text.trim().to_ascii_uppercase(), now))
-        .ok_or_else(|| format!("invalid time '{text}': expected a form such as '2026-11-20 14:02' (UTC), 2026-11-20T14:02:03+01:00, '10m ago' or 'in 2h'"))
+        .ok_or_else(|| {
+            format!(
+                "invalid time '{text}': expected a form such as '2026-11-20 14:02' (UTC), \
+             2026-11-20T14:02:03+01:00, '10m ago' or 'in 2h'"
+            )
+        })
 }
 
 fn relative(text: &str, now: Duration) -> Option<Duration> {
