@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import time
 from pathlib import Path
@@ -182,11 +183,13 @@ def disk(mesolith, dice):
         write_bulk(cluster, dice, 30)
         # Without the marker this is a cluster of an earlier release: it keeps its history until the operator opts in.
         cluster.kill(name)
+        # A prune that was decided before the kill may finish after the restart.
+        pruned = max(int(index) for index in re.findall(r"up_to=(\d+)", cluster.log(name)))
         Path(cluster.path(name), "auto-prune").unlink()
         cluster.start(name)
         write(cluster, "second")
         wait("the reserve", Path(cluster.path(name), "reserve").exists)
-        segments = set(Path(cluster.path(name)).glob("history-*.redb"))
+        segments = {it for it in Path(cluster.path(name)).glob("history-*.redb") if int(it.name.split("-")[1]) > pruned}
         cluster.fill_disk(name)
         wait("writes to fail", lambda: cluster.request(name, "/maintenance/schedule", "POST", bulk(dice))[0] == 503)
         wait("readiness to fail", lambda: cluster.request(name, "/ready")[0] == 503)
