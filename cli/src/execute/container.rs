@@ -71,7 +71,7 @@ impl ContainerFlags {
         }
         match (self.docker_image.clone(), info.r#type()) {
             (Some(name), Type::Docker) => {
-                info.docker.get_or_insert_with(DockerInfo::default).image = name
+                info.docker.get_or_insert_with(DockerInfo::default).image = name;
             }
             (Some(name), Type::Mesos) => {
                 let docker = Some(image::Docker { name, ..image::Docker::default() });

@@ -104,7 +104,7 @@ fn content(settings: &mut Settings<'_>, path: &Path) -> Option<String> {
     text_file::read(path)
         .map(|text| text_file::lines(&text).collect::<Vec<_>>().join("\n"))
         .inspect_err(|error| {
-            settings.problem(&path.to_string_lossy(), format!("cannot read: {error}"))
+            settings.problem(&path.to_string_lossy(), format!("cannot read: {error}"));
         })
         .ok()
 }

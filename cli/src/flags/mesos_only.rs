@@ -174,7 +174,7 @@ pub(super) fn apply(settings: &mut Settings<'_>) {
             Reject(_) if setting.value.is_empty() => {}
             RejectUnless(supported, _) if boolean(&setting.value) == Some(supported) => {}
             Reject(advice) | RejectUnless(_, advice) => {
-                settings.problem(&setting.origin, format!("not supported: {advice}"))
+                settings.problem(&setting.origin, format!("not supported: {advice}"));
             }
         }
     }

@@ -151,7 +151,7 @@ fn limits(options: &mut LimitOptions, key: &str, value: &str) -> Parsed<bool> {
         "memory-swap" => options.memory_swap = nonzero(size(value)?),
         "memory-reservation" => options.memory_reservation = nonzero(size(value)?),
         "memory-swappiness" => {
-            options.memory_swappiness = Some(integer(value, -1..=100)?).filter(|it| *it >= 0)
+            options.memory_swappiness = Some(integer(value, -1..=100)?).filter(|it| *it >= 0);
         }
         "cpu-shares" => options.cpu_shares = nonzero(integer(value, 0..=262_144)?),
         "cpu-quota" => options.cpu_quota = nonzero(integer(value, -1..=i64::MAX)?),

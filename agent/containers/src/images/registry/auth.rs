@@ -94,7 +94,7 @@ fn token_request(url: &Url, login: Option<&Login>) -> Request {
     let mut request = Request::new(Method::GET, url.clone());
     match login {
         Some(Login::Password(pair)) => {
-            _ = request.headers_mut().insert(AUTHORIZATION, basic(pair.as_bytes()))
+            _ = request.headers_mut().insert(AUTHORIZATION, basic(pair.as_bytes()));
         }
         Some(Login::IdentityToken(token)) => {
             let grant = [

@@ -53,7 +53,7 @@ impl DockerDevices {
         let create = || {
             Devices::without_consoles(self.cgroups.clone()?, &self.allowed)
                 .inspect_err(|why| {
-                    tracing::warn!(why, "cannot filter devices; DOCKER containers lose CAP_MKNOD")
+                    tracing::warn!(why, "cannot filter devices; DOCKER containers lose CAP_MKNOD");
                 })
                 .ok()
         };

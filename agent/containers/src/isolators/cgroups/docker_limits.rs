@@ -77,7 +77,7 @@ impl DockerLimits {
             let mut all = [Subsystem::Cpu, Subsystem::Cpuacct, Subsystem::Memory].into_iter();
             all.try_for_each(|subsystem| cgroups.open(subsystem))
                 .inspect_err(|why| {
-                    tracing::warn!(why, "cannot limit the CPU and memory of DOCKER containers")
+                    tracing::warn!(why, "cannot limit the CPU and memory of DOCKER containers");
                 })
                 .is_ok()
         })

@@ -56,7 +56,7 @@ pub(super) fn parse(text: &str) -> Dns {
         match words.next().as_deref() {
             Some("nameserver") => dns.nameservers.extend(words.next()),
             Some("domain") => {
-                (dns.domain, dns.search) = (words.next().unwrap_or_default(), Vec::new())
+                (dns.domain, dns.search) = (words.next().unwrap_or_default(), Vec::new());
             }
             Some("search") => dns.search = words.collect(),
             Some("options") => dns.options.extend(words),
