@@ -97,7 +97,7 @@ impl Migrate {
             self.from_credential.as_deref(),
         )?;
         let (mesos, leader) = (Leader::new(self.from.clone()), self.masters.leader());
-        let source = access.scope(Settings::read(&mesos)).await;
+        let source = Box::pin(access.scope(Settings::read(&mesos))).await;
         let source = source.context("cannot read from Mesos (see --from and --from-credential)")?;
         let target = Settings::read(&leader).await.context("cannot read from Mesolith")?;
         ensure!(source.leader_id != target.leader_id, "--from and --master name the same cluster");
