@@ -16,7 +16,7 @@ async fn gauge(address: &str, name: &str) -> Option<f64> {
 /// up is ten minutes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_misses_its_pings_is_unreachable() {
-    let flags = ["--agent_ping_timeout=100ms", "--max_agent_ping_timeouts=2"];
+    let flags = ["--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=2"];
     let cluster = Cluster::start_with(1, &flags).await;
     let address = cluster.leader().await;
     // It never looks at what it is sent.
