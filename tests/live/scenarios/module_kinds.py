@@ -12,7 +12,7 @@ from typing import Any
 
 from client import Client
 from cluster import free_ports, is_running, kill
-from daemons import TIMEOUT, start, wait, workspace
+from daemons import TIMEOUT, cli, start, wait, workspace
 from modules import EXAMPLES, PROBE, environment, get, module_pid, status
 
 from scenarios.lend import ABLE, Watcher
@@ -171,6 +171,19 @@ def check_failures(bed: Testbed, client: Client) -> None:
     assert client.tasks["first"].state == "TASK_RUNNING"
 
 
+def check_native_libraries(bed: Testbed) -> None:
+    def check(name: str, *flags: str, status: int) -> str:
+        module = {"name": name, "parameters": [{"key": "resources", "value": "cpus:14"}]}
+        flags += ("--modules=" + json.dumps({"libraries": [{"file": "/usr/lib/libexample.so", "modules": [module]}]}),)
+        result = cli(bed.mesolith, "agent", "--check", f"--master={bed.master}", f"--work_dir={bed.directory}", *flags, status=status)
+        return result.stdout + result.stderr
+
+    stock = "org_apache_mesos_FixedResourceEstimator"
+    assert "oversubscribed-resources=cpus:14" in check(stock, f"--resource_estimator={stock}", status=0)
+    assert "ignored" in check("com_mesosphere_mesos_LogSink", status=0)
+    assert "cannot load a C++ library" in check("org_example_Audit", status=2)
+
+
 def run_fallback(mesolith: str, dice: random.Random) -> None:
     """The probe proposes no offers, so a task runs only if allocation falls back to DRF."""
     with environment(), workspace(mesolith) as directory:
@@ -179,6 +192,7 @@ def run_fallback(mesolith: str, dice: random.Random) -> None:
         assert "module 'labels' does not implement Allocator/Allocate" in bed.log("master")
         assert bed.start("agent", "--qos_controller=all").wait(TIMEOUT) != 0
         assert "'all' is neither built in" in bed.log("agent")
+        check_native_libraries(bed)
 
         bed.start("master", "--allocator=master", "--module_timeout=1secs", "--allocation_interval=100ms")
         bed.start("agent")

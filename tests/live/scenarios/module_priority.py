@@ -60,6 +60,9 @@ def compete(cluster: Cluster, high: Client, low: Client) -> None:
     explain = [cluster.mesolith, "framework", "explain", low.framework_id, "--master", ",".join(cluster.addresses())]
     reason = "module 'priority': priority 10, place 2 of 2, behind 'web' with priority 100"
     wait("the module's reason", lambda: reason in subprocess.run(explain, stdout=subprocess.PIPE, text=True, check=False).stdout)
+    why_not = f"/ui/api/why-not?framework_id={low.framework_id}"
+    for address in cluster.addresses():
+        wait("the reason in each master's web UI", lambda address=address: reason in json.dumps(get(address, why_not)))
 
     leader = cluster.masters[wait("a leader", cluster.leader)]
     kill(module_pid(leader["pid"], "priority"))
