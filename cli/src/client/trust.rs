@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use protocol::access::Credential;
-use protocol::tls::Trust;
+use protocol::tls::{Authorities, Trust};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -109,8 +109,9 @@ impl FromArgMatches for ClientSecurity {
             let certificate = flags.certificate.or_else(|| path("CERT_FILE"));
             let key = flags.key.or_else(|| path("KEY_FILE"));
             let own = certificate.as_deref().zip(key.as_deref());
-            let trust =
-                Trust::load(ca_file.as_deref(), own).map_err(|error| useless(error.into()))?;
+            let trust = Authorities::load(ca_file.as_deref(), path("CA_DIR").as_deref())
+                .and_then(|authorities| Trust::new(&authorities, own))
+                .map_err(|error| useless(error.into()))?;
             let _ = TRUST.set(trust);
         }
         if let Some(path) = &flags.credential {

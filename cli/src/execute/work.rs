@@ -207,12 +207,13 @@ fn resources(text: &str) -> Result<Box<[Resource]>, String> {
     Ok(all.into())
 }
 
-/// The rules that Mesos has for ids (semantics 138), since an id is made of it.
+/// Applies Mesos's rules for ids, because the name becomes part of the task id.
 fn name(text: &str) -> Result<String, String> {
-    let bad = |c: char| c.is_control() || c.is_whitespace() || c == '/' || c == '\\';
+    let bad = |c: char| c.is_control() || c == '/' || c == '\\';
     if text.is_empty() || text.len() > 200 || text.chars().any(bad) {
         return Err(
-            "expected 1 to 200 characters without whitespace, slashes or backslashes".into()
+            "expected 1 to 200 characters without control characters, slashes or backslashes"
+                .into(),
         );
     }
     Ok(text.into())
@@ -247,7 +248,7 @@ mod tests {
         for text in ["NAME", "=x", ""] {
             assert!(variable(text).is_err(), "{text}");
         }
-        for text in ["", "a b", "a/b", "a\n"] {
+        for text in ["", "a/b", "a\n"] {
             assert!(name(text).is_err(), "{text}");
         }
         for text in ["{", r#"{"type":"NONE"}"#] {

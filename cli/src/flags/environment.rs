@@ -3,7 +3,7 @@
 use clap::Command;
 
 use super::settings::{Setting, Settings, Source};
-use super::values::boolean;
+use super::values::{boolean, is_security};
 use super::{DAEMONS, Variables};
 
 /// Flags that would make an inherited variable change what a command does.
@@ -34,21 +34,26 @@ pub(super) fn read(settings: &mut Settings<'_>, variables: &Variables) {
                 settings.set(&name, Setting::new(source, variable, value.trim_end_matches('\r')));
             }
             (Some(_), None) => settings.problem(variable, "is not valid UTF-8"),
-            (None, _) => warn_unknown(settings, source, variable, spelling),
+            (None, _) => report_unknown(settings, source, variable, spelling),
         }
     }
 }
 
 /// Tasks and frameworks have `MESOS_*` variables of their own, so only a near miss among those is reported.
-fn warn_unknown(settings: &mut Settings<'_>, source: Source, variable: &str, spelling: &str) {
+fn report_unknown(settings: &mut Settings<'_>, source: Source, variable: &str, spelling: &str) {
     let root = settings.root;
     let mut daemons = DAEMONS.iter().filter_map(|name| root.find_subcommand(name));
     let is_used_elsewhere = daemons.any(|it| Settings::new(root, it).canonical(spelling).is_some())
         || declares(root, variable)
         || NOT_FLAGS.contains(&spelling);
-    let tip = settings.suggestion(spelling);
-    if !is_used_elsewhere && (tip.is_some() || source == Source::MesolithVariable) {
-        settings.notice(variable, format!("ignored: no such flag{}", tip.unwrap_or_default()));
+    if is_used_elsewhere {
+        return;
+    }
+    let tip = settings.suggestion(spelling).unwrap_or_default();
+    if settings.similar_flag(spelling).is_some_and(is_security) {
+        settings.problem(variable, format!("no such flag{tip}"));
+    } else if !tip.is_empty() || source == Source::MesolithVariable {
+        settings.notice(variable, format!("ignored: no such flag{tip}"));
     }
 }
 

@@ -117,12 +117,15 @@ impl<'a> Settings<'a> {
 
     /// Returns `; did you mean --flag?` if a flag has a similar name.
     pub(super) fn suggestion(&self, spelling: &str) -> Option<String> {
+        self.similar_flag(spelling).map(|name| format!("; did you mean --{name}?"))
+    }
+
+    pub(super) fn similar_flag(&self, spelling: &str) -> Option<&'a str> {
         let mut names: Vec<&str> = mesos_only::names(self.is_master()).collect();
         for flag in self.flags() {
             names.extend(flag.get_long_and_visible_aliases().unwrap_or_default());
         }
         near_miss::closest(&normalize(spelling), names)
-            .map(|name| format!("; did you mean --{name}?"))
     }
 
     /// Adds a flag as written on a command line, where a boolean needs no value and may start with `no-`.

@@ -81,6 +81,12 @@ fn slips_and_ignored_flags_get_notices() {
 }
 
 #[test]
+fn a_misspelled_security_variable_is_an_error() {
+    let (_, report) = run("master --work_dir d", "MESOS_AUTHENTICATE_AGENT=true");
+    assert_eq!(origins(&report.problems), ["MESOS_AUTHENTICATE_AGENT"]);
+}
+
+#[test]
 fn the_package_layout_is_read() {
     let etc = tempfile::tempdir().expect("a temporary directory");
     for (name, content) in [

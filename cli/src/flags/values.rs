@@ -10,7 +10,7 @@ use super::settings::{Settings, holds};
 
 /// Flags that need the path of their file, to reload it or to resolve paths in it.
 const READERS: [&str; 4] = ["acls", "docker-config", "modules", "whitelist"];
-/// Prefixes of the flags for which an empty value, usually an unset shell variable, must not mean "off".
+/// Prefixes of the flags that an empty value or a misspelled variable must not turn off.
 const SECURITY: [&str; 14] = [
     "acls",
     "allowed-",
@@ -29,6 +29,10 @@ const SECURITY: [&str; 14] = [
 ];
 /// Flags whose default would listen on every address or form a separate cluster.
 const UNSAFE_DEFAULT: [&str; 3] = ["ip", "masters", "quorum"];
+
+pub(super) fn is_security(flag: &str) -> bool {
+    SECURITY.iter().any(|prefix| flag.starts_with(prefix))
+}
 /// Flags whose parser would accept an empty value by mistake.
 const NEVER_EMPTY: [&str; 4] = ["cluster", "default-role", "hostname", "ip-discovery-command"];
 
@@ -55,10 +59,7 @@ pub(super) fn expand(settings: &mut Settings<'_>) {
             Ok(Some(value))
         } else if is_tls_off && name.starts_with("ssl-") {
             Ok(None)
-        } else if holds::<bool>(flag)
-            || SECURITY.iter().any(|prefix| name.starts_with(prefix))
-            || UNSAFE_DEFAULT.contains(&name)
-        {
+        } else if holds::<bool>(flag) || is_security(name) || UNSAFE_DEFAULT.contains(&name) {
             Err("the value is empty; set it or remove the setting".to_owned())
         } else if is_list || NEVER_EMPTY.contains(&name) || check(flag, "").is_err() {
             settings.notice(&setting.origin, "ignored: the value is empty");

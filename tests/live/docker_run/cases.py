@@ -42,6 +42,8 @@ CASES = {
         "65536",
         "label=a=b log-driver=json-file log-opt=max-size=1m volume-driver=local",
     ),
+    "runtime-files": Case("ls /.dockerenv; readlink /etc/mtab", "/proc/mounts"),
+    "terminal": Case("printf %s $TERM", "xterm", "tty=true"),
     "image-user": Case(f"id; pwd; touch own; ls -A /data; echo log > /proc/1/fd/1; {STATUS}; /capable/{STATUS}", "0400\n", image="app"),
     "no-new-privileges": Case(STATUS, "NoNewPrivs:\t1", "security-opt=no-new-privileges", "app"),
     "arguments": Case(["a", "b c"], "entry a b c", image="app"),

@@ -38,8 +38,9 @@ def run(mesolith: str, dice: random.Random) -> None:
         start(directory, port, mesolith, "master", "--ip=127.0.0.1", "--cluster=daily", f"--acls={json.dumps(acls)}")
         wait("a leader", lambda: get(port, "/state"))
         assert "no agent is registered" in command("execute", "--offer-timeout=1secs", "true", status=125).stderr
-        tls = environment | {"SSL_ENABLED": "true", "SSL_CA_FILE": str(directory / "missing.pem")}
-        assert "missing.pem" in cli(mesolith, "status", env=tls, status=2).stderr
+        for variable in ("SSL_CA_FILE", "LIBPROCESS_SSL_CA_DIR"):
+            tls = environment | {"SSL_ENABLED": "true", variable: str(directory / "missing-ca")}
+            assert "missing-ca" in cli(mesolith, "status", env=tls, status=2).stderr
         sizes = ["--mem=1G", "--disk=1.5GB", "--resources=cpu:1"]
         assert "did you mean 'cpus'" in command("execute", "--offer-timeout=1secs", *sizes, "true", status=125).stderr
         agent = [mesolith, "agent", f"--master=127.0.0.1:{port}", "--ip=127.0.0.1", "--hostname=node1", "--attributes=rack:r1;slot:4"]

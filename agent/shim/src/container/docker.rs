@@ -8,7 +8,7 @@ use agent_sys::root::Root;
 use nix::errno::Errno;
 use nix::fcntl::AtFlags;
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, mknodat};
-use nix::unistd::fchownat;
+use nix::unistd::{fchownat, symlinkat};
 use serde::{Deserialize, Serialize};
 
 use super::mounts::{self, HARDENED, attach};
@@ -59,6 +59,11 @@ impl DockerSpec {
                 .and_then(|it| attach(&it, root.make_directory(Path::new("/dev/mqueue"))?))
                 .map_err(say("cannot mount /dev/mqueue"))?,
         }
+        // Best effort: the image may have these files already, or be on a read-only backend.
+        let _ = root.make_file(Path::new("/.dockerenv"));
+        let _ = root
+            .make_directory(Path::new("/etc"))
+            .map(|etc| symlinkat("/proc/mounts", etc, "mtab"));
         for device in &self.devices {
             device
                 .create(root)

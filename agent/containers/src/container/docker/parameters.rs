@@ -9,7 +9,7 @@ use crate::container::docker_dns::DockerDns;
 use crate::images::Runtime;
 
 /// Metadata, settings of the Docker client, and settings that Mesos overrides or current kernels discard.
-const HARMLESS: [&str; 18] = [
+const HARMLESS: [&str; 19] = [
     "annotation",
     "attach",
     "blkio-weight",
@@ -19,6 +19,7 @@ const HARMLESS: [&str; 18] = [
     "health-cmd",
     "health-interval",
     "health-retries",
+    "health-start-interval",
     "health-start-period",
     "health-timeout",
     "kernel-memory",

@@ -99,9 +99,7 @@ impl DockerRuntime {
         let own = spec.hostname.take().filter(|_| is_private);
         let name =
             own.unwrap_or_else(|| gethostname().unwrap_or_default().to_string_lossy().into());
-        if spec.environment.iter().all(|(variable, _)| variable != "HOSTNAME") {
-            spec.environment.push(("HOSTNAME".into(), name.clone()));
-        }
+        set_default_variable(spec, "HOSTNAME", &name);
         spec.hostname = is_private.then_some(name);
     }
 
@@ -176,9 +174,18 @@ impl Isolator for DockerRuntime {
         self.set_namespaces(container, &linux, spec);
         self.set_mounts(container, &linux, spec);
         self.set_privileges(container, &linux, spec)?;
+        if spec.streams.as_ref().is_some_and(|it| it.terminal.is_some()) {
+            set_default_variable(spec, "TERM", "xterm");
+        }
         spec.oom_score = container.docker.process.oom_score.or(spec.oom_score);
         spec.docker.get_or_insert_default().sysctls = sysctls(container, spec)?;
         Ok(())
+    }
+}
+
+fn set_default_variable(spec: &mut Spec, name: &str, value: &str) {
+    if spec.environment.iter().all(|(variable, _)| variable != name) {
+        spec.environment.push((name.into(), value.into()));
     }
 }
 
