@@ -112,6 +112,13 @@ async fn resumed(address: &str, after: &str) -> [u16; 2] {
     [resume, events].map(|status| status.as_u16())
 }
 
+fn has_snapshot_after(cluster: &Cluster, index: u64) -> bool {
+    let dir = cluster.masters[0].dir();
+    let threshold = dir.join(format!("snapshot-{index:020}"));
+    let is_complete = |path: &Path| path.extension().is_some_and(|it| it == "snap");
+    journal::testing::files(dir, "snapshot-").iter().any(|it| is_complete(it) && *it > threshold)
+}
+
 /// The oldest state that is kept is what the first events are told of.
 async fn check_begin(address: &str) -> String {
     let mut stream = Scheduler::watch_after(address, "0").await;
@@ -141,6 +148,10 @@ async fn what_is_lost_counts_as_removed() {
     let address = cluster.leader().await;
     for weight in 1..200 {
         weigh(&address, weight).await;
+        if weight == 60 {
+            // Snapshots are taken in the background, and the history restarts at the first one after the gap.
+            world::eventually("a snapshot", || async { has_snapshot_after(&cluster, 50) }).await;
+        }
     }
     assert_eq!(resumed(&address, "1").await, [200; 2]);
     let lose = |dir: &Path| {
