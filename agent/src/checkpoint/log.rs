@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use super::files::{Capacity, EVENTS, FORMAT, Files, format, make};
 use super::pending::{PendingUpdates, is_missing};
 use super::verify;
+use super::writer::{self, Batch};
 
 /// Batches that may wait for the disk. When as many do, the agent takes no new input until some are
 /// written, so that the next batch grows instead of the queue.
@@ -38,8 +39,6 @@ pub(crate) const TASK_BYTES: u64 = 1 << 10;
 const SHARES: u64 = 4;
 /// Least pause between two times on a disk that is full, on which it is always worth a try.
 const COMPACT_PAUSE: Duration = Duration::from_secs(1);
-/// Pause between commits while executors send updates faster than they are committed.
-const GROUP_PAUSE: Duration = Duration::from_millis(3);
 
 /// Why the checkpoint cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -103,15 +102,6 @@ impl CheckpointError {
             _ => false,
         }
     }
-}
-
-/// Events that become durable together.
-#[derive(Debug)]
-struct Batch {
-    number: u64,
-    events: Vec<Event>,
-    /// Whether it has updates whose executor is not waiting for the commit.
-    has_pending: bool,
 }
 
 /// The agent's end of the checkpoint.
@@ -217,7 +207,7 @@ impl Log {
         let (answers, durable) = mpsc::channel(WINDOW);
         thread::Builder::new()
             .name("checkpoint".to_owned())
-            .spawn(move || write_all(files, &received, &answers))
+            .spawn(move || writer::run(files, &received, &answers))
             .map_err(CheckpointError::Writer)?;
         let log = Self {
             batches,
@@ -368,28 +358,6 @@ fn load(
         count += 1;
     }
     Ok((state, next, count, size))
-}
-
-fn write_all(
-    mut files: Files,
-    batches: &Receiver<Batch>,
-    answers: &mpsc::Sender<Result<u64, CheckpointError>>,
-) {
-    while let Ok(first) = batches.recv() {
-        let mut waiting = vec![first];
-        waiting.extend(batches.try_iter());
-        let number = waiting.last().map_or(0, |batch| batch.number);
-        let is_streaming = waiting.iter().filter(|batch| batch.has_pending).count() > 1;
-        let events: Vec<Event> = waiting.into_iter().flat_map(|batch| batch.events).collect();
-        let answer = files.write(&events).map(|()| number);
-        let has_failed = answer.is_err();
-        if answers.blocking_send(answer).is_err() || has_failed {
-            return;
-        }
-        if is_streaming {
-            thread::sleep(GROUP_PAUSE);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ mod storage;
 mod tests;
 mod verify;
 mod watermark;
+mod writer;
 
 use std::path::Path;
 

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-/// Interval between batches during a flood of requests that need no response.
-const FLOOD_INTERVAL: Duration = Duration::from_millis(3);
+/// During a flood of requests that need no response, a batch stays open until none has arrived for this long.
+const FLOOD_GAP: Duration = Duration::from_millis(3);
+/// Maximum interval between batches during a flood.
+const FLOOD_INTERVAL: Duration = Duration::from_millis(25);
 /// Maximum interval between batches while earlier ones are in flight, so that slow links stay pipelined.
 const PIPELINE_INTERVAL: Duration = Duration::from_millis(10);
 /// The load at which a flood begins. Each request without a response adds 1.
@@ -34,18 +36,14 @@ impl Pacer {
         *self = Self { last_batch: now, last_size: size, load: load.clamp(0.0, 2.0 * FLOOD) };
     }
 
-    /// Returns how much longer the open batch may collect requests.
+    /// Returns how long the open batch may wait for another request.
     pub(super) fn delay(&self, now: Instant, in_flight: u64, is_awaited: bool) -> Duration {
         let is_flood = self.load >= FLOOD && !is_awaited;
         let window = if is_flood || self.last_size >= LARGE_BATCH { 1 } else { 2 };
-        let interval = if in_flight >= window {
-            PIPELINE_INTERVAL
-        } else if is_flood {
-            FLOOD_INTERVAL
-        } else {
-            Duration::ZERO
-        };
-        interval.saturating_sub(now - self.last_batch)
+        let remaining = |interval: Duration| interval.saturating_sub(now - self.last_batch);
+        let for_commit = (in_flight >= window).then(|| remaining(PIPELINE_INTERVAL));
+        let for_flood = is_flood.then(|| remaining(FLOOD_INTERVAL).min(FLOOD_GAP));
+        for_commit.max(for_flood).unwrap_or_default()
     }
 }
 
@@ -74,9 +72,10 @@ mod tests {
     #[test]
     fn a_flood_is_batched_until_a_client_waits() {
         let (pacer, now) = after(1_000, 999);
-        assert_eq!(pacer.delay(now, 0, false), FLOOD_INTERVAL);
+        assert_eq!(pacer.delay(now, 0, false), FLOOD_GAP);
+        assert_eq!(pacer.delay(now + PIPELINE_INTERVAL, 0, false), FLOOD_GAP);
         assert_eq!(pacer.delay(now, 1, true), Duration::ZERO);
         assert_eq!(pacer.delay(now, 2, true), PIPELINE_INTERVAL);
-        assert_eq!(pacer.delay(now + PIPELINE_INTERVAL, 7, false), Duration::ZERO);
+        assert_eq!(pacer.delay(now + FLOOD_INTERVAL, 7, false), Duration::ZERO);
     }
 }
