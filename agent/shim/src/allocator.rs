@@ -16,6 +16,7 @@ pub(crate) const IS_SHIM: &CStr = c"MESOLITH_IS_SHIM";
 pub struct ExceptInShims<A>(pub A);
 
 /// The same for all of a process's life, from before `main`. It allocates nothing.
+#[inline]
 fn is_shim() -> bool {
     // SAFETY: the name ends with NUL, and what it stands for is not read. At the first allocation there is no other thread
     // that could change the environment.
@@ -26,6 +27,7 @@ fn is_shim() -> bool {
 
 // SAFETY: all calls of a process go to the same allocator, as they came.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for ExceptInShims<A> {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: see above.
         unsafe { if is_shim() { System.alloc(layout) } else { self.0.alloc(layout) } }
@@ -47,6 +49,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for ExceptInShims<A> {
         }
     }
 
+    #[inline]
     unsafe fn dealloc(&self, old: *mut u8, layout: Layout) {
         // SAFETY: see above.
         unsafe { if is_shim() { System.dealloc(old, layout) } else { self.0.dealloc(old, layout) } }
