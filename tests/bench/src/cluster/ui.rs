@@ -33,7 +33,7 @@ pub(crate) struct Ui {
     #[arg(long, default_value_t = 20)]
     browsers: u32,
     /// Rounds of four seconds that compare launch throughput with and without browsers
-    #[arg(long, default_value_t = 7)]
+    #[arg(long, default_value_t = 32)]
     rounds: usize,
 }
 
@@ -48,19 +48,35 @@ impl Ui {
 
         join(&leader, self.crowd.agents..self.crowd.agents + 40, 100, u64::MAX).await;
         seen.rate(POLL).await;
-        let (mut rates, mut percentages) = (Vec::new(), Vec::new());
-        for _ in 0..self.rounds {
-            let alone = seen.rate(POLL).await;
+        let (mut without, mut with) = (Vec::new(), Vec::new());
+        for period in 0..2 * self.rounds {
+            // The Thue-Morse order. Plain alternation falls into step with segment compression.
+            if period.count_ones().is_multiple_of(2) {
+                without.push(seen.rate(POLL).await);
+                continue;
+            }
             let browse =
                 |number: u32| poll(leader.clone(), number as usize, POLL * number / self.browsers);
             let browsers: JoinSet<_> = (0..self.browsers).map(browse).collect();
-            percentages.push(100.0 * seen.rate(POLL).await / alone);
-            rates.push(alone);
+            with.push(seen.rate(POLL).await);
             browsers.join_all().await;
         }
-        println!("tasks a second without browsers: {}", spread(rates));
-        println!("with {} browsers: {} % of that", self.browsers, spread(percentages));
+        let ((base, base_error), (rate, error)) = (mean(&without), mean(&with));
+        let [percent, error] = [rate, error.hypot(base_error)].map(|it| 100.0 * it / base);
+        println!("tasks a second without browsers: {}", spread(without));
+        println!(
+            "with {} browsers: {percent:.0} % of that, standard error {error:.0}",
+            self.browsers
+        );
     }
+}
+
+/// Returns the mean and its standard error.
+fn mean(values: &[f64]) -> (f64, f64) {
+    let count = values.len() as f64;
+    let mean = values.iter().sum::<f64>() / count;
+    let squares: f64 = values.iter().map(|it| (it - mean).powi(2)).sum();
+    (mean, (squares / (count - 1.0) / count).sqrt())
 }
 
 async fn latencies(line: &mut Line) {
