@@ -9,7 +9,7 @@ use history::Past;
 use statemachine::State;
 
 use crate::request::{Error, Request, Viewer};
-use crate::tables::Labels;
+use crate::tables::{Labels, SearchText};
 
 /// A live frame is reused for this many times its rendering time, so browsers use about 2 % of a CPU.
 const REUSE_FACTOR: u32 = 50;
@@ -25,6 +25,8 @@ pub(crate) struct Frame {
     pub(crate) index: u64,
     pub(crate) state: State,
     pub(crate) created: Instant,
+    /// Built by the first search of the task table.
+    pub(crate) task_text: OnceLock<SearchText>,
     labels: OnceLock<Labels>,
     rendering_us: AtomicU64,
     responses: Mutex<HashMap<String, String>>,
@@ -37,11 +39,12 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Frame {
     pub(crate) fn new(Past { index, state }: Past) -> Arc<Self> {
-        let (labels, rendering_us, responses, redacted) = Default::default();
+        let (task_text, labels, rendering_us, responses, redacted) = Default::default();
         Arc::new(Self {
             index,
             state,
             created: Instant::now(),
+            task_text,
             labels,
             rendering_us,
             responses,

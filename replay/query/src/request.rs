@@ -124,8 +124,8 @@ impl Request {
 
     /// Returns the positions of the requested page among `total` items.
     pub(crate) fn window(&self, total: usize) -> Result<std::ops::Range<usize>, Error> {
-        let start = self.parse("offset")?.unwrap_or(0).min(total);
-        Ok(start..total.min(start + self.limit()?))
+        let start: usize = self.parse("offset")?.unwrap_or(0).min(total);
+        Ok(start..total.min(start.saturating_add(self.limit()?)))
     }
 
     pub(crate) fn filter(&self) -> Filter {

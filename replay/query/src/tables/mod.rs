@@ -3,6 +3,8 @@
 pub(crate) mod agents;
 pub(crate) mod frameworks;
 pub(crate) mod roles;
+mod search;
+mod selection;
 pub(crate) mod tasks;
 
 use std::borrow::Cow;
@@ -15,6 +17,8 @@ use serde_json::Value;
 use statemachine::resources::{Name, Resources, Scalar};
 use statemachine::{AgentId, FrameworkId, State, Time};
 
+pub(crate) use self::search::{SearchText, contains};
+use self::selection::Selection;
 use crate::frame::Frame;
 use crate::request::{Error, Request, invalid};
 
@@ -85,7 +89,7 @@ pub(crate) type Column<'a, T> = (&'static str, fn(&'a Frame, T) -> Cell<'a>);
 /// The API id and the name of each agent and framework.
 #[derive(Debug)]
 pub(crate) struct Labels {
-    agents: HashMap<AgentId, (String, Arc<str>)>,
+    agents: HashMap<AgentId, (String, Arc<str>), foldhash::fast::FixedState>,
     frameworks: BTreeMap<FrameworkId, (Arc<str>, FrameworkInfo)>,
 }
 
@@ -140,19 +144,6 @@ fn decode<M: prost::Message + Default>(payload: &[u8]) -> M {
     M::decode(payload).unwrap_or_default()
 }
 
-/// Searches `text` for a lowercase `needle`, ignoring case.
-pub(crate) fn contains(text: &str, needle: &str) -> bool {
-    if !needle.is_ascii() {
-        return text.to_lowercase().contains(needle);
-    }
-    let needle = needle.as_bytes();
-    needle.is_empty()
-        || text
-            .as_bytes()
-            .windows(needle.len())
-            .any(|it| it[0] | 0x20 == needle[0] | 0x20 && it.eq_ignore_ascii_case(needle))
-}
-
 fn render<'a, T: Copy>(frame: &'a Frame, row: T, columns: &[Column<'a, T>]) -> Value {
     columns.iter().map(|(name, cell)| (*name, cell(frame, row).into_json())).collect()
 }
@@ -165,7 +156,22 @@ pub(crate) fn page<'a, T: Copy>(
     searched: &[Column<'a, T>],
     others: &[Column<'a, T>],
 ) -> Result<Value, Error> {
-    let columns = [searched, others].concat();
+    let words = search::words(request);
+    let mut found = rows.filter(|row| {
+        words
+            .iter()
+            .all(|word| searched.iter().any(|(_, cell)| contains(cell(frame, *row).text(), word)))
+    });
+    filtered_page(frame, request, &mut found, &[searched, others].concat())
+}
+
+/// Filters, sorts and renders rows that have already been searched.
+fn filtered_page<'a, T: Copy>(
+    frame: &'a Frame,
+    request: &Request,
+    rows: &mut dyn Iterator<Item = T>,
+    columns: &[Column<'a, T>],
+) -> Result<Value, Error> {
     let sort = request.get("sort").map(|sort| {
         let column = columns.iter().find(|it| it.0 == sort.strip_prefix('-').unwrap_or(sort));
         column.ok_or_else(|| invalid("sort", &format!("unknown column '{sort}'")))
@@ -173,42 +179,16 @@ pub(crate) fn page<'a, T: Copy>(
     let sort = sort.transpose()?;
     let filters: Vec<_> =
         columns.iter().filter_map(|(name, cell)| Some((cell, request.get(name)?))).collect();
-    let search = request.get("search").unwrap_or_default().to_lowercase();
-    let words: Vec<_> = search.split_whitespace().collect();
-    let (mut matching, mut keys) = (Vec::new(), Vec::new());
+    let is_descending = request.get("sort").is_some_and(|it| it.starts_with('-'));
+    let mut selection = Selection::new(request.window(usize::MAX)?, is_descending);
+    let mut matching = Vec::new();
     for row in rows {
-        if filters.iter().all(|(cell, value)| cell(frame, row).text() == *value)
-            && words.iter().all(|word| {
-                searched.iter().any(|(_, cell)| contains(cell(frame, row).text(), word))
-            })
-        {
-            keys.push((sort.map_or(Cell::Null, |(_, cell)| cell(frame, row)), matching.len()));
+        if filters.iter().all(|(cell, value)| cell(frame, row).text() == *value) {
+            selection.push(sort.map_or(Cell::Null, |(_, cell)| cell(frame, row)));
             matching.push(row);
         }
     }
-    let items: Value = select(keys, request)?
-        .into_iter()
-        .map(|position| render(frame, matching[position], &columns))
-        .collect();
+    let items: Value =
+        selection.into_page().map(|position| render(frame, matching[position], columns)).collect();
     Ok([("total", matching.len().into()), ("items", items)].into_iter().collect())
-}
-
-/// Returns the row positions of the requested page, sorting only that page.
-fn select(mut keys: Vec<(Cell<'_>, usize)>, request: &Request) -> Result<Vec<usize>, Error> {
-    let descending = request.get("sort").is_some_and(|it| it.starts_with('-'));
-    let mut window = request.window(keys.len())?;
-    if window.is_empty() {
-        return Ok(Vec::new());
-    }
-    if descending {
-        window = keys.len() - window.end..keys.len() - window.start;
-    }
-    keys.select_nth_unstable(window.end - 1);
-    keys[..window.end].select_nth_unstable(window.start);
-    let page = &mut keys[window];
-    page.sort_unstable();
-    if descending {
-        page.reverse();
-    }
-    Ok(page.iter().map(|it| it.1).collect())
 }

@@ -1,5 +1,7 @@
 //! The task table, one task's details, and the location of its sandbox.
 
+use std::hint::black_box;
+
 use history::describer;
 use protocol::access::runs_as;
 use protocol::v1::{TaskInfo, TaskStatus};
@@ -9,9 +11,11 @@ use statemachine::resources::Name;
 use statemachine::task::Task;
 use statemachine::{AgentId, Status, TaskKey, TaskState};
 
-use super::{Cell, Column, decode, frameworks, page, render};
+use super::{Cell, Column, SearchText, decode, filtered_page, frameworks, render, search};
 use crate::frame::Frame;
 use crate::request::{Error, Request};
+
+const PREFETCH_TASKS: usize = 128;
 
 /// Where a task's files and container are.
 #[derive(Debug)]
@@ -95,10 +99,61 @@ fn others<'a>() -> [Column<'a, &'a Task>; 13] {
     ]
 }
 
+fn prefetched<'a>(tasks: &[&'a Task], with_text: bool) -> impl Iterator<Item = &'a Task> {
+    tasks.chunks(PREFETCH_TASKS).inspect(move |it| prefetch(it, with_text)).flatten().copied()
+}
+
+/// Loads tasks into the CPU cache. In a tight loop the cache misses overlap, which they do not while rows are filtered.
+fn prefetch(tasks: &[&Task], with_text: bool) {
+    for task in tasks {
+        black_box((
+            task.state,
+            task.agent,
+            task.launched_at,
+            task.payload.len(),
+            task.key.task.len(),
+        ));
+    }
+    if with_text {
+        for task in tasks {
+            black_box((
+                task.payload.first().copied(),
+                task.key.task.bytes().next(),
+                task.role.bytes().next(),
+            ));
+        }
+    }
+}
+
 pub(crate) fn list(frame: &Frame, request: &Request) -> Result<Value, Error> {
     let completed = frameworks::all(&frame.state).flat_map(|(it, _)| &it.completed);
-    let mut rows = frame.state.tasks.values().chain(completed).map(|it| &**it);
-    page(frame, request, &mut rows, &searched(), &others())
+    let mut tasks: Vec<_> = frame.state.tasks.values().chain(completed).map(|it| &**it).collect();
+    let words = search::words(request);
+    if !words.is_empty() {
+        let mut matches =
+            frame.task_text.get_or_init(|| search_text(frame, &tasks)).matches(&words);
+        tasks.retain(|_| matches.next() == Some(true));
+    }
+    let sorts_text = request
+        .get("sort")
+        .is_some_and(|it| matches!(it.trim_start_matches('-'), "name" | "task_id"));
+    filtered_page(
+        frame,
+        request,
+        &mut prefetched(&tasks, sorts_text),
+        &[&searched()[..], &others()].concat(),
+    )
+}
+
+fn search_text(frame: &Frame, tasks: &[&Task]) -> SearchText {
+    let mut text = SearchText::default();
+    for task in prefetched(tasks, true) {
+        for (_, cell) in searched() {
+            text.push_cell(cell(frame, task).text());
+        }
+        text.end_row();
+    }
+    text
 }
 
 /// Finds the newest task with the requested id, or the one `launched` at the given time.
