@@ -1,6 +1,7 @@
 //! Tests resumable operator subscriptions.
 
 use std::path::Path;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -133,11 +134,12 @@ async fn check_begin(address: &str) -> String {
 async fn the_beginning_is_the_first_that_is_kept() {
     let cluster = Cluster::start_with(1, &[&SMALL[..], &["--journal-max-bytes=1"]].concat()).await;
     let address = cluster.leader().await;
+    let deadline = Instant::now() + world::DEADLINE;
     let mut weight = 0;
     while weight == 0 || resumed(&address, "1").await[0] == 200 {
         weight += 1;
         weigh(&address, weight).await;
-        assert!(weight < 1000, "nothing has left the history");
+        assert!(Instant::now() < deadline, "nothing has left the history");
     }
     check_begin(&address).await;
 }

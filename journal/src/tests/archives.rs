@@ -279,12 +279,18 @@ async fn what_is_lost_is_fetched_before_it_would_go() {
     let forgets = |config: &mut crate::Config| {
         small(config);
         if config.node == 1 {
+            config.snapshot_entries = 10_000;
             config.retention.max_bytes = Some(1);
             config.archive_dir = Some(config.dir.join("archive"));
         }
     };
     let mut quorum = Quorum::form(3, forgets).await;
-    quorum.commit(0..500).await;
+    // After this snapshot none is due, so nothing is pruned before the test has corrupted the files.
+    quorum.commit([0]).await;
+    quorum.agree([0]).await;
+    quorum.nodes[&1].journal.take_snapshot().await.expect("a snapshot");
+    quorum.commit(1..500).await;
+    quorum.agree(0..500).await;
     let dir = quorum.dir(1).to_path_buf();
     let closed = || Some(files(&dir, "history-")).filter(|closed| closed.len() > 5);
     let closed = eventually("segments", closed).await;

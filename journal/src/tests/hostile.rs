@@ -52,6 +52,8 @@ async fn nonsense_is_refused_and_the_journal_goes_on() {
 async fn a_snapshot_that_breaks_off_leaves_nothing_behind() {
     let quorum = Quorum::form(1, |_| {}).await;
     let journal = &quorum.nodes[&1].journal;
+    // Otherwise background maintenance takes the first snapshot, which also has a temporary file.
+    journal.take_snapshot().await.expect("a snapshot");
     let start = crate::raft::network::SnapshotStart { vote: openraft::Vote::new(9, 9) };
     let start = encode(&start).expect("encoded");
     let start = seal(&journal.identity(), start.to_vec()).expect("sealed");

@@ -62,6 +62,11 @@ async fn check_goes_on(later: u64, lost: impl Fn(&Path)) {
         let held = numbers(&live);
         assert_eq!((live.bounds().first, held.last()), (first, Some(&(next - 1))));
         assert!(held.is_sorted_by_key(|it| *it) && held.len() >= more as usize);
+        if more == 1 {
+            // Each run can be shorter than one maintenance interval.
+            let closed = || (files(&dir, "history-").len() > left.len() + 1).then_some(());
+            eventually("new segments", closed).await;
+        }
         quorum.stop(1).await;
     }
     let now = files(&dir, "history-");
