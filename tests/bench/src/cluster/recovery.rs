@@ -51,10 +51,12 @@ impl Recovery {
 /// Folds the whole history on one core.
 fn fold(dir: &Path) {
     let (journal, mut state) = (replay::Journal::open(dir).expect("a journal"), State::default());
-    let began = Instant::now();
+    let (began, mut events) = (Instant::now(), 0);
     for decided in journal.batches(0..=u64::MAX) {
-        decided.expect("sound").1.apply(&mut state);
+        let (_, batch) = decided.expect("sound");
+        events += batch.records.iter().map(|record| record.events.len()).sum::<usize>();
+        batch.apply(&mut state);
     }
-    let (events, seconds) = (state.cluster.events.0, began.elapsed().as_secs_f64());
+    let seconds = began.elapsed().as_secs_f64();
     println!("{events} events folded on one core: {:.0} a second", events as f64 / seconds);
 }
