@@ -1,7 +1,7 @@
 //! The Mesos v1 messages as JSON and protobuf, RecordIO, and the internal agent and quorum RPC.
 //!
 //! This crate makes no cluster decisions. Its only I/O is for TLS, credentials, ACLs and `/files`.
-//! Code that only the daemons need is in `protocol/server`.
+//! Code that only the daemons need is in `common/server`.
 
 pub mod access;
 pub mod codec;

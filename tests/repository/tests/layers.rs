@@ -18,7 +18,7 @@ const LAYERS: &[(&str, &str)] = &[
         "allocator cgroups container executable runtime_directory switchboard exec_in_container fork_server supervisor entry",
     ),
     ("journal", "runtime types storage reader raft service"),
-    ("protocol/libmesos", "runtime transport state executor scheduler java"),
+    ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),
 ];
 

@@ -27,8 +27,9 @@ impl ServiceGenerator for MethodConstants {
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
-    println!("cargo::rerun-if-changed=../proto/mesos/v1/mesos.proto");
-    let descriptors = protox::compile(["mesolith/modules/v1.proto"], ["proto", "../proto"])?;
+    println!("cargo::rerun-if-changed=../../protocol/proto/mesos/v1/mesos.proto");
+    let descriptors =
+        protox::compile(["mesolith/modules/v1.proto"], ["proto", "../../protocol/proto"])?;
     let mut stripped = descriptors.clone();
     for file in &mut stripped.file {
         file.source_code_info = None;
