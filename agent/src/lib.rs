@@ -8,7 +8,7 @@
 //!
 //! The state machine in `agent_core` turns inputs into events, which are checkpointed, and effects, which are executed
 //! once the events are durable. Each container runs under a shim that outlives the agent, so the agent can be killed at
-//! any time and recover from its work directory. See `docs/agent-internals.md`.
+//! any time and recover from its work directory. See `docs/internals/agent.md`.
 
 mod checkpoint;
 mod compat;

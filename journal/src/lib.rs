@@ -4,7 +4,7 @@
 //! [`Machine`] of every member in the same order. Entries stay readable until they are pruned.
 //!
 //! The layers, lowest first, are `runtime`, `types`, `storage`, `reader`, `raft` and `service`. The files are described in
-//! `docs/JOURNAL_FORMAT.md`.
+//! `docs/internals/journal-format.md`.
 
 mod compat;
 mod raft;

@@ -90,8 +90,9 @@ struct Documented {
 
 /// All names of the table in the docs.
 fn documented() -> Vec<Documented> {
-    let rows =
-        include_str!("../../docs/METRICS.md").lines().take_while(|row| *row != "## Agent metrics");
+    let rows = include_str!("../../docs/reference/metrics.md")
+        .lines()
+        .take_while(|row| *row != "## Agent metrics");
     let cells = rows.filter_map(|row| row.strip_prefix("| `"));
     cells
         .map(|row| {
@@ -161,7 +162,10 @@ async fn names_are_those_that_tools_know_and_all_are_documented() {
         ["count", "min", "max"].contains(&part) || part.starts_with('p') && timer.ends_with("_ms")
     };
     for name in found.keys().filter(|name| !timed(name)) {
-        assert!(documented.iter().any(|it| is(it.name, name)), "{name} is not in docs/METRICS.md");
+        assert!(
+            documented.iter().any(|it| is(it.name, name)),
+            "{name} is not in docs/reference/metrics.md"
+        );
     }
     for it in documented.iter().filter(|it| !it.name.starts_with("master/task_")) {
         assert!(found.keys().any(|name| is(it.name, name)), "{} is not there", it.name);

@@ -1,7 +1,7 @@
 //! The event kinds, their journal numbers, and [`apply`].
 //!
 //! Kind numbers are permanent and never reused. A new kind or field needs a new feature level, and a new field
-//! needs a default. `docs/JOURNAL_FORMAT.md` specifies the encoding.
+//! needs a default. `docs/internals/journal-format.md` specifies the encoding.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,4 +1,4 @@
-//! `mesolith reference`: generates `docs/flags.md` from the clap definitions.
+//! `mesolith reference`: generates `docs/reference/flags.md` from the clap definitions.
 
 use std::fmt::{self, Write as _};
 use std::io::{self, Write as _};
@@ -11,8 +11,8 @@ use super::{Arguments, Masters};
 const PREAMBLE: &str = "\
 # Command and flag reference
 
-Generated from the code by `cargo run -- reference > docs/flags.md`; do not edit.
-[Run a cluster](cluster.md#flag-syntax) describes the flag syntax.
+Generated from the code by `cargo run -- reference > docs/reference/flags.md`; do not edit.
+[Configuration](../operate/configuration.md) describes the flag syntax.
 ";
 
 /// Longer lists of possible values are left to `--help`.
@@ -133,9 +133,9 @@ fn markdown(help: Option<&impl ToString>) -> String {
 mod tests {
     #[test]
     fn the_committed_reference_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/flags.md");
-        let committed = std::fs::read_to_string(path).expect("docs/flags.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/flags.md");
+        let committed = std::fs::read_to_string(path).expect("docs/reference/flags.md");
         let is_current = super::render().is_ok_and(|page| page == committed);
-        assert!(is_current, "run: cargo run -- reference > docs/flags.md");
+        assert!(is_current, "run: cargo run -- reference > docs/reference/flags.md");
     }
 }

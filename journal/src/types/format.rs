@@ -1,4 +1,4 @@
-//! Format versions, table definitions and fixed-size records. See `docs/JOURNAL_FORMAT.md`.
+//! Format versions, table definitions and fixed-size records. See `docs/internals/journal-format.md`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The only encoder and decoder of batches and snapshots. `docs/JOURNAL_FORMAT.md` specifies the bytes.
+//! The only encoder and decoder of batches and snapshots. `docs/internals/journal-format.md` specifies the bytes.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Runs a benchmark: `cargo run --release -p bench -- NAME`. `docs/BENCHMARKS.md` explains the results.
+//! Runs a benchmark: `cargo run --release -p bench -- NAME`. `docs/reference/benchmarks.md` explains the results.
 #![allow(clippy::print_stdout, clippy::disallowed_methods, reason = "benchmarks time and print")]
 
 mod allocator;

@@ -1,4 +1,5 @@
-//! `docs/SEMANTICS.md` has a row for every statement, `docs/BETTER.md` one for every limit of Mesos, and each
+//! `docs/internals/conformance.md` has a row for every statement, `docs/reference/differences.md` one for
+//! every limit of Mesos, and each
 //! row names tests that name it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,7 @@ const SECTIONS: [(char, RangeInclusive<u32>); 21] = [
     ('W', 307..=316),
 ];
 
-/// The limits of Mesos, as `docs/BETTER.md` has them.
+/// The limits of Mesos, as `docs/reference/differences.md` has them.
 const LIMITS: [(char, RangeInclusive<u32>); 6] =
     [('1', 1..=20), ('2', 21..=34), ('3', 35..=45), ('4', 46..=54), ('5', 55..=64), ('6', 65..=75)];
 
@@ -48,13 +49,13 @@ struct Table {
 
 const TABLES: [Table; 2] = [
     Table {
-        path: "docs/SEMANTICS.md",
+        path: "docs/internals/conformance.md",
         word: "semantics",
         sections: &SECTIONS,
         verdicts: [&["better", "differs"], &["n/a"]],
     },
     Table {
-        path: "docs/BETTER.md",
+        path: "docs/reference/differences.md",
         word: "gaps",
         sections: &LIMITS,
         verdicts: [&["better"], &["same", "n/a"]],

@@ -96,7 +96,7 @@ fn documents_name_only_what_exists() {
     let mut missing = Vec::new();
     let mut documents = documents();
     // names of metrics look like paths, and a test of their own holds them to what is there
-    documents.retain(|document| !document.ends_with("docs/METRICS.md"));
+    documents.retain(|document| !document.ends_with("docs/reference/metrics.md"));
     for document in &documents {
         for (number, line) in lines(document).iter().enumerate() {
             for path in paths(line).into_iter().filter(|path| !root().join(path).exists()) {
