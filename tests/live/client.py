@@ -1,4 +1,4 @@
-"""A pymesos framework with a ledger of its own: what it asked for, what it was told, what it confirmed."""
+"""A pymesos framework with a ledger of the tasks it launched and the updates it received and acknowledged."""
 
 import logging
 import threading
@@ -17,26 +17,26 @@ TERMINAL = {
     "TASK_GONE",
     "TASK_GONE_BY_OPERATOR",
 }
-# pymesos knows one master at a time: how long that one may be gone before another is tried.
-MASTER_PATIENCE_SECONDS = 0.5
-# How long it may wait for an answer; a day by default.
-ANSWER_SECONDS = 60
+# pymesos uses one master at a time. This is how often that master is checked.
+MASTER_CHECK_SECONDS = 0.5
+# The timeout of a call. The default of pymesos is a day.
+CALL_TIMEOUT_SECONDS = 60
 
 logging.getLogger("pymesos").setLevel(logging.CRITICAL)
 
 
 class Ledger:
-    """What a client must know of one task."""
+    """The scheduler's record of one task."""
 
     def __init__(self, info):
         self.info = info
-        # Whether the master was asked to launch it, whatever came of that.
+        # Whether a launch was sent, whatever its result.
         self.asked = False
         # (state, uuid, reason), oldest first, each uuid once.
         self.updates = []
-        # What the last of them says in words.
+        # The message of the latest update.
         self.message = None
-        # (state, reason) of everything that the master said by itself.
+        # (state, reason) of the updates that the master generated, which have no UUID.
         self.answers = []
         self.acknowledged = set()
 
@@ -50,7 +50,7 @@ class Ledger:
 
 
 class Client(Scheduler):
-    """Launches what is in `queue` on whatever is offered. All of its state is behind `changed`."""
+    """Launches the tasks in `queue` on any offer. The condition variable `changed` guards all state."""
 
     def __init__(self, masters, name="live", role="*", framework_id=None, capabilities=(), principal="live", secret=None):
         self.masters = masters
@@ -84,7 +84,7 @@ class Client(Scheduler):
             implicit_acknowledgements=False,
             principal=principal,
             secret=secret,
-            timeout=ANSWER_SECONDS,
+            timeout=CALL_TIMEOUT_SECONDS,
         )
 
     def __enter__(self):
@@ -97,7 +97,7 @@ class Client(Scheduler):
         self.stop()
 
     def stop(self, failover=False):
-        """Ends the framework, or only this scheduler of it."""
+        """Tears the framework down, or with `failover` only stops this scheduler."""
         if not self.stopping.is_set():
             self.stopping.set()
             self.watchdog.join()
@@ -105,17 +105,17 @@ class Client(Scheduler):
             self.driver.join()
 
     def _watch(self):
-        """Leads the driver to a live master; pymesos would wait for the dead one."""
-        while not self.stopping.wait(MASTER_PATIENCE_SECONDS):
-            if self.driver.master and not answers(self.driver.master):
-                alive = next((it for it in self.masters if answers(it)), None)
+        """Points the driver at a live master, because pymesos would keep retrying the dead one."""
+        while not self.stopping.wait(MASTER_CHECK_SECONDS):
+            if self.driver.master and not is_healthy(self.driver.master):
+                alive = next((it for it in self.masters if is_healthy(it)), None)
                 if alive:
                     self.driver.change_master(alive)
 
-    # What tests do.
+    # The interface for scenarios.
 
     def run(self, task_id, command, cpus=0.01, mem=8, **more):
-        """Puts a task into the queue."""
+        """Queues a task for launch."""
         info = {
             "task_id": {"value": task_id},
             "name": task_id,
@@ -129,22 +129,22 @@ class Client(Scheduler):
             self.call(self.driver.reviveOffers)
 
     def call(self, call, *arguments):
-        """Makes a call; says whether the master took it. A lost connection is nothing special here."""
+        """Makes a call, and returns whether the master accepted it. Connection errors are recorded, not raised."""
         try:
             call(*arguments)
             return self.driver.connected
-        except Exception as error:  # pymesos raises whatever its sockets do
+        except Exception as error:  # noqa: BLE001 - pymesos passes on any socket error
             self.errors.append(repr(error))
             return False
 
     def wait(self, what, condition, seconds=30):
-        """Waits until a condition holds; fails with `what` it waited for."""
+        """Waits until a condition holds. `what` describes it in the failure message."""
         deadline = time.monotonic() + seconds
         with self.changed:
-            # Looks again by itself too: not everything that is waited for is told to the client.
-            while not (held := condition()) and time.monotonic() < deadline:
+            # Also polls, because not every condition is signalled by a callback.
+            while not (is_met := condition()) and time.monotonic() < deadline:
                 self.changed.wait(0.5)
-        assert held, f"waited {seconds} s in vain for {what}; {self.summary()}"
+        assert is_met, f"waited {seconds} s for {what}; {self.summary()}"
 
     def wait_state(self, task_id, state, seconds=30):
         self.wait(f"{task_id} to be {state}", lambda: self.tasks[task_id].state == state, seconds)
@@ -158,23 +158,23 @@ class Client(Scheduler):
         states = {}
         for task_id, task in self.tasks.items():
             states.setdefault(str(task.state), []).append(task_id)
-        shown = {state: len(ids) if len(ids) > 5 else ids for state, ids in states.items()}
-        return f"tasks {shown}, {len(self.queue)} queued, last errors {self.errors[-3:]}"
+        by_state = {state: len(ids) if len(ids) > 5 else ids for state, ids in states.items()}
+        return f"tasks {by_state}, {len(self.queue)} queued, last errors {self.errors[-3:]}"
 
     def ask(self):
-        """Asks what has become of all tasks that have not ended."""
+        """Reconciles all launched tasks that are not terminal."""
         with self.changed:
             asked = [task.info for task in self.tasks.values() if task.asked and not task.ended]
             if asked:
                 self.call(self.driver.reconcileTasks, asked)
 
-    # What pymesos calls.
+    # Callbacks of pymesos.
 
     def registered(self, driver, framework_id, master_info):
         with self.changed:
             self.framework_id = framework_id["value"]
             self.registrations += 1
-            # Offers may or may not have outlived the last connection: those that did are sent again.
+            # The master resends the offers that are still valid.
             self.offers.clear()
             self.changed.notify_all()
             if self.registrations > 1:
@@ -222,8 +222,8 @@ class Client(Scheduler):
             task = self.tasks.get(status["task_id"]["value"])
             uuid = status.get("uuid")
             if task is not None:
-                # An update that comes again is not news; neither is what is said of a task that is
-                # over, since the master forgets those whose end was confirmed.
+                # Ignore duplicates, and updates for terminal tasks: the master can report an acknowledged
+                # terminal task as unknown.
                 if uuid is None:
                     task.answers.append((status["state"], status.get("reason")))
                 known = uuid is not None and any(uuid == known for _, known, _ in task.updates)
@@ -239,7 +239,7 @@ class Client(Scheduler):
             self.errors.append(message)
 
 
-def answers(address):
+def is_healthy(address):
     try:
         with urllib.request.urlopen(f"http://{address}/health", timeout=1):
             return True
@@ -252,7 +252,7 @@ def scalar(name, value, **more):
 
 
 def amounts(offer, name):
-    """The unreserved amounts of a scalar in an offer."""
+    """Returns the unreserved amounts of a scalar resource in an offer."""
     return [
         it["scalar"]["value"]
         for it in offer["resources"]

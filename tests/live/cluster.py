@@ -1,4 +1,4 @@
-"""A real cluster of processes, started by `mesolith local`, that can be killed and started again."""
+"""A cluster of real processes, started by `mesolith local`, whose daemons can be killed and restarted."""
 
 import ctypes
 import glob
@@ -19,21 +19,21 @@ STOP_SECONDS = 30
 
 
 class Cluster:
-    """Ends all that it started when it is left, tasks included. Its files stay after an error."""
+    """A context manager that terminates all its processes on exit, tasks included. It keeps its files after an error."""
 
     def __init__(self, mesolith, masters, agents, directory=None):
         self.mesolith = mesolith
         self.shape = (masters, agents)
         self.directory = directory or new_directory()
-        # Agents and all that they start have their cgroups here, and nobody else has.
+        # A cgroup root that only this cluster's agents and containers use.
         self.cgroups = os.path.basename(self.directory)
         os.environ["MESOLITH_CGROUPS_ROOT"] = self.cgroups
         self.started = []
-        # Whether an agent was killed before it had heard its id.
-        self.killed_nameless = False
+        # Whether an agent was killed before it received its id.
+        self.killed_unregistered = False
 
     def __enter__(self):
-        # Tasks of agents that we start again become ours when their agent dies.
+        # Adopt the tasks of agents that we restart, so that they stay our descendants when the agent dies.
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         masters, agents = self.shape
         port = free_ports(10 * max(masters, agents) + 2)
@@ -62,9 +62,9 @@ class Cluster:
             print(f"  files are kept in {self.directory}", flush=True)
 
     def stop(self):
-        """Ends every process; the files stay until the cluster is left."""
+        """Terminates every process. The files stay until the context exits."""
         for pid in descendants():
-            # One that a fault had stopped would not hear that it is to end.
+            # A process that a fault has stopped would not handle SIGTERM.
             kill(pid, signal.SIGCONT)
         for process in self.started:
             if process.poll() is None:
@@ -87,21 +87,22 @@ class Cluster:
         return [member["address"] for member in self.masters.values()]
 
     def leader(self):
-        """Name of the leading master, None while there is none."""
+        """Returns the name of the leading master, or None if there is none."""
         for address in self.addresses():
             try:
-                # A follower redirects to the leader, which answers.
-                with urllib.request.urlopen(f"http://{address}/state-summary", timeout=2) as answer:
-                    address = urllib.parse.urlparse(answer.geturl()).netloc
+                # A follower redirects to the leader.
+                with urllib.request.urlopen(f"http://{address}/state-summary", timeout=2) as response:
+                    address = urllib.parse.urlparse(response.geturl()).netloc
             except OSError:
                 continue
             return next(name for name, it in self.masters.items() if it["address"] == address)
         return None
 
     def live_tasks(self):
-        """Ids of the tasks that have not ended, or whose end is not confirmed; None while nobody leads."""
+        """Returns the ids of the tasks without an acknowledged terminal update, or None if there is no leader."""
         output = subprocess.run(
             [self.mesolith, "task", "list", "--json", "--master", ",".join(self.addresses())],
+            check=False,
             stdout=subprocess.PIPE,
         )
         if output.returncode:
@@ -109,7 +110,7 @@ class Cluster:
         return [task["task_id"] for task in json.loads(output.stdout)]
 
     def kill(self, name):
-        """kill -9, as if the machine's power had gone; it has let go of its port and files when this returns."""
+        """Kills a daemon with SIGKILL, and waits until it has released its port and files."""
         pid = self.member(name)["pid"]
         kill(pid)
         deadline = time.monotonic() + STOP_SECONDS
@@ -119,7 +120,7 @@ class Cluster:
         self.member(name)["pid"] = None
 
     def start(self, name):
-        """Starts a member that ended again, with the same command line and files; its process."""
+        """Restarts a daemon with the same command line and files, and returns its process."""
         member = self.member(name)
         with open(member["log"], "ab") as log:
             process = subprocess.Popen(member["command"], stdout=log, stderr=log)
@@ -131,7 +132,7 @@ class Cluster:
         return (self.masters | self.agents)[name]
 
     def journal(self, master):
-        """What a master's journal says: one dict per event."""
+        """Returns the events of a master's journal, one dict each."""
         directory = self.masters[master]["work_dir"]
         output = subprocess.run(
             [self.mesolith, "replay", "log", "--json", directory],
@@ -141,7 +142,7 @@ class Cluster:
         return [json.loads(line) for line in output.stdout.splitlines()]
 
     def verify(self, master):
-        """Fails unless the journal of a master is sound; gives what `replay verify` found."""
+        """Fails unless a master's journal is intact. Returns the report of `replay verify`."""
         directory = self.masters[master]["work_dir"]
         output = subprocess.run(
             [self.mesolith, "replay", "verify", "--json", directory],
@@ -156,7 +157,7 @@ def new_directory():
 
 
 def free_ports(count):
-    """First of so many ports in a row that nobody listens on now."""
+    """Returns the first of `count` consecutive ports that are free now."""
     for first in range(20000, 30000, count):
         sockets = []
         try:
@@ -174,7 +175,7 @@ def free_ports(count):
 
 
 def remove_cgroups(root):
-    """Removes a cgroup from every hierarchy, with all below it."""
+    """Removes a cgroup and its descendants from every hierarchy."""
     deadline = time.monotonic() + STOP_SECONDS
     tops = glob.glob(f"/sys/fs/cgroup/{root}") + glob.glob(f"/sys/fs/cgroup/*/{root}")
     for top in tops:
@@ -189,7 +190,7 @@ def remove_cgroups(root):
 
 
 def descendants(root=None):
-    """Every process below one, by default this one."""
+    """Returns all descendants of a process, by default this one."""
     children = {}
     for entry in os.listdir("/proc"):
         if not entry.isdigit():
@@ -200,11 +201,11 @@ def descendants(root=None):
         except OSError:
             continue
         children.setdefault(parent, []).append(int(entry))
-    found, open_ends = [], [root or os.getpid()]
-    while open_ends:
-        below = children.get(open_ends.pop(), [])
+    found, unvisited = [], [root or os.getpid()]
+    while unvisited:
+        below = children.get(unvisited.pop(), [])
         found += below
-        open_ends += below
+        unvisited += below
     return found
 
 
@@ -222,7 +223,7 @@ def is_running(pid):
         state, threads = fields[0], int(fields[17])
         # The main thread can be a zombie while other threads still hold the sockets.
         return state not in (b"Z", b"X") or threads > 1
-    except (FileNotFoundError, ProcessLookupError):  # it may be gone before the file is opened, or after
+    except (FileNotFoundError, ProcessLookupError):  # the process can exit before or after the file is opened
         return False
 
 

@@ -1,4 +1,4 @@
-"""An executor that finishes each task as soon as it has it."""
+"""An executor that finishes each task immediately."""
 
 import time
 

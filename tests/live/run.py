@@ -1,4 +1,4 @@
-"""Runs the live scenarios: real clients against a real cluster. `run.py --help` says how."""
+"""Runs the live scenarios: real clients against a real cluster."""
 
 import argparse
 import random
@@ -105,12 +105,12 @@ SCENARIOS = {
 ON_REQUEST = {"native-v0": drivers.run_native}
 
 
-ENDS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-def end(number, _):
-    """Whatever was started is ended, however often that is asked for."""
-    for each in ENDS:
+def stop(number, _):
+    """Exits through the cleanup handlers, and ignores further signals so that they can finish."""
+    for each in STOP_SIGNALS:
         signal.signal(each, signal.SIG_IGN)
     sys.exit(128 + number)
 
@@ -120,15 +120,15 @@ def main():
     parser.add_argument("mesolith", help="the binary")
     parser.add_argument("scenario", nargs="*", help=f"of {', '.join(SCENARIOS)}; all by default")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
-    parser.add_argument("--fuzz-seconds", type=float, default=fuzz.seconds, help="how long the scenario fuzz goes on")
-    parser.add_argument("--faults", type=int, default=faults.count, help="how many the scenario faults makes")
-    parser.add_argument("--masters", type=int, default=faults.masters, choices=(3, 5), help="that faults happen to")
-    parser.add_argument("--agents", type=int, default=faults.agents, choices=range(1, 21), help="the same")
+    parser.add_argument("--fuzz-seconds", type=float, default=fuzz.seconds, help="the duration of the fuzz scenario")
+    parser.add_argument("--faults", type=int, default=faults.count, help="the number of faults in the faults scenario")
+    parser.add_argument("--masters", type=int, default=faults.masters, choices=(3, 5), help="masters in the faults scenario")
+    parser.add_argument("--agents", type=int, default=faults.agents, choices=range(1, 21), help="agents in the faults scenario")
     arguments = parser.parse_intermixed_args()
     fuzz.seconds = arguments.fuzz_seconds
     faults.count, faults.masters, faults.agents = arguments.faults, arguments.masters, arguments.agents
-    for each in ENDS:
-        signal.signal(each, end)
+    for each in STOP_SIGNALS:
+        signal.signal(each, stop)
     print(f"seed {arguments.seed}", flush=True)
     passed, failed = 0, 0
     for name in arguments.scenario or SCENARIOS:
@@ -139,7 +139,7 @@ def main():
         except SkipTest as reason:
             print(f"live {name} ... skipped: {reason}", flush=True)
             continue
-        except Exception:  # whatever it is, the other scenarios are to run
+        except Exception:  # noqa: BLE001 - the remaining scenarios still run
             traceback.print_exc()
             outcome, failed = "FAILED", failed + 1
         print(f"live {name} ... {outcome} ({time.monotonic() - started:.1f} s)", flush=True)

@@ -79,9 +79,9 @@ class Service:
 class Workload(ExitStack):
     """Keeps the expected tasks and volume contents, and compares the cluster with them."""
 
-    def __init__(self, cluster: Cluster, dice: Random) -> None:
+    def __init__(self, cluster: Cluster, rng: Random) -> None:
         super().__init__()
-        self.cluster, self.dice = cluster, dice
+        self.cluster, self.rng = cluster, rng
         self.services: dict[str, Service] = {}
 
     def framework(self) -> VolumeClient:
@@ -100,7 +100,7 @@ class Workload(ExitStack):
 
     def start(self, name: str, client: VolumeClient, agent: str, grouped: bool = False) -> None:
         """Creates a volume, and runs a task that fills it and waits for `finish`."""
-        agent_id, data = self.agent_id(agent), self.dice.randbytes(DATA_BYTES)
+        agent_id, data = self.agent_id(agent), self.rng.randbytes(DATA_BYTES)
         self.cli("reserve", agent_id, "disk:2", "--role", ROLE)
         self.cli("volume", "create", agent_id, name, "--role", ROLE, "--size", "2", "--path", "data", "--wait")
         directory = Path(self.cluster.agents[agent]["work_dir"], "volumes/roles", ROLE, name)

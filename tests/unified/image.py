@@ -1,7 +1,7 @@
-"""Packs what tests of the agent need into the memory image that a Linux kernel starts from.
+"""Builds an initramfs that runs the agent's tests.
 
-Reads the messages of `cargo test --no-run`. Arguments: the image to write, the directory of the kernel's modules, and tests
-to run.
+Reads the JSON messages of `cargo test --no-run` from stdin. Arguments: the image to write, the directory of the
+kernel's modules, and test filters.
 """
 
 import glob
@@ -10,10 +10,11 @@ import os
 import subprocess
 import sys
 
-# What the tests' tasks run.
-PROGRAMS = "sh cat cp dd echo head kill ls mkdir mount mv rm setsid sleep tail touch tr true wc ip".split()
+# The programs that the tests' tasks run.
+PROGRAMS = ["cat", "cp", "dd", "echo", "head", "ip", "kill", "ls", "mkdir", "mount", "mv", "rm", "setsid", "sh", "sleep"]
+PROGRAMS += ["tail", "touch", "tr", "true", "wc"]
 PROGRAMS += ["busybox", "chmod", "fallocate", "find", "grep", "ln", "mkfs.xfs", "mktemp", "pkill", "taskset", "unshare", "xfs_io"]
-# What the tests' file systems need of the kernel, in the order in which they need each other.
+# The kernel modules for the tests' filesystems, in dependency order.
 MODULES = ["lib/libcrc32c.ko", "fs/xfs/xfs.ko", "drivers/block/loop.ko", "fs/overlayfs/overlay.ko"]
 DIRECTORIES = ["/dev", "/proc", "/root", "/run", "/sys", "/tmp", "/var/lib", "/var/tmp"]
 FILES = ["/etc/passwd", "/etc/group", "/etc/nsswitch.conf", "/etc/hosts", "/etc/hostname", "/usr/lib/cni/loopback"]
@@ -21,7 +22,7 @@ FILES += glob.glob("/lib/*/libnss_files.so.2")
 
 INIT = """#!/bin/sh
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
-# Containers change their root, which nobody can whose own is the memory image itself.
+# Containers call pivot_root, which fails while the root is the initramfs itself.
 [ -d /again ] || {{ mkdir /again && mount --bind / /again && cd /again && mount --move . / && exec busybox chroot . /init; }}
 mount -t proc proc /proc
 mount -t sysfs sys /sys
@@ -42,7 +43,7 @@ sleep 60
 
 
 def main():
-    image, modules, wanted = sys.argv[1], sys.argv[2], sys.argv[3:]
+    image, modules, filters = sys.argv[1], sys.argv[2], sys.argv[3:]
     binaries = [it["executable"] for it in map(json.loads, sys.stdin) if it.get("executable")]
     (tests,) = [it for it in binaries if os.path.dirname(it).endswith("/deps")]
     found = [which(name) for name in PROGRAMS]
@@ -50,23 +51,23 @@ def main():
     files.update((path, stripped(path, f"{image}.stripped")) for path in binaries)
     names = [os.path.basename(path) for path in MODULES]
     files.update((f"/modules/{name}", read(f"{modules}/{path}")) for name, path in zip(names, MODULES))
-    command = " ".join([tests, "--test-threads=2", *wanted])
+    command = " ".join([tests, "--test-threads=2", *filters])
     files["/init"] = INIT.format(command=command, modules=" ".join(names)).encode()
     with open(image, "wb") as out:
-        pack(out, files)
+        write_archive(out, files)
 
 
 def which(name):
-    """The first of the places where a system of Debian's has its programs."""
-    places = [f"{place}/{name}" for place in ("/bin", "/usr/bin", "/sbin", "/usr/sbin")]
-    return next(place for place in places if os.path.exists(place))
+    """Returns the path of a program in Debian's standard directories."""
+    locations = [f"{location}/{name}" for location in ("/bin", "/usr/bin", "/sbin", "/usr/sbin")]
+    return next(location for location in locations if os.path.exists(location))
 
 
 def libraries(programs):
-    """What programs load, by the paths under which they look for it."""
+    """Returns the shared libraries that the programs load."""
     found = set()
     for program in programs:
-        output = subprocess.run(["ldd", program], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True).stdout
+        output = subprocess.run(["ldd", program], check=False, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True).stdout
         found.update(word for word in output.split() if word.startswith("/"))
     return sorted(found)
 
@@ -76,20 +77,20 @@ def read(path):
         return file.read()
 
 
-def stripped(program, place):
-    """A program without its symbols, with which all of them would not fit into the machine's memory."""
-    subprocess.run(["strip", "-o", place, program], check=True)
-    return read(place)
+def stripped(program, location):
+    """Returns a program without its symbols, which would not fit into the virtual machine's memory."""
+    subprocess.run(["strip", "-o", location, program], check=True)
+    return read(location)
 
 
-def pack(out, files):
-    """Writes a cpio archive of the kind that kernels read (newc)."""
-    above = {os.path.dirname(path) for path in files} | set(DIRECTORIES)
-    for directory in list(above):
+def write_archive(out, files):
+    """Writes a cpio archive in the kernel's format (newc)."""
+    parents = {os.path.dirname(path) for path in files} | set(DIRECTORIES)
+    for directory in list(parents):
         while directory != "/":
-            above.add(directory)
+            parents.add(directory)
             directory = os.path.dirname(directory)
-    for number, directory in enumerate(sorted(above - {"/"}), 1):
+    for number, directory in enumerate(sorted(parents - {"/"}), 1):
         entry(out, number, directory[1:], 0o40755, b"")
     for number, path in enumerate(sorted(files), 100_000):
         entry(out, number, path[1:], 0o100755, files[path])

@@ -17,7 +17,7 @@ from typing import Self
 from unittest import SkipTest
 
 from cluster import PR_SET_CHILD_SUBREAPER, Cluster
-from faults.cluster import WRONG, common_index, wait
+from faults.cluster import PRELOAD_SOURCE, common_index, wait
 from faults.kinds import empty, fill
 
 from .relay import Relay
@@ -60,14 +60,14 @@ class ConditionedCluster(Cluster):
         super().__exit__(error, *rest)
 
     def _create_members(self) -> None:
-        subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", self.path("wrong.so"), WRONG, "-ldl"], check=True)
+        subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", self.path("preload.so"), PRELOAD_SOURCE, "-ldl"], check=True)
         self.set_fsync_delay(0)
         relay_ports = sorted(self.free_port() for _ in range(self.shape[0]))
         quorum = ",".join(f"127.0.0.1:{port}" for port in relay_ports)
         for number, port in enumerate(relay_ports, 1):
             name = f"master-{number}"
             member = self._member(name, "master", "--masters", quorum, "--advertise-port", str(port), *self.master_flags)
-            member["command"][:0] = ["env", f"LD_PRELOAD={self.path('wrong.so')}", f"WRONG={self.path('wrong')}"]
+            member["command"][:0] = ["env", f"LD_PRELOAD={self.path('preload.so')}", f"FAULTS={self.path('faults')}"]
             self.masters[name] = member | {"address": f"127.0.0.1:{port}"}
             self.relays.append(self.cleanup.enter_context(closing(Relay(port, member["port"]))))
             if self.disk_bytes:
@@ -153,7 +153,7 @@ class ConditionedCluster(Cluster):
 
     def set_fsync_delay(self, milliseconds: int) -> None:
         """Delays every fsync of every master."""
-        file = os.open(self.path("wrong"), os.O_CREAT | os.O_WRONLY)
+        file = os.open(self.path("faults"), os.O_CREAT | os.O_WRONLY)
         os.write(file, struct.pack("qqq", 0, 0, milliseconds))
         os.close(file)
 

@@ -1,6 +1,6 @@
-"""Does one fault after another to a cluster while tasks run, in namespaces of its own: started by scenarios/faults.py.
+"""Injects a series of faults into a cluster while tasks run. scenarios/faults.py starts it in new namespaces.
 
-In the end the client's ledger must equal the journal of every master.
+At the end the client's ledger must match the journal of every master.
 """
 
 import argparse
@@ -13,14 +13,14 @@ from client import Client
 from scenarios import crashes
 
 from .cluster import FragileCluster
-from .kinds import ALONE, OFTEN
+from .kinds import EXCLUSIVE, OVERLAPPING
 from .restore import check_restore, take_backup
 
-# How much time all tasks may take once nothing is wrong any more.
-PATIENCE_SECONDS = 180
-# A task that nothing was heard of for so long is asked about.
-DOUBT_SECONDS = 5
-# To a framework that is not aware of partitions a task out of reach is lost, and yet may end well.
+# How long all tasks may take after the last fault.
+TIMEOUT_SECONDS = 180
+# The interval of task reconciliation.
+RECONCILE_SECONDS = 5
+# Without PARTITION_AWARE an unreachable task is reported as TASK_LOST, although it may still finish.
 CAPABILITIES = ("PARTITION_AWARE", "MULTI_ROLE")
 
 
@@ -33,80 +33,80 @@ def main():
     parser.add_argument("masters", type=int)
     parser.add_argument("agents", type=int)
     arguments = parser.parse_args()
-    dice = random.Random(arguments.seed)
+    rng = random.Random(arguments.seed)
     shape = (arguments.masters, arguments.agents)
-    with FragileCluster(arguments.mesolith, *shape, arguments.directory, dice) as cluster:
+    with FragileCluster(arguments.mesolith, *shape, arguments.directory, rng) as cluster:
         marks = cluster.path("marks")
         os.mkdir(marks)
         backup = take_backup(cluster)
         with Client(cluster.addresses(), capabilities=CAPABILITIES) as client:
             client.wait("a registration", lambda: client.registrations)
-            over = threading.Event()
+            stop = threading.Event()
             workers = [
-                threading.Thread(target=work, args=(client, marks, dice, over), daemon=True),
-                threading.Thread(target=doubt, args=(client, over), daemon=True),
+                threading.Thread(target=launch_tasks, args=(client, marks, rng, stop), daemon=True),
+                threading.Thread(target=reconcile_periodically, args=(client, stop), daemon=True),
             ]
             for worker in workers:
                 worker.start()
             inject(cluster, arguments.seed, arguments.faults)
             cluster.wait_leader()
-            over.set()
-            again = crashes.launch_lost_again(cluster, client, marks)
-            client.wait_ended(PATIENCE_SECONDS)
-            crashes.confirm_all(cluster, client)
+            stop.set()
+            again = crashes.relaunch_lost(cluster, client, marks)
+            client.wait_ended(TIMEOUT_SECONDS)
+            crashes.wait_acknowledged(cluster, client)
             crashes.check_marks(client, marks)
             print(f"  {len(client.tasks)} tasks ended, {again} launched under a new name", flush=True)
         check_journals(cluster, client, cluster.wait_equal())
-        check_restore(cluster, backup, dice)
+        check_restore(cluster, backup, rng)
 
 
-def work(client, marks, dice, over):
-    """Launches tasks without end."""
+def launch_tasks(client, marks, rng, stop):
+    """Launches tasks until `stop` is set."""
     number = 0
-    while not over.wait(dice.random() * 0.5):
+    while not stop.wait(rng.random() * 0.5):
         task_id = f"t{number}"
-        client.run(task_id, crashes.command(task_id, marks, dice))
+        client.run(task_id, crashes.command(task_id, marks, rng))
         number += 1
 
 
-def doubt(client, over):
-    """Asks about all tasks: what was said of them may have been lost on the way."""
-    while not over.wait(DOUBT_SECONDS):
+def reconcile_periodically(client, stop):
+    """Reconciles all tasks periodically, because calls and updates may have been lost."""
+    while not stop.wait(RECONCILE_SECONDS):
         client.ask()
 
 
 def inject(cluster, seed, count):
-    """Does so many faults to the cluster, some of them while others last."""
-    lasting = []
+    """Injects `count` faults, some of which overlap."""
+    active = []
     for number in range(1, count + 1):
-        # Each has dice of its own: what was chosen before depends on who led.
-        dice = random.Random(f"{seed} {number}")
-        fault, seconds = dice.choice([*OFTEN, *ALONE]), dice.uniform(0.3, 8)
-        if fault in ALONE:
-            end(lasting)
+        # Each fault has its own generator, because the earlier choices depend on which master was the leader.
+        rng = random.Random(f"{seed} {number}")
+        fault, seconds = rng.choice([*OVERLAPPING, *EXCLUSIVE]), rng.uniform(0.3, 8)
+        if fault in EXCLUSIVE:
+            end(active)
             cluster.wait_leader()
-        context = fault(cluster, dice)
-        what = context.__enter__()
-        print(f"  {number}/{count} {what or 'nobody is left to hurt'}, {seconds:.1f} s", flush=True)
-        lasting.append((time.monotonic() + seconds, context))
-        time.sleep(dice.uniform(0, 3))
-        end(lasting, time.monotonic())
+        context = fault(cluster, rng)
+        description = context.__enter__()
+        print(f"  {number}/{count} {description or 'no healthy daemon is left'}, {seconds:.1f} s", flush=True)
+        active.append((time.monotonic() + seconds, context))
+        time.sleep(rng.uniform(0, 3))
+        end(active, time.monotonic())
         cluster.check_members()
-    end(lasting)
+    end(active)
 
 
-def end(lasting, until=float("inf")):
-    """Ends the faults that have lasted until then; without a time, each when it has lasted as long as it should."""
-    for fault in sorted(lasting, key=lambda fault: fault[0]):
+def end(active, until=float("inf")):
+    """Ends the faults that are due by `until`. By default, waits for each to be due."""
+    for fault in sorted(active, key=lambda fault: fault[0]):
         due, context = fault
         if due <= until:
             time.sleep(max(0, due - time.monotonic()))
             context.__exit__(None, None, None)
-            lasting.remove(fault)
+            active.remove(fault)
 
 
 def check_journals(cluster, client, last):
-    """Up to this entry all masters have the same whole history, it is sound, and it says what the client saw."""
+    """Checks that up to entry `last` all journals are equal and intact, and match the client's ledger."""
     for name in cluster.masters | cluster.agents:
         cluster.kill(name)
     first = None
@@ -114,9 +114,9 @@ def check_journals(cluster, client, last):
         cluster.verify(name)
         events = [dict(event, committed=True) for event in cluster.journal(name) if event["index"] <= last]
         first = first or events
-        assert events == first, f"{name} has another history"
+        assert events == first, f"{name} has a different history"
         crashes.compare(client, [event for event in events if "task_id" in event])
-    print(f"  {len(first)} events on each of {len(cluster.masters)} masters, all of them sound", flush=True)
+    print(f"  {len(first)} events on each of {len(cluster.masters)} masters, all intact", flush=True)
 
 
 if __name__ == "__main__":

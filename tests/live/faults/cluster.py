@@ -1,4 +1,4 @@
-"""A cluster whose members have networks, and masters disks, of their own, so that each can fail by itself."""
+"""A cluster in which each daemon has its own network namespace and each master its own disk, so that they fail independently."""
 
 import json
 import os
@@ -15,13 +15,13 @@ from .wire import Wire, run
 CLIENT = "client"
 PORT = 5050
 DISK_BYTES = 64 << 20
-WRONG = os.path.join(os.path.dirname(__file__), "wrong.c")
-# The quorum may need so long to serve again once nothing is wrong any more.
-PATIENCE_SECONDS = 60
+PRELOAD_SOURCE = os.path.join(os.path.dirname(__file__), "preload.c")
+# How long the quorum may take to serve again after a fault.
+TIMEOUT_SECONDS = 60
 MASTER_FLAGS = [
-    # Whoever is cut off is missed soon.
+    # Detect partitioned agents quickly.
     *("--agent-ping-timeout", "2secs", "--max-agent-ping-timeouts", "3"),
-    # A short run is to have segments and snapshots too.
+    # Make even a short run produce segments and snapshots.
     *("--journal-segment-bytes", "100000", "--journal-snapshot-bytes", "100000"),
     # The final check compares the complete history, also after a full disk.
     "--journal-prune-on-low-space=false",
@@ -29,22 +29,22 @@ MASTER_FLAGS = [
 
 
 class FragileCluster(Cluster):
-    """Only for a process that is alone in its namespaces: what is mounted and connected here goes with them."""
+    """Requires a process in its own mount and network namespaces, whose removal cleans up the mounts and devices."""
 
-    def __init__(self, mesolith, masters, agents, directory, dice):
+    def __init__(self, mesolith, masters, agents, directory, rng):
         super().__init__(mesolith, masters, agents, directory)
-        self.dice = dice
-        # Members that something is wrong with now.
-        self.afflicted = set()
+        self.rng = rng
+        # The daemons with an active fault.
+        self.faulty = set()
 
     def __enter__(self):
         masters = [f"master-{number + 1}" for number in range(self.shape[0])]
         agents = [f"agent-{number + 1}" for number in range(self.shape[1])]
-        self.wire = Wire([CLIENT, *masters, *agents], self.dice.random())
+        self.wire = Wire([CLIENT, *masters, *agents], self.rng.random())
         quorum = ",".join(f"{self.wire.address(name)}:{PORT}" for name in masters)
-        run("cc", "-O1", "-shared", "-fPIC", "-o", self.path("wrong.so"), WRONG, "-ldl")
+        run("cc", "-O1", "-shared", "-fPIC", "-o", self.path("preload.so"), PRELOAD_SOURCE, "-ldl")
         for name in masters:
-            self.set_wrong(name)
+            self.set_faults(name)
             os.mkdir(self.path(name))
             run("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", self.path(name))
         self.masters = {it: self._member(it, "master", "--masters", quorum, *MASTER_FLAGS) for it in masters}
@@ -61,10 +61,10 @@ class FragileCluster(Cluster):
     def _member(self, name, verb, *flags):
         address = self.wire.address(name)
         command = [self.mesolith, verb, "--ip", address, "--port", str(PORT), *flags]
-        wrong = [f"LD_PRELOAD={self.path('wrong.so')}", f"WRONG={self.path(name)}.wrong"]
-        place = ["nsenter", f"--net=/run/netns/{name}", "env", *(wrong if verb == "master" else [])]
+        preload = [f"LD_PRELOAD={self.path('preload.so')}", f"FAULTS={self.path(name)}.faults"]
+        prefix = ["nsenter", f"--net=/run/netns/{name}", "env", *(preload if verb == "master" else [])]
         return {
-            "command": [*place, *command, "--work-dir", self.path(name)],
+            "command": [*prefix, *command, "--work-dir", self.path(name)],
             "address": f"{address}:{PORT}",
             "work_dir": self.path(name),
             "log": self.path(f"{name}.log"),
@@ -85,63 +85,66 @@ class FragileCluster(Cluster):
         self.member(name)["process"] = super().start(name)
 
     def kill(self, name):
-        """kill -9; when this returns the last of its threads has let go of its port and files."""
+        """Kills a daemon with SIGKILL, and waits until its last thread has released its port and files."""
         process = self.member(name)["process"]
         process.kill()
         process.wait()
         with open(self.member(name)["log"], "rb") as log:
-            self.killed_nameless |= name in self.agents and b"registered with the leader" not in log.read()
+            self.killed_unregistered |= name in self.agents and b"registered with the leader" not in log.read()
 
-    def set_wrong(self, name, ahead_s=0, disk_fails=False, sync_ms=0):
-        """Sets a master's clock and the state of its disk, as wrong.c reads them."""
-        file = os.open(f"{self.path(name)}.wrong", os.O_CREAT | os.O_WRONLY)
+    def set_faults(self, name, ahead_s=0, disk_fails=False, sync_ms=0):
+        """Sets a master's clock offset and disk faults, in the file that preload.c reads."""
+        file = os.open(f"{self.path(name)}.faults", os.O_CREAT | os.O_WRONLY)
         os.write(file, struct.pack("qqq", ahead_s, disk_fails, sync_ms))
         os.close(file)
 
     @contextmanager
-    def victim(self, dice, names):
-        """One of these that nothing is wrong with yet, the leader as often as all others together; perhaps None."""
-        healthy = sorted(set(names) - self.afflicted)
-        leader = self.leader() if dice.random() < 0.5 else None
-        name = leader if leader in healthy else dice.choice([*healthy, None][: len(healthy) or 1])
-        self.afflicted.add(name)
+    def victim(self, rng, names):
+        """Reserves a daemon without an active fault, preferring the leader half of the time. Yields None if there is none."""
+        healthy = sorted(set(names) - self.faulty)
+        leader = self.leader() if rng.random() < 0.5 else None
+        name = leader if leader in healthy else rng.choice([*healthy, None][: len(healthy) or 1])
+        self.faulty.add(name)
         try:
             yield name
         finally:
-            self.afflicted.discard(name)
+            self.faulty.discard(name)
 
     def wait_leader(self):
         wait("a master to lead", lambda: self.check_members() or self.leader())
 
     def check_members(self):
-        """Fails if one has ended that nobody has ended. One that could not open its journal, since its disk failed just
-        when it was started, is started again, as whoever watches over masters would do."""
-        for name in (self.masters | self.agents).keys() - self.afflicted:
+        """Fails if a daemon exited unexpectedly.
+
+        A master that could not open its journal because of an injected disk error is restarted, as a supervisor would do.
+        """
+        for name in (self.masters | self.agents).keys() - self.faulty:
             if self.runs(name):
                 continue
-            words = self.last_words(name)
-            could_not_start = "cannot open the journal" in words and "Input/output error" in words
-            assert could_not_start, f"{name} has ended by itself:\n{words}"
+            log_tail = self.read_log_tail(name)
+            could_not_start = "cannot open the journal" in log_tail and "Input/output error" in log_tail
+            assert could_not_start, f"{name} exited unexpectedly:\n{log_tail}"
             self.start(name)
 
     def runs(self, name):
         return self.member(name)["process"].poll() is None
 
-    def last_words(self, name):
+    def read_log_tail(self, name):
         with open(self.member(name)["log"], encoding="utf-8", errors="replace") as log:
             return "".join(log.readlines()[-5:])
 
     def quorum(self, *arguments):
-        """What `mesolith quorum` answers; None if it cannot be done now."""
+        """Returns the output of `mesolith quorum`, or None if the command fails."""
         output = subprocess.run(
             [self.mesolith, "quorum", "--json", "--master", ",".join(self.addresses()), *arguments],
+            check=False,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
         )
         return json.loads(output.stdout) if output.returncode == 0 else None
 
     def replace(self, name):
-        """An empty master takes the place of one whose disk is lost, at the same address."""
+        """Replaces a master whose disk is lost with an empty one at the same address."""
         member = self.member(name)
         for entry in os.listdir(member["work_dir"]):
             os.remove(os.path.join(member["work_dir"], entry))
@@ -154,21 +157,21 @@ class FragileCluster(Cluster):
         wait(f"{name} to be replaced", lambda: self.quorum("replace", str(node), address))
 
     def wait_equal(self):
-        """Waits until all masters have the whole journal; up to which entry."""
-        look = lambda: self.check_members() or common_index(self.quorum("show"))
-        return wait("all masters to have the whole journal", look)
+        """Waits until all masters have the complete journal, and returns its last index."""
+        description = "all masters to have the complete journal"
+        return wait(description, lambda: self.check_members() or common_index(self.quorum("show")))
 
 
 def common_index(status):
-    """The last committed entry, if every member has it."""
+    """Returns the last committed index, if every member has it."""
     committed = status and status["committed_index"]
     return committed if status and all(it["matched_index"] == committed for it in status["members"]) else None
 
 
-def wait(what, look):
-    """What `look` finds, once it finds something that counts."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (found := look()):
-        assert time.monotonic() < deadline, f"waited {PATIENCE_SECONDS} s in vain for {what}"
+def wait(what, poll):
+    """Calls `poll` until it returns a true value, and returns that."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not (found := poll()):
+        assert time.monotonic() < deadline, f"waited {TIMEOUT_SECONDS} s for {what}"
         time.sleep(0.1)
     return found

@@ -16,15 +16,15 @@ def take_backup(cluster: FragileCluster) -> str:
     return backup
 
 
-def check_restore(cluster: FragileCluster, backup: str, dice: Random) -> None:
+def check_restore(cluster: FragileCluster, backup: str, rng: Random) -> None:
     """Restarts the stopped cluster, runs a stateful task on each agent, and checks that they survive the restore."""
     for name in cluster.masters | cluster.agents:
         cluster.start(name)
     cluster.wait_leader()
-    with Workload(cluster, dice) as work:
+    with Workload(cluster, rng) as work:
         client = work.framework()
         for agent in cluster.agents:
-            work.start(f"on-{agent}", client, agent, grouped=dice.random() < 0.5)
+            work.start(f"on-{agent}", client, agent, grouped=rng.random() < 0.5)
         restore(cluster, backup)
         work.check()
         work.finish_all()

@@ -1,11 +1,10 @@
-"""Calls that are in order, of every type, made of what is there. What they may hit is the fuzzer's own: its framework, its agent,
-roles and machines that nobody else has."""
+"""Valid calls of every type. They refer only to the fuzzer's own framework, agent, roles and machines."""
 
 import base64
 
 UUID = base64.b64encode(bytes(range(16)).replace(b"\x06", b"\x46")).decode()
 ROLE = "fuzz"
-# of nobody's frameworks: weights and guarantees would take offers back from others
+# A role without frameworks, because changing its weight or quota would otherwise rescind offers.
 SPARE_ROLE = "fuzz-spare"
 
 
@@ -20,8 +19,8 @@ def reserved(name, value, **more):
 
 def volume(identity="v1", value=8):
     persistence = {"id": identity, "principal": "fuzz"}
-    place = {"mode": "RW", "container_path": "data"}
-    return reserved("disk", value, disk={"persistence": persistence, "volume": place})
+    mount = {"mode": "RW", "container_path": "data"}
+    return reserved("disk", value, disk={"persistence": persistence, "volume": mount})
 
 
 def framework_info(**more):
@@ -81,8 +80,8 @@ def subscribe(context):
     }
 
 
-def operations(context, dice):
-    identity = f"t{dice.randrange(1 << 30)}"
+def operations(context, rng):
+    identity = f"t{rng.randrange(1 << 30)}"
     return [
         {"type": "RESERVE", "id": {"value": identity}, "reserve": {"resources": [reserved("disk", 16)]}},
         {"type": "CREATE", "create": {"volumes": [volume()]}},
@@ -102,12 +101,12 @@ def operations(context, dice):
     ]
 
 
-def scheduler(context, dice):
-    """Calls of a scheduler; all but SUBSCRIBE name its framework."""
+def scheduler(context, rng):
+    """Returns a scheduler call. All but SUBSCRIBE carry the framework id."""
     offers = [{"value": it} for it in context["offers"][:2]] or [{"value": "none"}]
     agent, name = {"value": context["agent"]}, {"value": "t1"}
     filters = {"filters": {"refuse_seconds": 0.5}}
-    chosen = dice.sample(operations(context, dice), dice.randrange(4))
+    chosen = rng.sample(operations(context, rng), rng.randrange(4))
     calls = {
         "ACCEPT": {"offer_ids": offers, "operations": chosen, **filters},
         "DECLINE": {"offer_ids": offers, **filters},
@@ -127,11 +126,11 @@ def scheduler(context, dice):
     }
     calls = [{"type": kind, kind.lower(): part} for kind, part in calls.items()]
     named = [{"framework_id": {"value": context["framework"]}, **call} for call in calls]
-    # as often as all the others: it has most to get wrong
-    return dice.choice([*named, *[named[0]] * 8, *[subscribe(context)] * 4])
+    # Favor ACCEPT, which has the most to validate.
+    return rng.choice([*named, *[named[0]] * 8, *[subscribe(context)] * 4])
 
 
-def operator(context, dice):
+def operator(context, rng):
     agent, machine = {"agent_id": {"value": context["agent"]}}, {"hostname": "fuzz-host", "ip": "10.9.9.9"}
     window = {"machine_ids": [machine], "unavailability": {"start": {"nanoseconds": 1 << 61}}}
     units = {"fuzz-units": {"value": 3.0}}
@@ -167,11 +166,11 @@ def operator(context, dice):
     )
     calls = [{"type": kind, kind.lower(): part} for kind, part in changing.items()]
     calls += [{"type": f"GET_{kind}"} for kind in reading.split()]
-    return dice.choice([*calls, {"type": "SUBSCRIBE"}])
+    return rng.choice([*calls, {"type": "SUBSCRIBE"}])
 
 
-def executor_call(context, dice):
-    """What an executor says to the fuzzer's own agent."""
+def executor_call(context, rng):
+    """Returns an executor call for the fuzzer's agent."""
     ids = {"executor_id": {"value": "fuzz-pod"}, "framework_id": {"value": context["framework"]}}
     status = {
         "task_id": {"value": "t1"},
@@ -184,7 +183,7 @@ def executor_call(context, dice):
     }
     update = {"status": status}
     known = {"unacknowledged_tasks": [task(context, "t1")], "unacknowledged_updates": [update]}
-    return dice.choice(
+    return rng.choice(
         [
             {**ids, "type": "SUBSCRIBE", "subscribe": known},
             {**ids, "type": "UPDATE", "update": update},
@@ -194,8 +193,8 @@ def executor_call(context, dice):
     )
 
 
-def agent_call(context, dice):
-    """What an operator asks of the fuzzer's own agent."""
+def agent_call(context, rng):
+    """Returns an operator call for the fuzzer's agent."""
     container = {"container_id": {"value": "c", "parent": {"value": "p"}}}
     command = {**container, "command": {"value": "true"}}
     calls = {
@@ -218,22 +217,22 @@ def agent_call(context, dice):
     reading = "HEALTH FLAGS VERSION STATE FRAMEWORKS EXECUTORS OPERATIONS TASKS AGENT RESOURCE_PROVIDERS LOGGING_LEVEL"
     all_calls = [{"type": kind, kind.lower(): part} for kind, part in calls.items()]
     all_calls += [{"type": f"GET_{kind}"} for kind in reading.split()]
-    return dice.choice(all_calls)
+    return rng.choice(all_calls)
 
 
-def classic(context, dice):
-    """A method, a path, and a form or JSON: the master's endpoints from before the v1 API."""
+def classic(context, rng):
+    """Returns the method, path and form or JSON body of a request to a classic endpoint of the master."""
     agent = context["agent"]
     quota = {"role": SPARE_ROLE, "force": True, "guarantee": [scalar("fuzz-units", 1)]}
     machine = [{"hostname": "fuzz-host", "ip": "10.9.9.9"}]
     window = {"machine_ids": machine, "unavailability": {"start": {"nanoseconds": 1 << 61}}}
-    disk, held = [reserved("disk", 16)], [volume("v3")]
-    return dice.choice(
+    disk, volumes = [reserved("disk", 16)], [volume("v3")]
+    return rng.choice(
         [
             ("POST", "/reserve", {"slaveId": agent, "resources": disk}),
             ("POST", "/unreserve", {"slaveId": agent, "resources": disk}),
-            ("POST", "/create-volumes", {"slaveId": agent, "volumes": held}),
-            ("POST", "/destroy-volumes", {"slaveId": agent, "volumes": held}),
+            ("POST", "/create-volumes", {"slaveId": agent, "volumes": volumes}),
+            ("POST", "/destroy-volumes", {"slaveId": agent, "volumes": volumes}),
             ("POST", "/teardown", {"frameworkId": "nobody"}),
             ("POST", "/quota", quota),
             ("DELETE", f"/quota/{SPARE_ROLE}", {}),
@@ -253,8 +252,8 @@ def classic(context, dice):
     )
 
 
-def agent_classic(context, dice):
-    return dice.choice(
+def agent_classic(context, rng):
+    return rng.choice(
         [
             ("GET", "/files/browse?path=/slave/log&jsonp=f", {}),
             ("GET", "/files/read?path=/slave/log&offset=-1&length=5", {}),

@@ -1,4 +1,4 @@
-"""The fuzzer's own framework: it keeps what it is offered and confirms what it is told, so that its calls have something to hit."""
+"""The fuzzer's framework. It holds its offers and acknowledges updates, so that fuzzed calls have valid targets."""
 
 import json
 import socket
@@ -19,12 +19,12 @@ class Scheduler:
         self.subscribe()
 
     def subscribe(self):
-        """Begins anew, as another framework."""
+        """Subscribes as a new framework."""
         host, port = self.address.rsplit(":", 1)
         self.offers, self.is_open = {}, True
         self.subscribed = threading.Event()
         self.socket = socket.create_connection((host, int(port)), 20)
-        # with tasks of its own it must not end as soon as its stream does
+        # The failover timeout keeps its tasks running when its stream closes.
         info = framework_info(failover_timeout=600.0)
         body = json.dumps({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}).encode()
         self.socket.sendall(request("POST", "/api/v1/scheduler", JSON, body))
@@ -60,14 +60,14 @@ class Scheduler:
                 if name.lower() == "mesos-stream-id":
                     self.stream = value
             for event in records(chunks(file)):
-                self._hear(event, subscribed)
+                self._handle(event, subscribed)
         except (OSError, ValueError):
             pass
         finally:
             if connection is self.socket:
                 self.is_open = False
 
-    def _hear(self, event, subscribed):
+    def _handle(self, event, subscribed):
         kind = event["type"]
         with self.lock:
             if kind == "SUBSCRIBED":
@@ -83,15 +83,15 @@ class Scheduler:
             named = {name: status[name] for name in ("agent_id", "task_id", "uuid")}
             self.call({"type": "ACKNOWLEDGE", "acknowledge": named})
 
-    def forget(self, offers):
-        """Offers that a call has used up."""
+    def discard_offers(self, offers):
+        """Discards offers that a call has used."""
         with self.lock:
             for offer in offers:
                 self.offers.pop(offer, None)
 
 
 def chunks(file):
-    """The bytes of a chunked body."""
+    """Yields the chunks of a chunked body."""
     while True:
         size = int(file.readline().strip() or b"0", 16)
         if not size:
@@ -100,14 +100,14 @@ def chunks(file):
         file.readline()
 
 
-def records(pieces):
-    """The events of a RecordIO stream."""
-    held = b""
-    for piece in pieces:
-        held += piece
-        while b"\n" in held:
-            size, _, rest = held.partition(b"\n")
+def records(parts):
+    """Yields the events of a RecordIO stream."""
+    buffer = b""
+    for part in parts:
+        buffer += part
+        while b"\n" in buffer:
+            size, _, rest = buffer.partition(b"\n")
             if len(rest) < int(size):
                 break
             yield json.loads(rest[: int(size)])
-            held = rest[int(size) :]
+            buffer = rest[int(size) :]

@@ -1,4 +1,4 @@
-"""Just enough of protocol buffers to write what JSON says: messages and enums are read from our .proto files."""
+"""A minimal encoder from JSON to protobuf, which reads the messages and enums from the repository's .proto files."""
 
 import base64
 import os
@@ -10,8 +10,8 @@ TOKEN = re.compile(r'"[^"]*"|[\w.]+|[{}=;\[\]<>,()-]')
 FIXED = {"double": ("<d", 1), "float": ("<f", 5)}
 
 
-class Unwritable(Exception):
-    """What JSON says cannot be said in protocol buffers."""
+class EncodeError(Exception):
+    """The JSON value has no protobuf encoding."""
 
 
 class Schema:
@@ -31,7 +31,7 @@ class Schema:
         self._block(iter(tokens), [package])
 
     def _block(self, tokens, scope):
-        """Reads what stands in a file, a message or a oneof."""
+        """Parses the body of a file or message."""
         fields = self.messages.setdefault(".".join(scope), {}) if len(scope) > 1 else {}
         for token in tokens:
             if token == "}":
@@ -85,7 +85,7 @@ class Schema:
                 pass
 
     def _find(self, scope, kind):
-        """The full name of a type, as seen from the message that uses it."""
+        """Resolves a type name in the scope of the message that uses it."""
         if kind.startswith("."):
             return kind[1:]
         parts = scope.split(".")
@@ -93,27 +93,27 @@ class Schema:
             name = ".".join([*parts[:end], kind])
             if name in self.messages or name in self.enums:
                 return name
-        raise Unwritable(kind)
+        raise EncodeError(kind)
 
     def encode(self, message, value):
-        """The bytes of a message of this name."""
+        """Encodes a value as the named message."""
         if not isinstance(value, dict):
-            raise Unwritable(value)
-        fields, written = self.messages[message], b""
-        for name, given in value.items():
+            raise EncodeError(value)
+        fields, encoded = self.messages[message], b""
+        for name, field_value in value.items():
             if name not in fields:
-                raise Unwritable(name)
+                raise EncodeError(name)
             number, label, kind = fields[name]
             if label == "map":
-                if not isinstance(given, dict):
-                    raise Unwritable(given)
-                for key, each in given.items():
+                if not isinstance(field_value, dict):
+                    raise EncodeError(field_value)
+                for key, each in field_value.items():
                     entry = self._write(message, 1, "string", key) + self._write(message, 2, kind, each)
-                    written += tagged(number, 2, sized(entry))
+                    encoded += tagged(number, 2, sized(entry))
                 continue
-            for each in given if label == "repeated" and isinstance(given, list) else [given]:
-                written += self._write(message, number, kind, each)
-        return written
+            for each in field_value if label == "repeated" and isinstance(field_value, list) else [field_value]:
+                encoded += self._write(message, number, kind, each)
+        return encoded
 
     def _write(self, scope, number, kind, value):
         try:
@@ -129,21 +129,21 @@ class Schema:
             found = self._find(scope, kind)
             if found in self.enums:
                 return tagged(number, 0, varint(self.enums[found][value]))
-        except Unwritable:
+        except EncodeError:
             raise
         except (AttributeError, KeyError, OverflowError, TypeError, ValueError, struct.error) as error:
-            raise Unwritable(value) from error
+            raise EncodeError(value) from error
         return tagged(number, 2, sized(self.encode(found, value)))
 
 
 def varint(number):
     number &= (1 << 64) - 1
-    written = bytearray()
+    encoded = bytearray()
     while number > 127:
-        written.append(number & 127 | 128)
+        encoded.append(number & 127 | 128)
         number >>= 7
-    written.append(number)
-    return bytes(written)
+    encoded.append(number)
+    return bytes(encoded)
 
 
 def tagged(number, wire, content):

@@ -1,11 +1,11 @@
-"""HTTP by hand, so that it can be wrong."""
+"""A raw HTTP client that can send malformed requests."""
 
 import socket
 
-PATIENCE_SECONDS = 20
+TIMEOUT_SECONDS = 20
 
 
-class Answer:
+class Response:
     def __init__(self, status, headers, body):
         self.status, self.headers, self.body = status, headers, body
 
@@ -14,7 +14,7 @@ class Answer:
 
 
 def request(method, path, headers, body, length=None):
-    """The bytes of a request; `length` is what it says of its body if that is not the truth."""
+    """Encodes a request. `length` overrides its Content-Length."""
     head = [f"{method} {path} HTTP/1.1", "Host: fuzz", "Connection: close"]
     head += [f"{name}: {value}" for name, value in headers.items()]
     head.append(f"Content-Length: {len(body) if length is None else length}")
@@ -22,23 +22,25 @@ def request(method, path, headers, body, length=None):
 
 
 def exchange(address, sent, is_short=False):
-    """Sends bytes and takes the answer; none if the connection was closed without one. Of an answer that is a stream the head is
-    enough. When less was sent than was said, the other side is told that no more will come."""
+    """Sends bytes and returns the response, or None if the connection closes first. Of a stream it reads only the head.
+
+    `is_short` closes the sending side, for a request that is shorter than it declares.
+    """
     host, port = address.rsplit(":", 1)
-    with socket.create_connection((host, int(port)), PATIENCE_SECONDS) as connection:
+    with socket.create_connection((host, int(port)), TIMEOUT_SECONDS) as connection:
         try:
             connection.sendall(sent)
             if is_short:
                 connection.shutdown(socket.SHUT_WR)
         except OSError:
-            pass  # refused before all was read: the answer is there all the same
+            pass  # the server rejected the request early; its response can still be read
         return read(connection)
 
 
 def read(connection):
-    got = b""
+    received = b""
     while True:
-        head, separator, body = got.partition(b"\r\n\r\n")
+        head, separator, body = received.partition(b"\r\n\r\n")
         if separator:
             lines = head.decode("latin-1").split("\r\n")
             headers = dict(line.lower().split(": ", 1) for line in lines[1:])
@@ -46,11 +48,11 @@ def read(connection):
             length = int(headers.get("content-length", 0))
             is_stream = "transfer-encoding" in headers
             if is_stream or len(body) >= length:
-                return Answer(status, headers, body)
+                return Response(status, headers, body)
         try:
             more = connection.recv(1 << 16)
         except ConnectionResetError:
             more = b""
         if not more:
             return None
-        got += more
+        received += more

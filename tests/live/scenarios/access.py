@@ -1,4 +1,4 @@
-"""Frameworks prove who they are with the principal and secret that pymesos has for that, and do what the lists give them."""
+"""Frameworks authenticate with the principal and secret of pymesos, and are authorized by the ACLs."""
 
 import json
 import os
@@ -9,25 +9,25 @@ import urllib.request
 from client import Client
 from cluster import Cluster
 
-KNOWN = {"credentials": [{"principal": "live", "secret": "s1"}, {"principal": "guest", "secret": "s2"}]}
+CREDENTIALS = {"credentials": [{"principal": "live", "secret": "s1"}, {"principal": "guest", "secret": "s2"}]}
 ACLS = {"run_tasks": [{"principals": {"values": ["guest"]}, "users": {"type": "NONE"}}]}
 
 
-def run(mesolith, dice):
-    with tempfile.NamedTemporaryFile("w") as known:
-        json.dump(KNOWN, known)
-        known.flush()
-        guarded(mesolith, known.name)
+def run(mesolith, rng):
+    with tempfile.NamedTemporaryFile("w") as credentials:
+        json.dump(CREDENTIALS, credentials)
+        credentials.flush()
+        run_with_authentication(mesolith, credentials.name)
 
 
-def guarded(mesolith, known):
-    flags = {"CREDENTIALS": known, "ACLS": json.dumps(ACLS), "AUTHENTICATE_HTTP_FRAMEWORKS": "true"}
+def run_with_authentication(mesolith, credentials):
+    flags = {"CREDENTIALS": credentials, "ACLS": json.dumps(ACLS), "AUTHENTICATE_HTTP_FRAMEWORKS": "true"}
     names = {f"MESOLITH_{name}": value for name, value in flags.items()}
     os.environ.update(names)
     try:
         with Cluster(mesolith, masters=1, agents=1) as cluster:
             address = cluster.addresses()[0]
-            assert stranger(address) == 401
+            assert anonymous_status(address) == 401
             with Client([address], secret="s1") as client:
                 client.run("allowed", "true")
                 client.wait("the end of a task", lambda: client.tasks["allowed"].ended)
@@ -42,8 +42,8 @@ def guarded(mesolith, known):
             del os.environ[name]
 
 
-def stranger(address):
-    """The status that a call without a secret gets."""
+def anonymous_status(address):
+    """Returns the status of a call without credentials."""
     headers = {"content-type": "application/json"}
     request = urllib.request.Request(f"http://{address}/api/v1/scheduler", b"{}", headers)
     try:

@@ -17,7 +17,7 @@ from daemons import TIMEOUT, cli, get, start, wait, workspace
 Command = Callable[..., subprocess.CompletedProcess]
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     with workspace(mesolith) as directory:
         port = free_ports(5)
         environment = os.environ | {"MESOLITH_MASTER": f"127.0.0.1:{port}"}

@@ -64,7 +64,7 @@ def write_layout(root: Path, port: int) -> None:
         (root / name).write_text(f"{text}\n", encoding="utf-8-sig", newline="\r\n")
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     with workspace(mesolith) as root:
         port = free_ports(2)
         write_layout(root, port)
@@ -99,7 +99,7 @@ def run(mesolith: str, dice: random.Random) -> None:
         assert "TaskLaunched" in call(mesolith, "replay", "log", root / "work").stdout
 
 
-def reboot(mesolith: str, dice: random.Random) -> None:
+def reboot(mesolith: str, rng: random.Random) -> None:
     if call("unshare", "--mount", "true").returncode:
         raise SkipTest("imitating a reboot requires a mount namespace")
     with workspace(mesolith) as root:
@@ -140,7 +140,7 @@ def reboot(mesolith: str, dice: random.Random) -> None:
         assert call(mesolith, "execute", address, "true").returncode == 0
 
 
-def zk_quorum(mesolith: str, dice: random.Random) -> None:
+def zk_quorum(mesolith: str, rng: random.Random) -> None:
     with ZooKeeper() as zookeeper, workspace(mesolith) as root:
         first = free_ports(6)
         (root / "mesos-master").symlink_to(mesolith)

@@ -14,14 +14,14 @@ from cluster import Cluster, free_ports
 GUIDE = Path(__file__).parents[3] / "docs/operate/cluster.md"
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=3, agents=1) as cluster:
-        # Now, while all masters listen: that of one which is being started again would seem free.
+        # Choose the port while all masters listen, because the port of a restarting master would look free.
         port = free_ports(1)
         leader = cluster.masters[cluster.leader()]["address"]
         survive(cluster, leader, lambda client: follow(client, cluster))
         if not shutil.which("haproxy"):
-            raise SkipTest("haproxy is not there; the thread that follows the leader works")
+            raise SkipTest("haproxy is not installed; the pymesos recipe passed")
         with tempfile.NamedTemporaryFile("w", suffix=".cfg") as file:
             file.write(configuration(port, cluster.addresses()))
             file.flush()
@@ -33,10 +33,10 @@ def run(mesolith, dice):
                 proxy.wait()
 
 
-def survive(cluster, address, helped):
-    """A client that was told `address` goes on with the next leader, and so do its tasks."""
+def survive(cluster, address, prepare):
+    """Checks that a client configured with `address` reaches the next leader, and that its tasks keep running."""
     with Client([address], name=address) as client:
-        helped(client)
+        prepare(client)
         client.run("stays", "sleep 600")
         client.wait_state("stays", "TASK_RUNNING")
         leader = cluster.leader()
@@ -50,7 +50,7 @@ def survive(cluster, address, helped):
 
 def follow(client, cluster):
     guide = {}
-    exec(block("python"), guide)
+    exec(block("python"), guide)  # noqa: S102
     threading.Thread(target=guide["follow"], args=(client.driver, cluster.addresses()), daemon=True).start()
 
 
@@ -62,5 +62,5 @@ def configuration(port, masters):
 
 
 def block(language):
-    """The first piece of the guide in this language."""
+    """Returns the guide's first code block in this language."""
     return re.search(rf"```{language}\n(.*?)```", GUIDE.read_text(), re.DOTALL)[1]

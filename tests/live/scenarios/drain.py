@@ -1,4 +1,4 @@
-"""Agents are drained while the leader dies; one is drained by curl, one by our command line."""
+"""Drains one agent over HTTP while the leader is killed, and another with the CLI."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ from cluster import Cluster
 TASKS = 6
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=3, agents=2) as cluster:
         with Client(cluster.addresses(), capabilities=("MULTI_ROLE", "PARTITION_AWARE")) as client:
             client.wait("a registration", lambda: client.registrations)
@@ -21,12 +21,12 @@ def run(mesolith, dice):
                 client.wait_state(f"t{number}", "TASK_RUNNING")
             # The shells need a moment to set their traps.
             time.sleep(0.5)
-            first = sorted(places(client))[0]
+            first = min(used_agents(client))
             drain_by_http(cluster, first, seconds=4)
             leader = cluster.leader()
             assert agent(cluster, first)["drain_info"]["state"] == "DRAINING"
-            itself = own_state(cluster, first)
-            assert itself["drain_config"]["max_grace_period"]["nanoseconds"] == 4 * 10**9, itself
+            agent_state = own_state(cluster, first)
+            assert agent_state["drain_config"]["max_grace_period"]["nanoseconds"] == 4 * 10**9, agent_state
             cluster.kill(leader)
             client.wait(
                 "the drain's end under the new leader",
@@ -35,25 +35,25 @@ def run(mesolith, dice):
             )
             assert cluster.leader() != leader
             cluster.start(leader)
-            for task_id, task in client.tasks.items():
+            for task in client.tasks.values():
                 if task.info["agent_id"]["value"] == first:
                     check(task, ("TASK_KILLED", "REASON_AGENT_DRAINING"))
             second = next(each for each in agents(cluster) if each != first)
-            # Something runs there, whether or not the first tasks were spread.
+            # Make sure that the second agent has a task, however the first tasks were placed.
             client.run("last", "sleep 600")
             client.wait_state("last", "TASK_RUNNING")
             assert client.tasks["last"].info["agent_id"]["value"] == second, "offers of a drained agent"
-            said = operate(
+            output = operate(
                 cluster, "drain", second, "--max-grace-period", "1secs", "--mark-gone", "--wait", "--json"
             )
-            assert json.loads(said) == {"agent_id": second, "state": "GONE"}, said
+            assert json.loads(output) == {"agent_id": second, "state": "GONE"}, output
             check(client.tasks["last"], ("TASK_GONE_BY_OPERATOR", "REASON_AGENT_DRAINING"))
             assert second not in agents(cluster)
-            # What the leader that died had counted goes on.
-            counted = metrics(cluster)
-            assert counted["master/slave_registrations"] == 2, counted
-            assert counted["master/tasks_killed"] == count_on(client, first), counted
-            assert counted["master/tasks_gone_by_operator"] == count_on(client, second), counted
+            # The counters survive the failover.
+            counters = metrics(cluster)
+            assert counters["master/slave_registrations"] == 2, counters
+            assert counters["master/tasks_killed"] == count_on(client, first), counters
+            assert counters["master/tasks_gone_by_operator"] == count_on(client, second), counters
             operate(cluster, "reactivate", first)
             client.run("again", "true")
             client.wait_state("again", "TASK_FINISHED")
@@ -63,7 +63,7 @@ def run(mesolith, dice):
             cluster.verify(master)
 
 
-def places(client):
+def used_agents(client):
     return {task.info["agent_id"]["value"] for task in client.tasks.values()}
 
 
@@ -73,8 +73,8 @@ def count_on(client, agent_id):
 
 def metrics(cluster):
     address = cluster.masters[cluster.leader()]["address"]
-    with urllib.request.urlopen(f"http://{address}/metrics/snapshot", timeout=2) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(f"http://{address}/metrics/snapshot", timeout=2) as response:
+        return json.load(response)
 
 
 def check(task, expected):
@@ -83,7 +83,7 @@ def check(task, expected):
 
 
 def post(cluster, call):
-    """An operator call, to whichever master leads; none while nobody does."""
+    """Sends an operator call to the leader. Returns None if there is no leader."""
     for address in cluster.addresses():
         request = urllib.request.Request(
             f"http://{address}/api/v1",
@@ -91,17 +91,17 @@ def post(cluster, call):
             {"Content-Type": "application/json", "Accept": "application/json"},
         )
         try:
-            with urllib.request.urlopen(request, timeout=2) as answer:
-                body = answer.read()
+            with urllib.request.urlopen(request, timeout=2) as response:
+                body = response.read()
                 return json.loads(body) if body else {}
-        except OSError:  # down, or sends us to another one
+        except OSError:  # down, or redirecting to the leader
             continue
     return None
 
 
 def agents(cluster):
-    answer = post(cluster, {"type": "GET_AGENTS"})
-    found = answer["get_agents"].get("agents", []) if answer else []
+    response = post(cluster, {"type": "GET_AGENTS"})
+    found = response["get_agents"].get("agents", []) if response else []
     return {each["agent_info"]["id"]["value"]: each for each in found}
 
 
@@ -110,16 +110,16 @@ def agent(cluster, agent_id):
 
 
 def own_state(cluster, agent_id):
-    """What an agent says of itself."""
+    """Returns the agent's own /state."""
     address = agent(cluster, agent_id)["pid"].split("@")[1]
-    with urllib.request.urlopen(f"http://{address}/state", timeout=2) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(f"http://{address}/state", timeout=2) as response:
+        return json.load(response)
 
 
 def drain_by_http(cluster, agent_id, seconds):
     call = {"agent_id": {"value": agent_id}, "max_grace_period": {"seconds": seconds}}
-    answer = post(cluster, {"type": "DRAIN_AGENT", "drain_agent": call})
-    assert answer == {}, answer
+    response = post(cluster, {"type": "DRAIN_AGENT", "drain_agent": call})
+    assert response == {}, response
 
 
 def operate(cluster, verb, agent_id, *flags):

@@ -13,13 +13,13 @@ from drivers import CREDENTIAL, HERE, Scheduler, authenticated_cluster, eventual
 LIBRARY = "/opt/example/libmesos.so"
 
 
-def run_go_v0(mesolith: str, dice: random.Random) -> None:
+def run_go_v0(mesolith: str, rng: random.Random) -> None:
     client = go_client()
     with authenticated_cluster(mesolith, MESOS_NATIVE_JAVA_LIBRARY=LIBRARY, MESOLITH_V0_TRUST_CLIENT_HOSTS="true") as (cluster, url):
         check_v0(cluster, Scheduler(cluster, client, "v0", url, *CREDENTIAL))
 
 
-def run_go_v1(mesolith: str, dice: random.Random) -> None:
+def run_go_v1(mesolith: str, rng: random.Random) -> None:
     client = go_client()
     with Cluster(mesolith, masters=3, agents=1) as cluster:
         schedulers = [Scheduler(cluster, client, encoding, ",".join(cluster.addresses())) for encoding in ("json", "protobuf")]
@@ -27,7 +27,7 @@ def run_go_v1(mesolith: str, dice: random.Random) -> None:
         check_teardown(cluster, schedulers)
 
 
-def run_native(mesolith: str, dice: random.Random) -> None:
+def run_native(mesolith: str, rng: random.Random) -> None:
     """Needs MESOS_NATIVE_PYTHON: a Python 2 interpreter that can import Apache's `mesos.scheduler`."""
     command = [os.environ["MESOS_NATIVE_PYTHON"], str(HERE / "native.py"), f"exec '{go_client()}' executor"]
     with authenticated_cluster(mesolith, MESOS_NATIVE_JAVA_LIBRARY=LIBRARY, LIBPROCESS_IP="127.0.0.1") as (cluster, url):

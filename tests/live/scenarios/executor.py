@@ -9,7 +9,7 @@ from cluster import Cluster
 PROGRAM = os.path.join(os.path.dirname(os.path.dirname(__file__)), "echo_executor.py")
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=1) as cluster:
         executor = {
             "executor_id": {"value": "echo"},

@@ -1,10 +1,10 @@
-"""A scheduler ends without a farewell; another takes over its framework, its tasks and their updates."""
+"""A scheduler stops without a teardown, and another takes over its framework, tasks and status updates."""
 
 from client import Client, Ledger
 from cluster import Cluster
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=1) as cluster:
         first = Client(cluster.addresses())
         with first:
@@ -19,7 +19,7 @@ def run(mesolith, dice):
                 second.tasks[task_id] = Ledger(first.tasks[task_id].info)
             second.wait("a registration", lambda: second.registrations)
             assert second.framework_id == first.framework_id
-            # The end that happened while nobody listened is told until somebody confirms it.
+            # The terminal update from while no scheduler was connected is retried until it is acknowledged.
             second.wait_state("ends-alone", "TASK_FAILED")
             assert second.call(second.driver.killTask, {"value": "stays"})
             second.wait_state("stays", "TASK_KILLED")

@@ -1,4 +1,4 @@
-"""Two pods on one default executor: their agent dies, a task fails meanwhile, and takes only its own group with it."""
+"""Runs two task groups on one default executor. A task fails while the agent is down, and only its own group is killed."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ from cluster import Cluster
 EXECUTOR = "pod"
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=1) as cluster:
         marks = os.path.join(cluster.directory, "marks")
         go = os.path.join(cluster.directory, "go")
@@ -19,28 +19,28 @@ def run(mesolith, dice):
             client.wait("a registration", lambda: client.registrations)
             fails = f"while [ ! -e {go} ]; do sleep 0.05; done; exit 1"
             groups = {
-                "first": {"fails": fails, "goes-with-it": waits(marks, "goes-with-it")},
-                "second": {"stays": waits(marks, "stays"), "ends-well": f"echo $$ >> {marks}/ends-well; echo well"},
+                "first": {"fails": fails, "sibling": waits(marks, "sibling")},
+                "second": {"stays": waits(marks, "stays"), "finishes": f"echo $$ >> {marks}/finishes; echo well"},
             }
             for commands in groups.values():
                 client.wait("an offer", lambda: client.offers)
                 launch(client, commands)
                 for task_id in commands:
-                    client.wait(f"{task_id} to run", lambda: "TASK_RUNNING" in states(client, task_id))
-            client.wait_state("ends-well", "TASK_FINISHED")
-            assert log(cluster, "ends-well") == "well\n"
+                    client.wait(f"{task_id} to run", lambda it=task_id: "TASK_RUNNING" in states(client, it))
+            client.wait_state("finishes", "TASK_FINISHED")
+            assert log(cluster, "finishes") == "well\n"
             cluster.kill("agent-1")
             open(go, "w").close()
             cluster.start("agent-1")
             client.wait_state("fails", "TASK_FAILED", 60)
-            client.wait_state("goes-with-it", "TASK_KILLED")
+            client.wait_state("sibling", "TASK_KILLED")
             assert client.tasks["stays"].state == "TASK_RUNNING", client.summary()
             assert client.call(client.driver.killTask, {"value": "stays"})
             client.wait_state("stays", "TASK_KILLED")
-            for task_id in ("goes-with-it", "stays", "ends-well"):
+            for task_id in ("sibling", "stays", "finishes"):
                 with open(os.path.join(marks, task_id)) as lines:
                     assert len(lines.readlines()) == 1, f"{task_id} ran once"
-            refuse(client)
+            check_invalid_group(client)
             client.wait("the executor's end", lambda: events(cluster, "ExecutorEnded"))
         launched = events(cluster, "GroupLaunched")
         assert [it["executor_id"] for it in launched] == [EXECUTOR, EXECUTOR], launched
@@ -69,18 +69,18 @@ def states(client, task_id):
     return [state for state, _, _ in client.tasks[task_id].updates]
 
 
-def refuse(client):
-    """A group in which one task has a fault is an error as a whole."""
+def check_invalid_group(client):
+    """Checks that one invalid task fails its whole group."""
     client.wait("an offer", lambda: client.offers)
     launch(client, {"good": "true", "too-large": "true"}, cpus={"too-large": 100_000})
     for task_id in ("good", "too-large"):
-        client.wait("a refusal", lambda: client.tasks[task_id].answers)
+        client.wait("TASK_ERROR", lambda it=task_id: client.tasks[it].answers)
         expected = ("TASK_ERROR", "REASON_TASK_GROUP_INVALID")
         assert client.tasks[task_id].answers[-1] == expected, client.tasks[task_id].answers
 
 
 def launch(client, commands, cpus=None):
-    """Launches a group on every offer that is on the table."""
+    """Launches a group on all held offers."""
     with client.changed:
         offers, client.offers = list(client.offers.values()), {}
         infos = [

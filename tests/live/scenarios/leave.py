@@ -1,4 +1,4 @@
-"""An agent is told to leave (SIGUSR1): its tasks are lost, it ends, and what starts in its place is another agent."""
+"""SIGUSR1 unregisters an agent: its tasks are lost, it exits, and it gets a new id when it starts again."""
 
 import signal
 import subprocess
@@ -8,12 +8,12 @@ from client import Client
 from cluster import Cluster
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=1) as cluster:
-        # A child of ours, so that we see how it ends.
+        # Restart the agent as our child, so that we get its exit status.
         cluster.kill("agent-1")
         agent = cluster.start("agent-1")
-        # Until then what is offered may be the dead one's.
+        # Until it has reregistered, offers may refer to the killed process.
         deadline = time.monotonic() + 30
         while not any(it["event"] == "AgentReregistered" for it in cluster.journal("master-1")):
             assert time.monotonic() < deadline, "the agent does not come back"
@@ -27,7 +27,7 @@ def run(mesolith, dice):
             reason = client.tasks["lost"].updates[-1][2]
             assert reason == "REASON_SLAVE_REMOVED" or reason == "REASON_AGENT_REMOVED", reason
             assert agent.wait(30) == 0
-            left = subprocess.run(["pgrep", "-f", "sleep 654321"], stdout=subprocess.PIPE)
+            left = subprocess.run(["pgrep", "-f", "sleep 654321"], check=False, stdout=subprocess.PIPE)
             assert not left.stdout, left.stdout
             cluster.start("agent-1")
             client.run("runs", "true")

@@ -15,7 +15,7 @@ from jvm import NEW_JAR, OLD_JAR, Faults, java, published_cluster
 from .zk import connect
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     old, new = java(OLD_JAR), java(NEW_JAR)
     with tempfile.NamedTemporaryFile("w") as credentials:
         json.dump({"credentials": [{"principal": "java", "secret": "secret"}]}, credentials)
@@ -48,7 +48,7 @@ def check_state(faults: Faults, version: str) -> None:
     assert uuid != bytes(16) and data == header + uuid + b"\x1a\x03new", data
 
 
-def run_tls(mesolith: str, dice: random.Random) -> None:
+def run_tls(mesolith: str, rng: random.Random) -> None:
     with tempfile.TemporaryDirectory() as directory:
         trusted, other = certificate(Path(directory) / "trusted"), certificate(Path(directory) / "other")
         settings = {"ENABLED": "true", "CERT_FILE": trusted, "KEY_FILE": f"{trusted}.key", "CA_FILE": trusted, "VERIFY_SERVER_CERT": "true"}

@@ -54,7 +54,7 @@ def start_master(mesolith: str, directory: Path) -> int:
     return port
 
 
-def run_master(mesolith: str, dice: random.Random) -> None:
+def run_master(mesolith: str, rng: random.Random) -> None:
     with workspace(mesolith) as directory, http.server.HTTPServer(("127.0.0.1", 0), RecordedMaster) as mesos:
         threading.Thread(target=mesos.serve_forever, daemon=True).start()
         port = start_master(mesolith, directory)
@@ -88,7 +88,7 @@ def run_master(mesolith: str, dice: random.Random) -> None:
             assert framework["framework_info"]["id"]["value"] == AGENT_ID.replace("S0", "0007")
 
 
-def run_agent(mesolith: str, dice: random.Random) -> None:
+def run_agent(mesolith: str, rng: random.Random) -> None:
     if os.geteuid():
         raise SkipTest("mounting disks requires root")
     subprocess.run(["unshare", "--mount", sys.executable, "-m", __name__, mesolith], cwd=LIVE, check=True)

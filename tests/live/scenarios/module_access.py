@@ -19,7 +19,7 @@ def post(address: str, path: str, body: str, media_type: str = "application/json
         return connection.getresponse().status
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     for check in (check_operators, check_quorum):
         with environment(module_timeout="60secs", authenticate_http_readwrite="true"), workspace(mesolith) as directory:
             check(Testbed(mesolith, directory))

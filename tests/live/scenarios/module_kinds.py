@@ -61,7 +61,7 @@ def metrics(address: str) -> dict[str, float]:
     return get(address, "/metrics/snapshot", token="ops")
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     with environment(module_timeout="60secs", authenticate_http_readonly="true"), workspace(mesolith) as directory:
         bed = Testbed(mesolith, directory)
         selected = ["--hooks=master,labels", "--authorizers=master", "--http_authenticators=master", "--allocator=HierarchicalDRF"]
@@ -184,7 +184,7 @@ def check_native_libraries(bed: Testbed) -> None:
     assert "cannot load a C++ library" in check("org_example_Audit", status=2)
 
 
-def run_fallback(mesolith: str, dice: random.Random) -> None:
+def run_fallback(mesolith: str, rng: random.Random) -> None:
     """The probe proposes no offers, so a task runs only if allocation falls back to DRF."""
     with environment(), workspace(mesolith) as directory:
         bed = Testbed(mesolith, directory)

@@ -16,7 +16,7 @@ MANIFEST = str(EXAMPLES / "priority" / "modules.json")
 SLOTS = 2
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     flags = {"modules": MANIFEST, "allocator": "priority", "module_timeout": "60secs"}
     with contextlib.ExitStack() as stack:
         with environment(**flags):

@@ -14,7 +14,7 @@ from daemons import cli, get
 ALERTS = Path(__file__).parents[3] / "cli/package/alerts.yml"
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     if not shutil.which("promtool"):
         raise SkipTest("promtool is not installed")
     with Cluster(mesolith, masters=1, agents=1) as cluster, Client(cluster.addresses(), name='a "b"\n', role="eng/webApp") as client:

@@ -1,5 +1,4 @@
-"""Operators keep resources for a role, make volumes of them, and take machines out of service: with pymesos's operator
-driver beside a scheduler that uses what they made, and with our command line."""
+"""Reserves resources, creates volumes and runs maintenance with the operator driver of pymesos and with the CLI."""
 
 import json
 import logging
@@ -7,18 +6,18 @@ import subprocess
 import threading
 import time
 
-from pymesos import MesosOperatorMasterDriver, OperatorMaster
-
 from client import Client, amounts, scalar
 from cluster import Cluster
-from scenarios.reservations import CAPABILITIES, ROLE, allocated, find, launch, use
+from pymesos import MesosOperatorMasterDriver, OperatorMaster
+
+from scenarios.reservations import CAPABILITIES, ROLE, find, launch, use
 
 GRACE_SECONDS = 30
 
 logging.getLogger("pymesos.operator_v1").setLevel(logging.CRITICAL)
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=2) as cluster:
         operator = Operator(cluster.addresses()[0])
         with operator, Client(cluster.addresses(), role=ROLE, capabilities=CAPABILITIES) as client:
@@ -30,9 +29,9 @@ def run(mesolith, dice):
             command_line(cluster, first)
             drain(operator, second)
             for kind in ("taskAdded", "taskUpdated"):
-                eventually("events of the task", lambda: operator.heard(kind, "uses"))
-            eventually("the framework's event", lambda: operator.heard("frameworkAdded", "live"))
-            assert not operator.heard("agentAdded"), "both were there before"
+                eventually("events of the task", lambda kind=kind: operator.received(kind, "uses"))
+            eventually("the framework's event", lambda: operator.received("frameworkAdded", "live"))
+            assert not operator.received("agentAdded"), "both were there before"
             metrics(operator, client)
             maintenance(operator, client, (first, second))
         cluster.stop()
@@ -40,7 +39,7 @@ def run(mesolith, dice):
 
 
 class Operator(OperatorMaster):
-    """pymesos's driver, with what it heard."""
+    """The operator driver of pymesos, with the events that it received."""
 
     def __init__(self, master):
         self.events = []
@@ -57,17 +56,17 @@ class Operator(OperatorMaster):
         self.driver.stop()
         self.driver.join()
 
-    def heard(self, kind, part=""):
+    def received(self, kind, part=""):
         with self.changed:
             return [it for it in self.events if it[0] == kind and part in json.dumps(it[1])]
 
-    def refused(self, call, *arguments):
-        """Makes a call that must be refused; gives what pymesos says of it."""
+    def rejected(self, call, *arguments):
+        """Makes a call that must be rejected, and returns the error message."""
         try:
             call(*arguments)
         except RuntimeError as error:
             return str(error)
-        raise AssertionError(f"{call.__name__} was not refused")
+        raise AssertionError(f"{call.__name__} was not rejected")
 
     def taskAdded(self, event):
         self.note("taskAdded", event)
@@ -92,7 +91,7 @@ class Operator(OperatorMaster):
 def eventually(what, condition, seconds=GRACE_SECONDS):
     deadline = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < deadline, f"waited {seconds} s in vain for {what}"
+        assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
         time.sleep(0.1)
 
 
@@ -106,12 +105,12 @@ def reserved(name, amount, **more):
 
 
 def dynamic(operator, agent_id):
-    """What is reserved on an agent, volumes included."""
+    """Returns an agent's reserved resources, volumes included."""
     return [it for it in agents(operator)[agent_id]["total_resources"] if it.get("reservations")]
 
 
 def volumes_of_an_operator(operator, client, agent_id):
-    """What an operator makes, a scheduler uses; what is in use cannot be destroyed."""
+    """Checks that a scheduler can use an operator's volume, and that a volume in use cannot be destroyed."""
     driver = operator.driver
     disk = {"persistence": {"id": "ops", "principal": "ops"}, "volume": {"mode": "RW", "container_path": "data"}}
     space, volume = reserved("disk", 16), reserved("disk", 16, disk=disk)
@@ -125,9 +124,9 @@ def volumes_of_an_operator(operator, client, agent_id):
     mine = volume | {"allocation_info": {"role": ROLE}}
     use(client, [launch(client, "uses", "echo kept > data/file; while [ ! -e data/stop ]; do sleep 0.1; done", mine)])
     client.wait_state("uses", "TASK_RUNNING")
-    assert "in use" in operator.refused(driver.destroyVolumes, agent_id, [volume])
-    assert "400" in operator.refused(driver.createVolumes, agent_id, [volume])
-    assert "400" in operator.refused(driver.unreserveResources, "nobody", [space])
+    assert "in use" in operator.rejected(driver.destroyVolumes, agent_id, [volume])
+    assert "400" in operator.rejected(driver.createVolumes, agent_id, [volume])
+    assert "400" in operator.rejected(driver.unreserveResources, "nobody", [space])
     assert client.call(client.driver.killTask, {"value": "uses"})
     client.wait_state("uses", "TASK_KILLED")
     eventually("the volume to be free", lambda: destroyed(operator, agent_id, volume))
@@ -145,19 +144,19 @@ def destroyed(operator, agent_id, volume):
 
 
 def roles(operator, client):
-    """Weights and quotas are what was set; nothing above a limit is offered."""
+    """Sets weights and quotas, and checks that offers stay within the limit."""
     driver = operator.driver
     driver.updateWeights([{"role": ROLE, "weight": 2.5}])
     assert driver.getWeights()["get_weights"]["weight_infos"] == [{"role": ROLE, "weight": 2.5}]
     driver.setQuota({"role": ROLE, "force": True, "guarantee": [scalar("cpus", 0.5)]})
     configs = driver.getQuota()["get_quota"]["status"]["configs"]
     assert configs == [{"role": ROLE, "guarantees": {"cpus": {"value": 0.5}}, "limits": {"cpus": {"value": 0.5}}}], configs
-    assert "400" in operator.refused(driver.setQuota, {"role": ROLE, "guarantee": [scalar("cpus", 1)]})
+    assert "400" in operator.rejected(driver.setQuota, {"role": ROLE, "guarantee": [scalar("cpus", 1)]})
     client.wait("offers within the limit", lambda: round(sum(cpus(client)), 3) == 0.5)
     found = {it["name"]: it for it in driver.getRoles()["get_roles"]["roles"]}
     assert found[ROLE]["weight"] == 2.5 and found[ROLE]["frameworks"], found
     driver.removeQuota(ROLE)
-    assert "400" in operator.refused(driver.removeQuota, ROLE)
+    assert "400" in operator.rejected(driver.removeQuota, ROLE)
     client.wait("offers of all that there is", lambda: sum(cpus(client)) > 0.5)
 
 
@@ -166,12 +165,12 @@ def cpus(client):
 
 
 def command_line(cluster, agent_id):
-    """The same by our own verbs, which wait for what the agent makes of it."""
+    """Manages reservations and volumes with the CLI, waiting for the agent's outcome."""
 
-    def mesolith(*words, fails=None):
+    def mesolith(*arguments, fails=None):
         masters = ",".join(cluster.addresses())
-        command = [cluster.mesolith, *words, "--master", masters, "--json"]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        command = [cluster.mesolith, *arguments, "--master", masters, "--json"]
+        done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=60)
         if fails:
             assert done.returncode == 1 and fails in done.stderr, done
             return None
@@ -181,9 +180,9 @@ def command_line(cluster, agent_id):
     rows = mesolith("reserve", agent_id, "disk:48;cpus:0.1", "--role", ROLE, "--label", "by=us", "--wait")
     assert [(it["role"], it["resources"], it["labels"]) for it in rows] == [(ROLE, "cpus:0.1;disk:48", ["by=us"])], rows
     assert mesolith("reservations") == rows
-    (made,) = mesolith("volume", "create", agent_id, "v", "--role", ROLE, "--size", "32", "--path", "data", "--wait")
-    assert (made["volume_id"], made["size"], made["path"]) == ("v", 32, "data"), made
-    assert mesolith("volume", "list") == [made]
+    (created,) = mesolith("volume", "create", agent_id, "v", "--role", ROLE, "--size", "32", "--path", "data", "--wait")
+    assert (created["volume_id"], created["size"], created["path"]) == ("v", 32, "data"), created
+    assert mesolith("volume", "list") == [created]
     (grown,) = mesolith("volume", "grow", agent_id, "v", "--by", "16", "--wait")
     (shrunk,) = mesolith("volume", "shrink", agent_id, "v", "--by", "8", "--wait=30secs")
     assert (grown["size"], shrunk["size"]) == (48, 40), (grown, shrunk)
@@ -194,7 +193,7 @@ def command_line(cluster, agent_id):
 
 
 def drain(operator, agent_id):
-    """pymesos has no call for this, but sends whatever it is given."""
+    """Drains an agent with a raw call, because pymesos has no method for it."""
     named = {"agent_id": {"value": agent_id}}
     operator.driver._send({"type": "DRAIN_AGENT", "drain_agent": named})
     state = lambda: agents(operator)[agent_id].get("drain_info", {}).get("state")
@@ -217,7 +216,7 @@ def metrics(operator, client):
 
 
 def maintenance(operator, client, agent_ids):
-    """Both agents are on one machine: it goes, and they go with it."""
+    """Takes down the machine that has both agents, which removes them."""
     driver = operator.driver
     # its pid is slave(1)@ip:port
     info = agents(operator)[agent_ids[0]]
@@ -232,7 +231,7 @@ def maintenance(operator, client, agent_ids):
     down = driver.getMaintenanceStatus()["get_maintenance_status"]["status"]["down_machines"]
     assert down == [machine], down
     for agent_id in agent_ids:
-        eventually("the agents to go", lambda: operator.heard("agentRemoved", agent_id))
+        eventually("the agents to be removed", lambda it=agent_id: operator.received("agentRemoved", it))
     assert agents(operator) == {}
     client.wait("no offers", lambda: not client.offers)
     driver.stopMaintenance([machine])

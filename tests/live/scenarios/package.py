@@ -15,7 +15,7 @@ from daemons import cli, get, wait, workspace
 BUILD = Path(__file__).parents[3] / "cli/package/build"
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     if not shutil.which("dpkg-shlibdeps"):
         raise SkipTest("dpkg-dev is not installed")
     with workspace(mesolith) as directory:
@@ -31,6 +31,9 @@ def run(mesolith: str, dice: random.Random) -> None:
             assert ".symtab" not in cli("readelf", "--sections", prefix / "bin/mesolith", prefix / "lib/libmesos.so").stdout
             assert r"\-\-resources" in cli("zcat", prefix / "share/man/man1/mesos-agent.1.gz").stdout
             assert "mesolith" in cli("bash", "-c", f". {prefix}/share/bash-completion/completions/mesolith; complete -p").stdout
+            assert "Apache Mesos" in (prefix / "share/doc/mesolith/NOTICE").read_text()
+            licenses = (prefix / "share/doc/mesolith/THIRD-PARTY-LICENSES").read_text()
+            assert all(name in licenses for name in ("tokio", "jni", "zstd/LICENSE", "preact"))
         run_cluster(root, root / "usr", from_etc=False)
         run_cluster(root, root / "usr/local", from_etc=True)
         cli(*dpkg, "--purge", "mesolith")

@@ -6,9 +6,9 @@ from conditions import ConditionedCluster
 from stateful import Workload
 
 
-def run(mesolith: str, dice: Random) -> None:
+def run(mesolith: str, rng: Random) -> None:
     with ConditionedCluster(mesolith, masters=3, agents=2, disk_bytes=64 << 20) as cluster:
-        with Workload(cluster, dice) as work:
+        with Workload(cluster, rng) as work:
             early = work.framework()
             work.start("before-backup", early, "agent-1")
             work.start("finished", early, "agent-2")

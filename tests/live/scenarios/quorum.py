@@ -156,31 +156,31 @@ def lose_majority(cluster):
     return survivor
 
 
-def bulk(dice):
+def bulk(rng):
     """Returns a maintenance schedule with 50 kB of incompressible data. It replaces the last one, so only history grows."""
-    machines = [{"hostname": dice.randbytes(100).hex()} for _ in range(500)]
+    machines = [{"hostname": rng.randbytes(100).hex()} for _ in range(500)]
     return {"windows": [{"machine_ids": machines, "unavailability": {"start": {"nanoseconds": 1 << 62}}}]}
 
 
-def write_bulk(cluster, dice, count):
+def write_bulk(cluster, rng, count):
     for _ in range(count):
-        put(cluster, "/maintenance/schedule", "POST", bulk(dice))
+        put(cluster, "/maintenance/schedule", "POST", bulk(rng))
         time.sleep(0.05)
 
 
-def disk(mesolith, dice):
+def disk(mesolith, rng):
     with ConditionedCluster(mesolith, 1, 0, SMALL_FILES, disk_bytes=8 << 20) as cluster:
         name = "master-1"
         write(cluster, "first")
-        write_bulk(cluster, dice, 180)
+        write_bulk(cluster, rng, 180)
         log = cluster.log(name)
         assert log.index("disk is filling up") < log.index("pruning the oldest history")
         assert cluster.quorum("show")["first_index"] > 0
         # Another program takes all remaining space at once.
         cluster.fill_disk(name)
-        write_bulk(cluster, dice, 10)
+        write_bulk(cluster, rng, 10)
         cluster.free_disk(name)
-        write_bulk(cluster, dice, 30)
+        write_bulk(cluster, rng, 30)
         # Without the marker this is a cluster of an earlier release: it keeps its history until the operator opts in.
         cluster.kill(name)
         # A prune that was decided before the kill may finish after the restart.
@@ -191,7 +191,7 @@ def disk(mesolith, dice):
         wait("the reserve", Path(cluster.path(name), "reserve").exists)
         segments = {it for it in Path(cluster.path(name)).glob("history-*.redb") if int(it.name.split("-")[1]) > pruned}
         cluster.fill_disk(name)
-        wait("writes to fail", lambda: cluster.request(name, "/maintenance/schedule", "POST", bulk(dice))[0] == 503)
+        wait("writes to fail", lambda: cluster.request(name, "/maintenance/schedule", "POST", bulk(rng))[0] == 503)
         wait("readiness to fail", lambda: cluster.request(name, "/ready")[0] == 503)
         assert cluster.request(name, "/health")[0] == 200
         cluster.backup("--any-master")

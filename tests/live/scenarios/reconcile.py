@@ -1,27 +1,26 @@
-"""A scheduler asks what has become of its tasks: of one, of all, and of one that never was."""
+"""Reconciles one task, all tasks, and an unknown task."""
 
 from client import Client, Ledger
 from cluster import Cluster
 
 
-def run(mesolith, dice):
-    with Cluster(mesolith, masters=1, agents=1) as cluster:
-        with Client(cluster.addresses()) as client:
-            client.wait("a registration", lambda: client.registrations)
-            client.run("runs", "sleep 600")
-            client.run("ends", "true")
-            client.wait_state("runs", "TASK_RUNNING")
-            client.wait_state("ends", "TASK_FINISHED")
-            asked(client, ["runs"], {"runs": "TASK_RUNNING"})
-            asked(client, [], {"runs": "TASK_RUNNING"})
-            never = Ledger({"task_id": {"value": "never-was"}})
-            client.tasks["never-was"] = never
-            asked(client, ["never-was"], {"never-was": "TASK_LOST"})
-            asked(client, ["runs", "never-was"], {"runs": "TASK_RUNNING", "never-was": "TASK_LOST"})
+def run(mesolith, rng):
+    with Cluster(mesolith, masters=1, agents=1) as cluster, Client(cluster.addresses()) as client:
+        client.wait("a registration", lambda: client.registrations)
+        client.run("runs", "sleep 600")
+        client.run("ends", "true")
+        client.wait_state("runs", "TASK_RUNNING")
+        client.wait_state("ends", "TASK_FINISHED")
+        reconcile(client, ["runs"], {"runs": "TASK_RUNNING"})
+        reconcile(client, [], {"runs": "TASK_RUNNING"})
+        never = Ledger({"task_id": {"value": "never-was"}})
+        client.tasks["never-was"] = never
+        reconcile(client, ["never-was"], {"never-was": "TASK_LOST"})
+        reconcile(client, ["runs", "never-was"], {"runs": "TASK_RUNNING", "never-was": "TASK_LOST"})
 
 
-def asked(client, task_ids, expected):
-    """Asks for these tasks, or for all, and waits for exactly these answers."""
+def reconcile(client, task_ids, expected):
+    """Reconciles these tasks, or all, and waits for exactly the expected states."""
     answers = {}
     with client.changed:
         known = {task_id: len(task.answers) for task_id, task in client.tasks.items()}

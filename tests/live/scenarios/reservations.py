@@ -1,4 +1,4 @@
-"""Resources are reserved and made into a volume; what a task leaves in it, the next one finds."""
+"""Reserves disk space and creates a persistent volume. One task writes to it, and the next reads the data."""
 
 import os
 
@@ -9,7 +9,7 @@ ROLE = "live"
 CAPABILITIES = ("MULTI_ROLE", "RESERVATION_REFINEMENT")
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=1) as cluster:
         with Client(cluster.addresses(), role=ROLE, capabilities=CAPABILITIES) as client:
             client.hoard = True
@@ -74,7 +74,7 @@ def launch(client, task_id, command, volume):
 
 
 def use(client, operations):
-    """Takes every offer that is on the table with these operations."""
+    """Accepts all held offers with these operations."""
     with client.changed:
         offers, client.offers = client.offers, {}
         for operation in operations:

@@ -13,9 +13,9 @@ from faults.cluster import wait
 from stateful import Workload, wait_for_log
 
 
-def run(mesolith: str, dice: Random) -> None:
+def run(mesolith: str, rng: Random) -> None:
     with Cluster(mesolith, masters=1, agents=2) as cluster:
-        with Workload(cluster, dice) as work:
+        with Workload(cluster, rng) as work:
             early = work.framework()
             work.start("kept", early, "agent-1")
             work.start("destroyed", early, "agent-1")
@@ -45,13 +45,13 @@ def run(mesolith: str, dice: Random) -> None:
         cluster.kill("master-1")
         wait_for_log(cluster, "agent-1", "Connection refused")
         check_replay(cluster, late_agent)
-    restore_at_level_1(mesolith, dice)
+    restore_at_level_1(mesolith, rng)
 
 
-def restore_at_level_1(mesolith: str, dice: Random) -> None:
+def restore_at_level_1(mesolith: str, rng: Random) -> None:
     """The first leader cannot adopt the agent, and its successor sees directive numbers that have been issued again."""
     flag = "--max-feature-level=1"
-    with ConditionedCluster(mesolith, masters=1, agents=1, master_flags=[flag]) as cluster, Workload(cluster, dice) as work:
+    with ConditionedCluster(mesolith, masters=1, agents=1, master_flags=[flag]) as cluster, Workload(cluster, rng) as work:
         client = work.framework()
         work.agent_id("agent-1")
         backup = cluster.backup()

@@ -62,7 +62,7 @@ class SecureCluster:
         return self.shell(f"mesolith execute --master {self.addresses} --ssl-ca-file ca.pem --credential ops.json {arguments} || true")
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with workspace(mesolith) as directory:
         cluster = SecureCluster(mesolith, directory)
         assert "hello over TLS\n" in cluster.shell("".join(cluster.steps))

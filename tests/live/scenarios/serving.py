@@ -17,7 +17,7 @@ def connect(port):
     return http.client.HTTPConnection("::1", port, timeout=TIMEOUT)
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with workspace(mesolith) as directory:
         first = free_ports(4)
         *masters, agent = range(first, first + 4)

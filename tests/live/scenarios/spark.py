@@ -7,12 +7,12 @@ import sys
 from jvm import HERE, JVM_OPTIONS, get, published_cluster, python_package, wait
 
 
-def run_coarse(mesolith: str, dice: random.Random) -> None:
+def run_coarse(mesolith: str, rng: random.Random) -> None:
     tasks = run_job(mesolith, coarse=True)
     assert len(tasks) == 1, f"the Spark executor was replaced: {tasks}"
 
 
-def run_fine(mesolith: str, dice: random.Random) -> None:
+def run_fine(mesolith: str, rng: random.Random) -> None:
     tasks = run_job(mesolith, coarse=False)
     finished = [task for task in tasks if task["state"] == "TASK_FINISHED" and task["executor_id"]]
     assert len(finished) >= 6, f"each Spark task is a Mesos task: {tasks}"

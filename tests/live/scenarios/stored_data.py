@@ -49,14 +49,14 @@ class Pair(Cluster):
         }
 
 
-def run(mesolith: str, dice: Random) -> None:
+def run(mesolith: str, rng: Random) -> None:
     with Pair(mesolith, 1, 1) as cluster:
         root = Path(cluster.directory)
         subprocess.run(["tar", "-xf", FIXTURE, "--no-same-owner", "-C", root], check=True)
         cluster.verify("master")
         recorded = [event["event"] for event in cluster.journal("master") if event["event"] != "JournalBlank"]
         cluster.start_both()
-        with Workload(cluster, dice) as work:
+        with Workload(cluster, rng) as work:
             work.agent_id("agent")
             assert cluster.summary() == json.loads((root / "summary.json").read_text())
             work.start("new", work.framework(), "agent")

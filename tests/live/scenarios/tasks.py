@@ -1,16 +1,16 @@
-"""Tasks run to their end, each once, with the environment and exit status that they should have."""
+"""Each task runs exactly once, with the expected environment and exit status."""
 
 from client import Client
 from cluster import Cluster
 
 
-def run(mesolith, dice):
+def run(mesolith, rng):
     with Cluster(mesolith, masters=1, agents=2) as cluster:
         marks = cluster.directory + "/marks"
         with Client(cluster.addresses()) as client:
             client.wait("a registration", lambda: client.registrations)
             for number in range(40):
-                client.run(f"mark-{number}", f"echo $MESOS_TASK_ID >> {marks}; sleep 0.{dice.randrange(5)}")
+                client.run(f"mark-{number}", f"echo $MESOS_TASK_ID >> {marks}; sleep 0.{rng.randrange(5)}")
             client.run("status-3", "exit 3")
             client.run("no-such-program", "no-such-program-anywhere")
             client.wait_ended(60)
@@ -27,9 +27,9 @@ def run(mesolith, dice):
 
 
 def check_updates(client):
-    """Each task began, ran and ended in this order, and each update was confirmed."""
+    """Checks that each task was starting, running and terminal in this order, and that each update was acknowledged."""
     for task_id, task in client.tasks.items():
-        told = [state for state, _, _ in task.updates]
-        assert told[:2] == ["TASK_STARTING", "TASK_RUNNING"], f"{task_id}: {told}"
-        assert len(told) == 3, f"{task_id}: {told}"
+        states = [state for state, _, _ in task.updates]
+        assert states[:2] == ["TASK_STARTING", "TASK_RUNNING"], f"{task_id}: {states}"
+        assert len(states) == 3, f"{task_id}: {states}"
         assert len(task.acknowledged) == 3, f"{task_id}: {task.acknowledged}"

@@ -10,7 +10,7 @@ from cluster import Cluster
 GUIDE = Path(__file__).parents[3] / "docs/frameworks/tutorial.md"
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     script = GUIDE.read_text().split("```python\n")[1].split("```")[0]
     with Cluster(mesolith, masters=3, agents=1) as cluster:
         leader = cluster.leader()

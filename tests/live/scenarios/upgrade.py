@@ -15,12 +15,12 @@ from .restore import copy_masters, restore_masters
 PREVIOUS = os.environ.get("MESOLITH_PREVIOUS")
 
 
-def run(mesolith: str, dice: Random) -> None:
+def run(mesolith: str, rng: Random) -> None:
     if not PREVIOUS:
         raise SkipTest("needs MESOLITH_PREVIOUS, the path of the previous release's binary")
     with Cluster(PREVIOUS, masters=3, agents=2) as cluster:
         cluster.mesolith = mesolith
-        with Workload(cluster, dice) as work:
+        with Workload(cluster, rng) as work:
             client = work.framework()
             work.start("all-old", client, "agent-1")
             backup = copy_masters(cluster)

@@ -34,7 +34,7 @@ def connect(zookeeper: ZooKeeper) -> Iterator[Any]:
         client.close()
 
 
-def run(mesolith: str, dice: random.Random) -> None:
+def run(mesolith: str, rng: random.Random) -> None:
     with ZooKeeper() as zookeeper:
         url = zookeeper.url(PATH, LOGIN)
         # No session expires during the test, so only a new leader can remove an entry.
