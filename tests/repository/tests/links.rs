@@ -2,6 +2,21 @@
 
 use crate::tree::{check, documents, lines, shown};
 
+/// A Markdown link, written as `[text](target)` or `[text](target "title")`.
+pub(crate) struct Link<'a> {
+    pub(crate) target: &'a str,
+    pub(crate) title: Option<&'a str>,
+}
+
+/// Returns the links of a line that point into the repository.
+pub(crate) fn links(line: &str) -> impl Iterator<Item = Link<'_>> {
+    let links = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    links.filter(|link| !link.contains("://")).map(|link| match link.split_once(' ') {
+        Some((target, title)) => Link { target, title: Some(title.trim_matches('"')) },
+        None => Link { target: link, title: None },
+    })
+}
+
 /// Returns the numbered lines outside fenced code blocks.
 fn prose(lines: &[String]) -> impl Iterator<Item = (usize, &String)> {
     let mut fenced = false;
@@ -38,8 +53,7 @@ fn links_lead_to_existing_files_and_headings() {
     let mut broken = Vec::new();
     for document in documents() {
         for (number, line) in prose(&lines(&document)) {
-            let links = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-            for link in links.filter(|link| !link.contains("://")) {
+            for Link { target: link, .. } in links(line) {
                 let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
                 let target =
                     if file.is_empty() { document.clone() } else { document.with_file_name(file) };

@@ -43,9 +43,9 @@ pub(crate) fn shown(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string()
 }
 
-/// Lists the README and the pages of the manual.
+/// Lists the pages of the manual and the documents at the root.
 pub(crate) fn documents() -> Vec<PathBuf> {
     let mut documents = files(&root().join("docs"), &[".md"]);
-    documents.push(root().join("README.md"));
+    documents.extend(["README.md", "CHANGELOG.md", "SECURITY.md"].map(|name| root().join(name)));
     documents
 }
