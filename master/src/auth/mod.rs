@@ -11,7 +11,7 @@ use protocol::access::{self, Credentials, CredentialsError};
 use protocol_server::security::Security;
 use statemachine::Principal;
 
-pub(crate) use permissions::Rights;
+pub(crate) use permissions::Permissions;
 
 use crate::config::{AccessFlags, ModuleFlags};
 
@@ -20,7 +20,7 @@ use crate::config::{AccessFlags, ModuleFlags};
 pub(crate) struct Access {
     pub(crate) security: Arc<Security>,
     /// The realms that require authentication.
-    closed: Vec<Realm>,
+    authenticated_realms: Vec<Realm>,
     operators: Authenticators,
     schedulers: Authenticators,
     agents: Authenticators,
@@ -30,18 +30,18 @@ pub(crate) struct Access {
 /// Mesos's authentication realms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Realm {
-    /// Operators who only read.
+    /// Read-only operator endpoints.
     ReadOnly,
-    /// Operators who may change something.
+    /// Operator endpoints that can change the state.
     ReadWrite,
-    /// Frameworks.
+    /// The scheduler API.
     Scheduler,
-    /// Agents.
+    /// Agent registration.
     Agents,
 }
 
 impl Realm {
-    /// Its name in challenges.
+    /// Returns the realm's name for `WWW-Authenticate` challenges.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::ReadOnly => "mesos-master-readonly",
@@ -55,17 +55,17 @@ impl Realm {
 /// An invalid authentication configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
-    /// A file with credentials is of no use.
+    /// A credentials file is unreadable or invalid.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// There is nothing to compare with.
+    /// A flag requires authentication, but `--credentials` is not set.
     #[error("--{0} requires --credentials")]
     Unknown(&'static str),
 }
 
 /// A request failed authentication in this realm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unproven(pub(crate) Realm);
+pub(crate) struct Unauthenticated(pub(crate) Realm);
 
 impl Access {
     /// Fails if authentication is required without `--credentials`.
@@ -85,7 +85,7 @@ impl Access {
             (flags.authenticate_http_frameworks, Realm::Scheduler, "authenticate-http-frameworks"),
             (flags.authenticate_agents, Realm::Agents, "authenticate-agents"),
         ];
-        let closed = realms.iter().filter(|(is_closed, ..)| *is_closed);
+        let authenticated_realms = realms.iter().filter(|(is_required, ..)| *is_required);
         let uses_credentials = |realm| match realm {
             Realm::ReadOnly | Realm::ReadWrite => {
                 Authenticators::has_basic(&modules.http_authenticators)
@@ -93,13 +93,13 @@ impl Access {
             Realm::Scheduler => Authenticators::has_basic(&modules.http_framework_authenticators),
             Realm::Agents => true,
         };
-        let basic = closed.clone().find(|(_, realm, _)| uses_credentials(*realm));
+        let basic = authenticated_realms.clone().find(|(_, realm, _)| uses_credentials(*realm));
         if let (Some((.., flag)), None) = (basic, &flags.credentials) {
             return Err(AccessError::Unknown(flag));
         }
         Ok(Self {
             security,
-            closed: closed.map(|(_, realm, _)| *realm).collect(),
+            authenticated_realms: authenticated_realms.map(|(_, realm, _)| *realm).collect(),
             ..Self::default()
         })
     }
@@ -127,8 +127,8 @@ impl Access {
         &self,
         realm: Realm,
         headers: &HeaderMap,
-    ) -> Result<Option<Principal>, Unproven> {
-        if !self.closed.contains(&realm) {
+    ) -> Result<Option<Principal>, Unauthenticated> {
+        if !self.authenticated_realms.contains(&realm) {
             return Ok(None);
         }
         let authenticators = match realm {
@@ -138,17 +138,17 @@ impl Access {
         };
         let principal =
             authenticators.authenticate(realm.name(), headers, &self.credentials()).await;
-        principal.map(|principal| Some(principal.into())).ok_or(Unproven(realm))
+        principal.map(|principal| Some(principal.into())).ok_or(Unauthenticated(realm))
     }
 
     /// Checks whether a realm requires authentication.
     pub(crate) fn requires(&self, realm: Realm) -> bool {
-        self.closed.contains(&realm)
+        self.authenticated_realms.contains(&realm)
     }
 
     /// Checks whether any realm requires authentication.
     pub(crate) fn requires_any(&self) -> bool {
-        !self.closed.is_empty()
+        !self.authenticated_realms.is_empty()
     }
 
     /// Returns the credentials that are currently accepted.
@@ -157,8 +157,8 @@ impl Access {
     }
 
     /// Returns a principal's permissions under the current ACLs.
-    pub(crate) fn rights(&self, principal: Option<&Principal>) -> Rights {
-        Rights(access::Rights::new(self.acls(principal), principal.map(|it| it.0.clone())))
+    pub(crate) fn permissions(&self, principal: Option<&Principal>) -> Permissions {
+        Permissions(access::Rights::new(self.acls(principal), principal.map(|it| it.0.clone())))
     }
 
     /// Returns the ACLs that apply to a principal.

@@ -9,36 +9,36 @@ use std::time::{Duration, Instant};
 
 use crate::config::{Rate, RateLimits};
 
-/// The longest line of one principal.
-const WAITING_MAX: u64 = 16_384;
+/// Maximum number of queued calls per principal.
+const QUEUED_MAX: u64 = 16_384;
 
-/// When calls of one rate are let in. Times are since some beginning.
+/// Spaces the calls of one rate limit. Times are relative to an arbitrary start.
 #[derive(Debug)]
-struct Pace {
+struct Limiter {
     interval: u64,
     capacity: u64,
-    /// The next turn that nobody has, in nanoseconds.
+    /// The next free slot, in nanoseconds.
     next: u64,
 }
 
-impl Pace {
+impl Limiter {
     fn new(rate: Rate) -> Self {
-        let capacity = rate.capacity.unwrap_or(WAITING_MAX).min(WAITING_MAX);
+        let capacity = rate.capacity.unwrap_or(QUEUED_MAX).min(QUEUED_MAX);
         Self { interval: nanoseconds(rate.interval).max(1), capacity, next: 0 }
     }
 
-    /// How long a call that comes now has to wait.
+    /// Reserves a slot and returns the call's delay.
     ///
     /// # Errors
-    /// As many wait as may: after so long there is room again.
+    /// The queue is full. The error is the time until it has capacity again.
     fn take(&mut self, now: Duration) -> Result<Duration, Duration> {
         let now = nanoseconds(now);
         let wait = self.next.saturating_sub(now);
-        // the first that comes early waits for less than an interval, the second for less than two
+        // The first early call waits less than one interval, the second less than two.
         let waiting = wait.div_ceil(self.interval);
         if waiting > self.capacity {
-            let room = self.capacity.saturating_mul(self.interval);
-            return Err(Duration::from_nanos(wait.saturating_sub(room)));
+            let queue_time = self.capacity.saturating_mul(self.interval);
+            return Err(Duration::from_nanos(wait.saturating_sub(queue_time)));
         }
         self.next = now.saturating_add(wait).saturating_add(self.interval);
         Ok(Duration::from_nanos(wait))
@@ -49,32 +49,32 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Lets calls in, each at the rate of its principal.
+/// Admits calls at the rate of their principal.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    began: Instant,
-    named: BTreeMap<String, Option<Mutex<Pace>>>,
-    others: Option<Mutex<Pace>>,
+    started: Instant,
+    named: BTreeMap<String, Option<Mutex<Limiter>>>,
+    others: Option<Mutex<Limiter>>,
 }
 
 impl Admission {
-    /// Of an operator's flag; without it all are let in at once.
+    /// Creates the limiters for `--rate-limits`. Without limits, every call is admitted immediately.
     pub(crate) fn new(limits: Option<&RateLimits>) -> Self {
-        let pace = |rate: &Rate| Mutex::new(Pace::new(*rate));
+        let limiter = |rate: &Rate| Mutex::new(Limiter::new(*rate));
         let named = limits.iter().flat_map(|limits| &limits.named);
         Self {
-            began: Instant::now(),
-            named: named.map(|(name, rate)| (name.clone(), rate.as_ref().map(pace))).collect(),
-            others: limits.and_then(|limits| limits.others.as_ref()).map(pace),
+            started: Instant::now(),
+            named: named.map(|(name, rate)| (name.clone(), rate.as_ref().map(limiter))).collect(),
+            others: limits.and_then(|limits| limits.others.as_ref()).map(limiter),
         }
     }
 
-    /// Waits until it is the turn of a call; says whether it had to.
+    /// Waits for the call's slot, and returns whether the call was delayed.
     ///
     /// # Errors
-    /// As many wait as may: after so long there is room again.
+    /// The queue is full. The error is the time until it has capacity again.
     pub(crate) async fn admit(&self, principal: Option<&str>) -> Result<bool, Duration> {
-        let wait = self.take(principal, self.began.elapsed())?;
+        let wait = self.take(principal, self.started.elapsed())?;
         if wait.is_zero() {
             return Ok(false);
         }
@@ -85,7 +85,7 @@ impl Admission {
     fn take(&self, principal: Option<&str>, now: Duration) -> Result<Duration, Duration> {
         let named = principal.and_then(|principal| self.named.get(principal));
         match named.unwrap_or(&self.others) {
-            Some(pace) => pace.lock().unwrap_or_else(PoisonError::into_inner).take(now),
+            Some(limiter) => limiter.lock().unwrap_or_else(PoisonError::into_inner).take(now),
             None => Ok(Duration::ZERO),
         }
     }
@@ -97,55 +97,53 @@ mod tests {
 
     const MS: fn(u64) -> Duration = Duration::from_millis;
 
-    fn pace(capacity: Option<u64>) -> Pace {
-        Pace::new(Rate { interval: MS(100), capacity })
+    fn limiter(capacity: Option<u64>) -> Limiter {
+        Limiter::new(Rate { interval: MS(100), capacity })
     }
 
-    /// Calls at these times, and what comes of each.
-    fn check(pace: &mut Pace, calls: &[(u64, Result<u64, u64>)]) {
+    /// Makes a call at each time and checks its delay.
+    fn check(limiter: &mut Limiter, calls: &[(u64, Result<u64, u64>)]) {
         for (at, expected) in calls {
             let expected = expected.map(MS).map_err(MS);
-            assert_eq!(pace.take(MS(*at)), expected, "at {at} ms");
+            assert_eq!(limiter.take(MS(*at)), expected, "at {at} ms");
         }
     }
 
-    /// gaps 63
     #[test]
-    fn calls_are_let_in_at_even_distances() {
-        check(&mut pace(None), &[(5, Ok(0)), (105, Ok(0)), (1000, Ok(0)), (1001, Ok(99))]);
+    fn calls_are_admitted_at_even_intervals() {
+        check(&mut limiter(None), &[(5, Ok(0)), (105, Ok(0)), (1000, Ok(0)), (1001, Ok(99))]);
         let together = [(0, Ok(0)), (0, Ok(100)), (0, Ok(200)), (50, Ok(250)), (400, Ok(0))];
-        check(&mut pace(None), &together);
+        check(&mut limiter(None), &together);
     }
 
-    /// gaps 63: who stays away for long has saved nothing up.
+    /// An idle principal accumulates no credit.
     #[test]
     fn there_are_no_bursts() {
-        check(&mut pace(None), &[(0, Ok(0)), (90_000, Ok(0)), (90_000, Ok(100))]);
-    }
-
-    /// gaps 63
-    #[test]
-    fn more_than_may_wait_are_told_when_to_come_again() {
-        let mut pace = pace(Some(2));
-        check(&mut pace, &[(0, Ok(0)), (0, Ok(100)), (0, Ok(200)), (0, Err(100))]);
-        check(&mut pace, &[(99, Err(1)), (100, Ok(200)), (101, Err(99)), (300, Ok(100))]);
+        check(&mut limiter(None), &[(0, Ok(0)), (90_000, Ok(0)), (90_000, Ok(100))]);
     }
 
     #[test]
-    fn with_a_capacity_of_none_nobody_waits() {
-        check(&mut pace(Some(0)), &[(0, Ok(0)), (40, Err(60)), (100, Ok(0))]);
+    fn a_full_queue_rejects_calls_with_a_retry_delay() {
+        let mut limiter = limiter(Some(2));
+        check(&mut limiter, &[(0, Ok(0)), (0, Ok(100)), (0, Ok(200)), (0, Err(100))]);
+        check(&mut limiter, &[(99, Err(1)), (100, Ok(200)), (101, Err(99)), (300, Ok(100))]);
     }
 
     #[test]
-    fn every_line_has_an_end() {
+    fn zero_capacity_queues_no_call() {
+        check(&mut limiter(Some(0)), &[(0, Ok(0)), (40, Err(60)), (100, Ok(0))]);
+    }
+
+    #[test]
+    fn the_queue_is_always_bounded() {
         for capacity in [None, Some(u64::MAX)] {
-            let mut pace = pace(capacity);
-            let let_in = (0..2 * WAITING_MAX).filter(|_| pace.take(MS(0)).is_ok()).count();
-            assert_eq!(let_in as u64, WAITING_MAX + 1, "{capacity:?}");
+            let mut limiter = limiter(capacity);
+            let admitted = (0..2 * QUEUED_MAX).filter(|_| limiter.take(MS(0)).is_ok()).count();
+            assert_eq!(admitted as u64, QUEUED_MAX + 1, "{capacity:?}");
         }
     }
 
-    /// gaps 63: each principal has its own rate, and those that have none share one.
+    /// Principals without a limit of their own share the aggregate default.
     #[test]
     fn each_principal_has_its_own_rate() {
         let limits = r#"{"limits":[{"principal":"slow","qps":1,"capacity":1},{"principal":"free"}],

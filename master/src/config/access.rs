@@ -54,7 +54,7 @@ pub struct AccessFlags {
 }
 
 impl AccessFlags {
-    /// Those that are set, as `/flags` shows them.
+    /// Returns the entries for `/flags`.
     pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let flags = [

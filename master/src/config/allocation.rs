@@ -6,7 +6,7 @@ use statemachine::{Settings, Sorter};
 
 use super::minimums::OfferMinimums;
 
-/// The allocator's flags. They are in no journal: whoever asks about the past says them again.
+/// Allocator flags. The journal does not record them, so a query about the past must repeat them.
 #[derive(Clone, Debug, clap::Args)]
 pub struct AllocationFlags {
     /// Minimum size of an offer, as alternatives separated by '|'. Empty: no minimum
@@ -55,9 +55,9 @@ pub struct AllocationFlags {
     pub domain: Option<DomainInfo>,
 }
 
-/// A sorter by its name, which is that of Mesos.
+/// A sorter, by its Mesos name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[allow(missing_docs, reason = "the core's Sorter says what they are")]
+#[allow(missing_docs, reason = "documented on the state machine's Sorter")]
 pub enum SorterName {
     Drf,
     Random,
@@ -79,17 +79,17 @@ impl SorterName {
 }
 
 impl AllocationFlags {
-    /// What they say, and the defaults for all else.
+    /// Returns the allocator settings, with defaults for all other settings.
     pub fn settings(&self) -> Settings {
         let unshared = self.fair_sharing_excluded_resource_names.iter();
-        let place = self.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
+        let fault_domain = self.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
         Settings {
             offer_minimums: self.min_allocatable_resources.0.clone(),
             role_sorter: self.role_sorter.into(),
             framework_sorter: self.framework_sorter.into(),
             filter_gpu_resources: self.filter_gpu_resources,
             unshared: unshared.map(|name| name.as_str().into()).collect(),
-            region: place.map(|place| place.region.name.as_str().into()),
+            region: fault_domain.map(|fault_domain| fault_domain.region.name.as_str().into()),
             ..Settings::default()
         }
     }

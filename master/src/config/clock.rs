@@ -5,10 +5,10 @@ use std::time::{Instant, UNIX_EPOCH};
 use journal::runtime;
 use statemachine::Time;
 
-/// How far the wall clock may be behind the journal before an operator should know.
+/// A wall clock that is further behind the journal than this causes a warning.
 const SKEW_TOLERATED_MS: u64 = 5_000;
 
-/// Milliseconds that never run backwards and never jump.
+/// A monotonic clock with millisecond resolution.
 #[derive(Debug)]
 pub(crate) struct Clock {
     base: Time,
@@ -16,7 +16,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A clock that starts now, and not before `journal`, the time of the last batch.
+    /// Starts a clock at the wall-clock time, but not before `journal`, the time of the last batch.
     pub(crate) fn start(journal: Time) -> Self {
         let wall = wall();
         if journal.since_ms(wall) > SKEW_TOLERATED_MS {
@@ -28,13 +28,13 @@ impl Clock {
         Self { base: wall.max(journal), started: runtime::now() }
     }
 
-    /// Now.
+    /// Returns the current time.
     pub(crate) fn now(&self) -> Time {
         self.base.after_ms(runtime::elapsed(self.started).as_millis() as u64)
     }
 }
 
-/// What the machine's clock says.
+/// Returns the system time.
 pub(crate) fn wall() -> Time {
     let since = runtime::wall_clock().duration_since(UNIX_EPOCH);
     Time(since.map_or(0, |since| since.as_millis() as u64))

@@ -7,8 +7,7 @@ use statemachine::Retention;
 
 use super::milliseconds;
 
-/// The flags about frameworks and tasks that are over. The leader's count, and its followers forget with
-/// it.
+/// Retention flags for completed frameworks and tasks. The leader's values apply, and followers prune with it.
 #[derive(Clone, Debug, clap::Args)]
 pub struct HistoryFlags {
     /// Maximum number of completed frameworks to retain
@@ -41,7 +40,7 @@ pub struct HistoryFlags {
 }
 
 impl HistoryFlags {
-    /// What the state keeps.
+    /// Returns the retention policy of the state.
     pub(super) fn retention(&self) -> Retention {
         Retention {
             completed_frameworks: self.max_completed_frameworks,
@@ -51,7 +50,7 @@ impl HistoryFlags {
         }
     }
 
-    /// Name and value of each, as `/flags` shows them.
+    /// Returns the entries for `/flags`.
     pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let tasks = self.max_completed_tasks_per_framework.to_string();
         let values = [
@@ -73,13 +72,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_flags_history_is_as_mesos_has_it() {
+    fn default_retention_matches_mesos() {
         let retention = parse(&[]).expect("flags").settings().retention;
         assert_eq!(retention, Retention::default());
     }
 
     #[test]
-    fn history_goes_by_count_and_age() {
+    fn retention_is_limited_by_count_and_age() {
         let config =
             parse(&["--max_completed_tasks_per_framework=7", "--max-completed-task-age=1days"]);
         let config = config.expect("flags");

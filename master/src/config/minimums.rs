@@ -6,11 +6,11 @@ use std::str::FromStr;
 use statemachine::quota::Amounts;
 use statemachine::resources::{Name, Scalar};
 
-/// Any one of these will do, and if there are none anything will.
+/// Alternative minimum sizes of an offer. An offer must meet one of them, unless the list is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OfferMinimums(pub Vec<Amounts>);
 
-/// A text that is no list of quantities.
+/// An invalid list of resource quantities.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not of the form name:amount;name:amount with amounts above 0")]
 pub struct OfferMinimumsError(String);
@@ -27,10 +27,10 @@ impl FromStr for OfferMinimums {
     }
 }
 
-/// One of them alone, such as `cpus:4;mem:1024`; an empty text is nothing.
+/// Parses one list of quantities, such as `cpus:4;mem:1024`. Empty text yields no quantities.
 ///
 /// # Errors
-/// When it is something else.
+/// The text has another form.
 pub fn quantities(text: &str) -> Result<Amounts, OfferMinimumsError> {
     if text.trim().is_empty() { Ok(Amounts::new()) } else { amounts(text) }
 }
@@ -65,14 +65,13 @@ impl fmt::Display for OfferMinimums {
 mod tests {
     use super::*;
 
-    fn check(text: &str, shown: Option<&str>) {
+    fn check(text: &str, expected: Option<&str>) {
         let found = text.parse::<OfferMinimums>().ok().map(|minimums| minimums.to_string());
-        assert_eq!(found.as_deref(), shown, "{text}");
+        assert_eq!(found.as_deref(), expected, "{text}");
     }
 
-    /// semantics 178
     #[test]
-    fn minimums_are_read() {
+    fn minimums_are_parsed() {
         check("cpus:0.01|mem:32", Some("cpus:0.01|mem:32"));
         check(" mem:64; cpus:1 ", Some("cpus:1;mem:64"));
         check("", Some(""));

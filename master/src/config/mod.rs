@@ -209,7 +209,7 @@ pub struct Config {
     /// TLS flags.
     #[command(flatten)]
     pub tls: TlsFlags,
-    /// About the journal's files.
+    /// Journal flags.
     #[command(flatten)]
     pub journal: JournalFlags,
     /// Leader publication for `zk://` clients.
@@ -224,7 +224,7 @@ fn parse_feature_level(
 }
 
 impl Config {
-    /// What decisions depend on.
+    /// Returns the settings of the state machine.
     pub fn settings(&self) -> Settings {
         Settings {
             agent_reregister_timeout_ms: milliseconds(self.agent_reregister_timeout),
@@ -243,22 +243,22 @@ impl Config {
         }
     }
 
-    /// Without a sign of life for this long an agent's stream is closed (semantics 221).
+    /// Returns the time without a message after which an agent's stream is closed.
     pub fn ping_timeout(&self) -> Duration {
         self.agent_ping_timeout * self.max_agent_ping_timeouts
     }
 
-    /// The log that this master keeps itself.
+    /// Returns the path of the log file that this master writes.
     pub fn own_log(&self) -> Option<PathBuf> {
         self.log_dir.as_ref().map(|directory| directory.join("mesolith-master.log"))
     }
 
-    /// The log that is shown to those who ask.
-    pub(crate) fn shown_log(&self) -> Option<PathBuf> {
+    /// Returns the path of the log file that is served as `/master/log`.
+    pub(crate) fn served_log(&self) -> Option<PathBuf> {
         self.external_log_file.clone().or_else(|| self.own_log())
     }
 
-    /// Flags with their values as text, by Mesos's names, as `/flags` and `GET_FLAGS` show them.
+    /// Returns the flags and their values under their Mesos names, for `/flags` and `GET_FLAGS`.
     pub(crate) fn flags(&self) -> Vec<(&'static str, String)> {
         let mut flags = vec![
             ("agent_ping_timeout", duration_text::format(self.agent_ping_timeout)),
@@ -322,7 +322,7 @@ impl Config {
     }
 }
 
-/// How often something is done: not without a pause.
+/// Parses an interval, which must not be zero.
 fn parse_interval(text: &str) -> Result<Duration, String> {
     let interval = duration_text::parse(text).map_err(|error| error.to_string())?;
     if interval < Duration::from_millis(1) {
@@ -356,7 +356,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_master_is_known_by_its_name_in_the_list() {
+    fn the_quorum_address_follows_the_spelling_in_masters() {
         check_address(&[], "127.0.0.1:5050");
         check_address(&["--ip", "10.0.0.1", "--port", "1"], "10.0.0.1:1");
         check_address(&["--hostname", "h"], "h:5050");
@@ -368,7 +368,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn mesos_spellings_are_understood() {
+    fn mesos_flag_spellings_are_accepted() {
         let config = parse(&[
             "--agent_ping_timeout=1secs",
             "--max-agent-ping-timeouts=3",

@@ -2,16 +2,16 @@
 
 use super::Config;
 
-/// What is wrong with `--masters`.
+/// An invalid `--masters` or `--quorum`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// An address is not one.
+    /// An address is malformed.
     #[error("'{0}' in --masters is not of the form host:port")]
     Address(String),
-    /// An address is there twice.
+    /// An address is listed twice.
     #[error("--masters names {0} twice")]
     Twice(String),
-    /// An even number of masters tolerates no more failures than one less.
+    /// An even number of masters tolerates no more failures than one master fewer.
     #[error(
         "--masters names {0} masters, but a new quorum requires 1, 3 or 5; an even number adds \
          no fault tolerance"
@@ -28,7 +28,7 @@ pub enum QuorumError {
     OwnMissing {
         /// Names of this master.
         known: String,
-        /// The list.
+        /// The value of `--masters`.
         list: String,
     },
 }
@@ -40,8 +40,8 @@ impl Config {
         Some((self.zookeeper.zk.as_ref()?, usize::from(2 * quorum - 1)))
     }
 
-    /// The founding masters in the order of their numbers in the quorum: sorted, so that each
-    /// master numbers them alike, however its own list is ordered.
+    /// Returns the initial members in the order of their node ids. They are sorted, so that all masters assign the same
+    /// ids regardless of the order in `--masters`.
     pub fn founders(&self) -> Result<Vec<String>, QuorumError> {
         if let Some(quorum) = self.zookeeper.quorum
             && self.rendezvous().is_none()
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_in_the_list_are_named() {
+    fn invalid_master_lists_are_rejected_with_the_cause() {
         check("127.0.0.1:5050", Ok(&["127.0.0.1:5050"]));
         check("b:1,127.0.0.1:5050,a:1", Ok(&["127.0.0.1:5050", "a:1", "b:1"]));
         check("127.0.0.1:5050,a:1,a:1", Err("names a:1 twice"));

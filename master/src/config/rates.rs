@@ -9,43 +9,43 @@ use protocol::json::{self, JsonMessage};
 use protocol::v1::{RateLimit, RateLimits as Wire};
 use serde_json::Value;
 
-/// How many calls may come in how much time, and how many of more may wait.
+/// A call rate and the capacity of its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rate {
-    /// From one call to the next.
+    /// The time between two calls.
     pub(crate) interval: Duration,
-    /// Calls that may wait; the longest line there is, if it is not said.
+    /// Maximum number of queued calls. `None` selects the built-in maximum.
     pub(crate) capacity: Option<u64>,
 }
 
-/// Rates by principal.
+/// Rate limits by principal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RateLimits {
-    /// Principals that have a rate of their own; none for as fast as they like.
+    /// Principals with a limit of their own. `None` means unlimited.
     pub(crate) named: BTreeMap<String, Option<Rate>>,
-    /// What all others have together.
+    /// The limit that all other principals share.
     pub(crate) others: Option<Rate>,
     text: String,
 }
 
-/// A text that says no rates.
+/// An invalid `--rate-limits`.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RateLimitsError {
-    /// It is no `RateLimits` in JSON.
+    /// The text is not a `RateLimits` message in JSON.
     #[error("cannot parse the rate limits: {0}")]
     Json(String),
     /// One principal has several limits.
     #[error("the rate limits name principal '{0}' twice")]
     Twice(String),
-    /// So many calls in a second are none, or nothing that can be measured.
+    /// The rate is not positive, or too small.
     #[error("invalid qps {0}: must be positive and allow at least one call in 10 years")]
     Rate(f64),
-    /// A line for calls that do not wait.
+    /// A limit has a capacity but no rate.
     #[error("capacity requires qps: {0}")]
     Capacity(String),
 }
 
-/// The slowest rate.
+/// The interval of the lowest valid rate.
 const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 impl FromStr for RateLimits {
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_read_as_mesos_writes_them() {
+    fn limits_are_parsed_in_the_mesos_format() {
         let text = r#"{"limits":[{"principal":"foo","qps":50.0,"capacity":10},
             {"principal":"bar","qps":0.5},{"principal":"free"}],
             "aggregate_default_qps":100,"aggregate_default_capacity":1000}"#;
@@ -121,13 +121,13 @@ mod tests {
         assert_eq!(limits.to_string().parse::<RateLimits>(), Ok(limits));
     }
 
-    fn check(text: &str, fault: &str) {
+    fn check(text: &str, expected: &str) {
         let error = text.parse::<RateLimits>().expect_err(text).to_string();
-        assert!(error.contains(fault), "{text}: {error}");
+        assert!(error.contains(expected), "{text}: {error}");
     }
 
     #[test]
-    fn what_says_no_rates_is_refused() {
+    fn invalid_limits_are_rejected() {
         check("", "cannot parse");
         check("[]", "cannot parse");
         check(r#"{"limits":[{"qps":1}]}"#, "principal");

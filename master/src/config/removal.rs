@@ -9,29 +9,29 @@ use statemachine::RemovalLimit;
 
 use super::milliseconds;
 
-/// Most removals that one period may have.
+/// Maximum number of removals per period.
 const COUNT_MAX: u32 = 10_000;
 
-/// So many agents in so much time, such as `1/10mins`.
+/// A number of agents per period, such as `1/10mins`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovalRate {
     count: u32,
     per: Duration,
 }
 
-/// A text that is no rate.
+/// An invalid removal rate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemovalRateError {
-    /// There are not two parts.
+    /// The text has no slash.
     #[error("'{0}' is not count/duration, such as 1/10mins")]
     Form(String),
-    /// None, or too many at a time.
+    /// The count is out of range.
     #[error("'{0}' is not a count from 1 to {COUNT_MAX}")]
     Count(String),
-    /// No time at all.
+    /// The period is shorter than a millisecond.
     #[error("at least 1ms")]
     Short,
-    /// The time cannot be read.
+    /// The period is malformed.
     #[error(transparent)]
     Duration(#[from] duration_text::DurationError),
 }
@@ -59,7 +59,7 @@ impl fmt::Display for RemovalRate {
 }
 
 impl RemovalRate {
-    /// As decisions know it.
+    /// Converts the rate for the state machine.
     pub(super) fn limit(self) -> RemovalLimit {
         RemovalLimit { count: self.count, per_ms: milliseconds(self.per) }
     }
@@ -69,7 +69,7 @@ impl RemovalRate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovalShare(pub(super) u32);
 
-/// A text that is no share.
+/// An invalid percentage.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is not a percentage from 0% to 100%")]
 pub struct RemovalShareError(String);
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_read_as_mesos_writes_them() {
+    fn rates_are_parsed_in_the_mesos_format() {
         for (text, count, per_ms) in [("1/10mins", 1, 600_000), ("2/3hrs", 2, 10_800_000)] {
             let rate: RemovalRate = text.parse().expect(text);
             assert_eq!(rate.limit(), RemovalLimit { count, per_ms });

@@ -105,7 +105,7 @@ impl JournalFlags {
         Err(journal::OpenError::Settings(problem.into()))
     }
 
-    /// The settings of the journal in `dir` that belongs to `node`.
+    /// Returns the configuration of the journal of `node` in `dir`.
     pub(crate) fn settings(&self, dir: &Path, node: u64) -> journal::Config {
         let election_ms = super::milliseconds(self.raft_election_timeout);
         journal::Config {
@@ -126,7 +126,7 @@ impl JournalFlags {
         }
     }
 
-    /// Name and value of each, as `/flags` shows them.
+    /// Returns the entries for `/flags`.
     pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
             (
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_flags_the_journal_is_as_it_is_by_itself() {
+    fn flag_defaults_match_the_journal_defaults() {
         let settings = parse(&[]).expect("flags").journal.settings(Path::new("d"), 2);
         let expected =
             journal::Config { subjects: history::SUBJECTS, ..journal::Config::new("d", 2) };
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn history_goes_as_the_flags_say() {
+    fn retention_flags_reach_the_journal() {
         let config = parse(&["--journal-max-age=2weeks", "--journal_max_bytes=100"]);
         let config = config.expect("flags");
         let retention = config.journal.settings(Path::new("d"), 1).retention;
@@ -190,6 +190,6 @@ mod tests {
         let shown = config.flags();
         assert!(shown.contains(&("journal_max_bytes", "100".to_owned())), "{shown:?}");
         assert!(shown.contains(&("journal_max_age", "2weeks".to_owned())), "{shown:?}");
-        parse(&["--journal-snapshot-entries=0"]).expect_err("a snapshot after nothing");
+        parse(&["--journal-snapshot-entries=0"]).expect_err("zero entries");
     }
 }

@@ -7,26 +7,26 @@ use std::str::FromStr;
 use protocol::role::{self, RoleError};
 use statemachine::Role;
 
-/// Weights of roles that are not 1.
+/// Role weights. Unlisted roles have weight 1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Weights(pub BTreeMap<String, f64>);
 
-/// A text that is no list of weights.
+/// An invalid `--weights`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WeightsError {
-    /// An entry has no equals sign, or no number after it.
+    /// An entry is not of the form `role=weight`.
     #[error("'{0}' is not of the form role=weight with a weight above 0")]
     Form(String),
-    /// The name of a role cannot be one.
+    /// A role name is invalid.
     #[error(transparent)]
     Role(#[from] RoleError),
 }
 
 impl Weights {
-    /// As the core keeps them; what rounds to nothing counts as the least there is.
+    /// Returns the weights in thousandths, as the state machine stores them. The minimum is 1.
     pub(super) fn thousandths(&self) -> Vec<(Role, u64)> {
-        let kept = |weight: f64| ((weight * 1000.0).round() as u64).max(1);
-        self.0.iter().map(|(role, weight)| (role.as_str().into(), kept(*weight))).collect()
+        let scaled = |weight: f64| ((weight * 1000.0).round() as u64).max(1);
+        self.0.iter().map(|(role, weight)| (role.as_str().into(), scaled(*weight))).collect()
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weights_are_read() {
+    fn weights_are_parsed() {
         let weights: Weights = "a=2, b/c=0.5".parse().expect("weights");
         assert_eq!(weights.to_string(), "a=2,b/c=0.5");
         assert_eq!(weights.thousandths(), [("a".into(), 2000), ("b/c".into(), 500)]);

@@ -25,7 +25,6 @@ use crate::sessions::liveness::{HEARTBEAT_AGENTS_MAX, Heartbeats, aligned_interv
 use crate::sessions::streams::Opened;
 use crate::wire::convert;
 
-/// The service.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentsService(pub(crate) Arc<Master>);
 
@@ -40,7 +39,7 @@ impl Agents for AgentsService {
         request: Request<Streaming<FromAgent>>,
     ) -> Result<Response<ToAgents>, Status> {
         let headers = request.metadata().as_ref();
-        let proven = self.0.access.authenticate(Realm::Agents, headers).await;
+        let authenticated = self.0.access.authenticate(Realm::Agents, headers).await;
         let peer = request.extensions().get::<Peer>().copied();
         let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
             && self.0.streams.agents() < HEARTBEAT_AGENTS_MAX;
@@ -52,23 +51,23 @@ impl Agents for AgentsService {
         let Some(from_agent::Message::Hello(hello)) = first.and_then(|first| first.message) else {
             return Err(Status::invalid_argument("the first message must be a hello"));
         };
-        let term = match self.0.stand.now() {
+        let term = match self.0.leadership.now() {
             LeaderStatus::Leading(term) => term,
-            standing => return Ok(answer(not_leader(&self.0, standing))),
+            leader_status => return Ok(single_message(not_leader(&self.0, leader_status))),
         };
         let address = address(peer, &hello);
-        let Ok(principal) = proven else {
-            return Ok(answer(reject(
+        let Ok(principal) = authenticated else {
+            return Ok(single_message(reject(
                 &self.0,
                 &address,
                 &hello,
                 &"authentication failed; check the agent's --credential",
             )));
         };
-        match begin(&self.0, term, hello, address, principal).await {
+        match register_agent(&self.0, term, hello, address, principal).await {
             Ok(opened) => {
                 let session = opened.session;
-                tokio::spawn(listen(
+                tokio::spawn(run_session(
                     self.0.clone(),
                     (session, term),
                     incoming,
@@ -80,26 +79,26 @@ impl Agents for AgentsService {
                 }
                 Ok(response)
             }
-            Err(last) => Ok(answer(last)),
+            Err(last) => Ok(single_message(last)),
         }
     }
 }
 
-/// A stream of one message.
-fn answer(message: to_agent::Message) -> Response<ToAgents> {
+/// Returns a stream of one message.
+fn single_message(message: to_agent::Message) -> Response<ToAgents> {
     let message = ToAgent { message: Some(message) };
     Response::new(Box::pin(futures::stream::iter([Ok(message)])))
 }
 
-fn not_leader(master: &Master, standing: LeaderStatus) -> to_agent::Message {
-    let leader = match standing {
+fn not_leader(master: &Master, leader_status: LeaderStatus) -> to_agent::Message {
+    let leader = match leader_status {
         LeaderStatus::Following(address) => address,
         _ => String::new(),
     };
     to_agent::Message::NotLeader(NotLeader { leader, masters: master.addresses() })
 }
 
-/// What waits for the agent, until its stream ends.
+/// Streams the agent's queued messages until its session ends.
 fn drain(opened: Opened<Box<ToAgent>>) -> impl Stream<Item = Result<ToAgent, Status>> + Send {
     futures::stream::unfold(opened, |mut opened| async move {
         let message = opened.drain.next().await?;
@@ -107,8 +106,8 @@ fn drain(opened: Opened<Box<ToAgent>>) -> impl Stream<Item = Result<ToAgent, Sta
     })
 }
 
-/// Asks for the agent to be registered; the answer comes over its stream.
-async fn begin(
+/// Submits the agent's registration. The result is sent on its stream.
+async fn register_agent(
     master: &Master,
     term: u64,
     hello: Hello,
@@ -123,17 +122,17 @@ async fn begin(
     let invalid = |error| reject(master, &address, &hello, &error);
     let register =
         convert::agent::read(&state, &master.config, &hello, opened.session).map_err(invalid)?;
-    let rights = master.access.rights(principal.as_ref());
-    let allowed = rights.check_agent(&register.description.resources);
-    allowed.map_err(|why| reject(master, &address, &hello, &why))?;
+    let permissions = master.access.permissions(principal.as_ref());
+    let allowed = permissions.check_agent(&register.description.resources);
+    allowed.map_err(|reason| reject(master, &address, &hello, &reason))?;
     let command = convert::agent::command(&state, &hello, register).map_err(invalid)?;
     let ticket = ReplyTo::Agent { session: opened.session, address, id: hello.agent_id };
     let caller = caller(principal);
     let submitted = master.inbox.submit(term, (command, bytes), caller, ticket).await;
-    // a stream that was opened after leadership had gone would wait for ever
-    match (submitted, master.stand.now()) {
+    // A stream that was opened after the loss of leadership would never receive a result.
+    match (submitted, master.leadership.now()) {
         (Ok(()), LeaderStatus::Leading(current)) if current == term => Ok(opened),
-        (_, standing) => Err(not_leader(master, standing)),
+        (_, leader_status) => Err(not_leader(master, leader_status)),
     }
 }
 
@@ -158,8 +157,8 @@ fn caller(principal: Option<Principal>) -> Caller {
     Caller { is_proven: principal.is_some(), principal, origin: None }
 }
 
-/// Takes what the agent says, and pings it, until it hangs up or misses too many pings.
-async fn listen(
+/// Handles the agent's messages and pings it, until it disconnects or misses too many pings.
+async fn run_session(
     master: Arc<Master>,
     (session, term): (Session, u64),
     mut incoming: Streaming<FromAgent>,
@@ -172,7 +171,7 @@ async fn listen(
         let handling = tokio::select! {
             next = incoming.message() => match next {
                 Ok(Some(FromAgent { message: Some(message) })) => {
-                    Box::pin(take(&master, (session, term), message))
+                    Box::pin(handle_message(&master, (session, term), message))
                 }
                 Ok(Some(FromAgent { message: None })) => continue,
                 Ok(None) | Err(_) => break agent::Cause::Closed,
@@ -200,10 +199,10 @@ async fn listen(
     master.streams.end_because(session, cause);
 }
 
-/// The agent's stream is of no use any more.
+/// The agent's session has ended.
 struct Ended;
 
-async fn take(
+async fn handle_message(
     master: &Master,
     (session, term): (Session, u64),
     message: from_agent::Message,
@@ -212,13 +211,13 @@ async fn take(
         return Ok(());
     }
     let Some(agent) = master.streams.agent(session) else {
-        // it speaks before it is welcome, or its stream has ended meanwhile
+        // The agent is not registered yet, or its session has just ended.
         master.counters.count("dropped_messages");
         return if master.streams.is_open(session) { Ok(()) } else { Err(Ended) };
     };
     let ticket = match message {
-        from_agent::Message::Unregister(_) => ReplyTo::Leaver(session),
-        _ => ReplyTo::Nobody,
+        from_agent::Message::Unregister(_) => ReplyTo::UnregisteringAgent(session),
+        _ => ReplyTo::Discard,
     };
     let Some((command, bytes)) = command(master, (agent, session), message) else {
         return Ok(());
@@ -227,7 +226,7 @@ async fn take(
     submitted.map_err(|SubmitError| Ended)
 }
 
-/// The command that a message comes to; none for those that ask for nothing.
+/// Converts a message to a command, unless it needs none.
 fn command(
     master: &Master,
     (agent, session): (AgentId, Session),
@@ -280,7 +279,7 @@ fn command(
             master.confirmed.note(agent, directive);
             Some((operation::Confirm { agent, session, directive }.into(), 0))
         }
-        // a second hello means nothing
+        // A second hello is ignored.
         from_agent::Message::Hello(_)
         | from_agent::Message::Pong(_)
         | from_agent::Message::ReconcileTask(_) => None,

@@ -46,12 +46,12 @@ impl DeferredReconciliations {
         }
         let deferred = self.tasks.entry(*framework).or_default();
         let may_appear = may_appear(state, *framework);
-        for question in std::mem::take(tasks) {
-            let fits = deferred.len() < TASKS_MAX || deferred.contains_key(&question.task);
-            if fits && may_appear(&question) {
-                deferred.insert(question.task.clone(), question);
+        for query in std::mem::take(tasks) {
+            let fits = deferred.len() < TASKS_MAX || deferred.contains_key(&query.task);
+            if fits && may_appear(&query) {
+                deferred.insert(query.task.clone(), query);
             } else {
-                tasks.push(question);
+                tasks.push(query);
             }
         }
         if tasks.is_empty() {
@@ -72,8 +72,8 @@ impl DeferredReconciliations {
             let may_appear = may_appear(state, framework);
             let tasks: Vec<_> =
                 deferred.values().filter(|it| !is_open || !may_appear(it)).cloned().collect();
-            for question in &tasks {
-                deferred.remove(&question.task);
+            for query in &tasks {
+                deferred.remove(&query.task);
             }
             if !tasks.is_empty() {
                 due.push(Reconcile { framework, tasks }.into());
@@ -92,8 +92,8 @@ impl DeferredReconciliations {
 fn may_appear(state: &State, framework: FrameworkId) -> impl Fn(&Question) -> bool + '_ {
     let is_awaited = |connection: Connection| matches!(connection, Connection::Awaited { .. });
     let any_awaited = state.agents.values().any(|agent| is_awaited(agent.connection));
-    move |question| {
-        let is_agent_expected = match &question.agent {
+    move |query| {
+        let is_agent_expected = match &query.agent {
             None => any_awaited,
             Some(NamedAgent::Stranger(id)) => id.starts_with(&*state.cluster.id),
             Some(NamedAgent::Ours(id)) => state
@@ -102,7 +102,7 @@ fn may_appear(state: &State, framework: FrameworkId) -> impl Fn(&Question) -> bo
                 .map_or(id.0 >= state.cluster.agents, |it| is_awaited(it.connection)),
         };
         is_agent_expected
-            && !state.tasks.contains_key(&TaskKey { framework, task: question.task.clone() })
+            && !state.tasks.contains_key(&TaskKey { framework, task: query.task.clone() })
     }
 }
 

@@ -7,62 +7,62 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::core::Caller;
 
-/// Requests that may wait to be decided; more of them wait outside, and give up after a while.
+/// Maximum number of queued requests. Further senders wait for capacity.
 pub(crate) const INBOX_REQUESTS_MAX: usize = 16_384;
 
-/// Who hears the answer.
+/// The recipient of a reply.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
-    /// Nobody.
-    Nobody,
-    /// The one who waits at the other end.
+    /// No reply is sent.
+    Discard,
+    /// A waiting request handler.
     Caller(oneshot::Sender<Result<Reply, Rejection>>),
     /// A scheduler's stream.
     Scheduler(Session),
     /// A registering agent's stream, with its address and id for the log.
     Agent { session: Session, address: String, id: String },
-    /// The stream of an agent that leaves: it ends with the answer.
-    Leaver(Session),
-    /// An operator's stream: who answers takes the state from which its events go on.
+    /// The stream of an unregistering agent, which ends with the reply.
+    UnregisteringAgent(Session),
+    /// An operator's stream. The reply is the state from which its events continue.
     Operator(Session, oneshot::Sender<State>),
-    /// The leader itself: from now on it serves in this term.
+    /// The leader itself, which then starts serving in this term.
     Leader(u64),
 }
 
-/// One request on its way to be decided.
+/// A queued command.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// Term in which it was made; a leader of another one drops it.
+    /// The term in which it was submitted. A leader of another term drops it.
     pub(crate) term: u64,
     pub(crate) command: Command,
     pub(crate) caller: Caller,
     pub(crate) ticket: ReplyTo,
-    /// About how large its events will be.
+    /// The estimated size of its events.
     pub(crate) bytes: usize,
-    /// Room in the inbox; the ends of streams need none, since there are no more than streams.
+    /// The queue slot. Stream closures need none, because there are no more of them than streams.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// The way into the inbox.
+/// The sending side of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
     sender: mpsc::UnboundedSender<Request>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
-/// The leader is not there to decide.
+/// Leadership was lost before the request was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("leadership was lost before the request was decided")]
 pub(crate) struct SubmitError;
 
-/// An inbox and the end that the leader reads.
+/// Creates the queue and the leader's receiver.
 pub(crate) fn inbox() -> (Inbox, mpsc::UnboundedReceiver<Request>) {
     let (sender, receiver) = mpsc::unbounded_channel();
-    (Inbox { sender, room: Arc::new(Semaphore::new(INBOX_REQUESTS_MAX)) }, receiver)
+    (Inbox { sender, capacity: Arc::new(Semaphore::new(INBOX_REQUESTS_MAX)) }, receiver)
 }
 
 impl Inbox {
-    /// Puts a request in, as soon as there is room.
+    /// Queues a request, waiting for capacity.
     pub(crate) async fn submit(
         &self,
         term: u64,
@@ -70,18 +70,18 @@ impl Inbox {
         caller: Caller,
         ticket: ReplyTo,
     ) -> Result<(), SubmitError> {
-        let permit = self.room.clone().acquire_owned().await.map_err(|_| SubmitError)?;
+        let permit = self.capacity.clone().acquire_owned().await.map_err(|_| SubmitError)?;
         let request = Request { term, command, caller, ticket, bytes, _permit: Some(permit) };
         self.sender.send(request).map_err(|_| SubmitError)
     }
 
-    /// How many requests wait to be decided.
+    /// Returns the number of queued requests.
     pub(crate) fn waiting(&self) -> usize {
-        INBOX_REQUESTS_MAX.saturating_sub(self.room.available_permits())
+        INBOX_REQUESTS_MAX.saturating_sub(self.capacity.available_permits())
     }
 
-    /// Puts a request in, and waits until what came of it is committed.
-    pub(crate) async fn ask(
+    /// Queues a request, and waits until its result is committed.
+    pub(crate) async fn execute(
         &self,
         term: u64,
         command: (Command, usize),
@@ -92,17 +92,17 @@ impl Inbox {
         receiver.await.map_err(|_| SubmitError)
     }
 
-    /// Says that a stream has ended.
+    /// Reports the end of a stream.
     pub(crate) fn ended(&self, term: u64, command: impl Into<Command>) {
         let request = Request {
             term,
             command: command.into(),
             caller: Caller::default(),
-            ticket: ReplyTo::Nobody,
+            ticket: ReplyTo::Discard,
             bytes: 0,
             _permit: None,
         };
-        // a leader that is gone has no use for it
+        // Irrelevant if the leader task has ended.
         let _ = self.sender.send(request);
     }
 }

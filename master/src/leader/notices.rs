@@ -3,7 +3,7 @@
 use statemachine::agent::Spared;
 use statemachine::{Event, State};
 
-/// Logs those of the events that an operator may have to act on.
+/// Logs the events that an operator may have to act on.
 pub(super) fn log(state: &State, events: &[Event]) {
     for event in events {
         match event {

@@ -25,27 +25,27 @@ use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
 use crate::telemetry::counters::Meter;
 
-/// Requests that one turn takes at most.
-const TURN_REQUESTS_MAX: usize = 1024;
-/// Bytes of requests after which a turn takes no more.
-const TURN_BYTES_MAX: usize = 8 << 20;
-/// How often the clock is looked at.
+/// Maximum number of requests per loop iteration.
+const BATCH_REQUESTS_MAX: usize = 1024;
+/// The request bytes after which an iteration takes no more requests.
+const BATCH_BYTES_MAX: usize = 8 << 20;
+/// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(50);
-/// How long a leader that could not propose waits before it tries to lead again.
+/// The delay before a leader that failed to propose tries to lead again.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a new leader delays its first decision to find out whether it can raise the feature level.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the leader tells the task that sends.
+/// A message from the leader to the task that delivers effects.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
-    /// May leave now.
+    /// Committed replies and effects.
     Release(u64, Box<Release<ReplyTo>>),
-    /// Leadership is gone: every stream ends.
+    /// Leadership is lost: all streams end.
     Lost,
 }
 
-/// All that the leader's task needs.
+/// The dependencies of the leader task.
 #[derive(Debug)]
 pub(crate) struct Shell {
     pub(crate) journal: Journal,
@@ -53,33 +53,33 @@ pub(crate) struct Shell {
     pub(crate) settings: Arc<Settings>,
     pub(crate) whitelist: Option<Whitelist>,
     pub(crate) features: FeatureGate,
-    pub(crate) stand: LeadershipWatch,
+    pub(crate) leadership: LeadershipWatch,
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) allocator: Option<Arc<AllocatorModule>>,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,
-    /// Where clients are sent, if it is not where the other masters reach this one.
+    /// The address for clients, if it differs from the quorum address.
     pub(crate) public: Option<Arc<str>>,
 }
 
-/// Leads whenever the journal says so, until the journal or the inbox is closed.
+/// Leads whenever this master is the Raft leader, until the journal or the inbox is closed.
 pub(crate) async fn lead(mut shell: Shell) {
-    let mut leadership = shell.stand.leadership();
+    let mut leadership = shell.leadership.subscribe();
     loop {
         let current = leadership.borrow_and_update().clone();
         let again = match current {
             Leadership::Leader { term } => {
                 let ended = shell.serve(term, &mut leadership).await;
-                shell.committed.forget();
-                shell.stand.rest();
-                let told = shell.outgoing.send(Outgoing::Lost).await;
+                shell.committed.clear_proposed_states();
+                shell.leadership.stop_serving();
+                let notified = shell.outgoing.send(Outgoing::Lost).await;
                 tracing::info!(term, "leadership has ended");
                 if *leadership.borrow() == current {
                     let _ = runtime::timeout(RETRY, leadership.changed()).await;
                 }
-                ended.is_ok() && told.is_ok()
+                ended.is_ok() && notified.is_ok()
             }
             _ => shell.wait(&mut leadership).await,
         };
@@ -89,25 +89,25 @@ pub(crate) async fn lead(mut shell: Shell) {
     }
 }
 
-/// Nobody needs a leader any more.
+/// The master is shutting down.
 struct Closed;
 
 type Watch = tokio::sync::watch::Receiver<Leadership>;
 
 impl Shell {
-    /// Turns requests away until leadership changes.
+    /// Drops requests until leadership changes.
     async fn wait(&mut self, leadership: &mut Watch) -> bool {
         loop {
             tokio::select! {
                 biased;
                 changed = leadership.changed() => return changed.is_ok(),
-                // dropping a request tells its caller that nobody decides
+                // Dropping a request reports the lack of a leader to its sender.
                 request = self.requests.recv() => if request.is_none() { return false },
             }
         }
     }
 
-    /// Decides until leadership of `term` is gone.
+    /// Decides commands until leadership of `term` is lost.
     async fn serve(&mut self, term: u64, leadership: &mut Watch) -> Result<(), Closed> {
         if self.led.replace(term) == Some(term) && !self.catch_up(term).await {
             return Ok(());
@@ -123,7 +123,7 @@ impl Shell {
         let raised = probed.await.ok().and_then(Result::ok);
         let mut upgrade = Box::pin(features.next_level(&journal, raised.unwrap_or(level)));
         let (done, mut outcomes) = mpsc::channel(WINDOW_BATCHES + 1);
-        let mut reign = LeaderTerm {
+        let mut leader = LeaderTerm {
             term,
             clock,
             core: self.configure(Core::new(state, self.settings.clone())),
@@ -136,10 +136,10 @@ impl Shell {
             allocation: JoinSet::new(),
         };
         let raising = raised.map(|level| raise(level, term_start));
-        reign.turn(std::iter::once(lead).chain(raising)).await?;
+        leader.turn(std::iter::once(lead).chain(raising)).await?;
         let mut tick = Box::pin(runtime::sleep(Duration::ZERO));
         let mut deferred = DeferredReconciliations::new(&self.settings);
-        let mut taken = VecDeque::with_capacity(TURN_REQUESTS_MAX);
+        let mut batch = VecDeque::with_capacity(BATCH_REQUESTS_MAX);
         let mut pacer = Pacer::new(runtime::now());
         loop {
             tokio::select! {
@@ -149,33 +149,33 @@ impl Shell {
                     if *leadership.borrow() != (Leadership::Leader { term }) { return Ok(()) }
                 }
                 Some((sequence, outcome)) = outcomes.recv() => match outcome {
-                    Outcome::Committed { .. } => reign.committed(sequence).await?,
+                    Outcome::Committed { .. } => leader.committed(sequence).await?,
                     Outcome::NotAppended | Outcome::Unknown => return Ok(()),
                 },
-                Some(command) = reign.allocation.join_next(), if !reign.core.is_full() => {
-                    reign.complete_allocation(command.map_err(|_| Closed)?).await?;
+                Some(command) = leader.allocation.join_next(), if !leader.core.is_full() => {
+                    leader.complete_allocation(command.map_err(|_| Closed)?).await?;
                 }
-                level = &mut upgrade, if !reign.core.is_full() => {
-                    reign.turn([raise(level, term_start)]).await?;
+                level = &mut upgrade, if !leader.core.is_full() => {
+                    leader.turn([raise(level, term_start)]).await?;
                     upgrade.set(features.next_level(&journal, level));
                 }
-                () = &mut tick, if !reign.core.is_full() => {
+                () = &mut tick, if !leader.core.is_full() => {
                     tick.set(runtime::sleep(TICK));
-                    reign.core.follow_whitelist(self.whitelist.as_ref());
-                    let due = deferred.take_due(reign.core.state(), reign.clock.now());
-                    if !due.is_empty() || reign.core.is_due(reign.clock.now()) {
-                        reign.turn(due.into_iter().map(internal)).await?;
+                    leader.core.follow_whitelist(self.whitelist.as_ref());
+                    let due = deferred.take_due(leader.core.state(), leader.clock.now());
+                    if !due.is_empty() || leader.core.is_due(leader.clock.now()) {
+                        leader.turn(due.into_iter().map(internal)).await?;
                     }
                 }
-                more = self.take(&mut taken, &mut pacer, reign.core.in_flight()), if !reign.core.is_full() => {
+                more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
-                    for request in &mut taken {
-                        deferred.defer(reign.core.state(), reign.clock.now(), &mut request.command);
+                    for request in &mut batch {
+                        deferred.defer(leader.core.state(), leader.clock.now(), &mut request.command);
                     }
-                    // what does not fit into this turn is for the next
-                    let requests = std::iter::from_fn(|| taken.pop_front());
+                    // Requests that do not fit into this iteration stay for the next.
+                    let requests = std::iter::from_fn(|| batch.pop_front());
                     let of_this_term = requests.filter(|request| request.term == term);
-                    reign.turn(of_this_term.map(|request| request.into_input(term_start))).await?;
+                    leader.turn(of_this_term.map(|request| request.into_input(term_start))).await?;
                 }
             }
         }
@@ -190,16 +190,16 @@ impl Shell {
     /// Collects the requests for one batch, for as long as `pacer` allows. Cancelling it loses none.
     async fn take(
         &mut self,
-        taken: &mut VecDeque<Request>,
+        batch: &mut VecDeque<Request>,
         pacer: &mut Pacer,
         in_flight: u64,
     ) -> Result<(), Closed> {
-        if taken.is_empty() {
-            taken.push_back(self.requests.recv().await.ok_or(Closed)?);
+        if batch.is_empty() {
+            batch.push_back(self.requests.recv().await.ok_or(Closed)?);
         }
-        let mut bytes = taken.iter().map(|request| request.bytes).sum::<usize>();
-        let mut awaited = taken.iter().filter(|request| request.is_awaited()).count();
-        while taken.len() < TURN_REQUESTS_MAX && bytes < TURN_BYTES_MAX {
+        let mut bytes = batch.iter().map(|request| request.bytes).sum::<usize>();
+        let mut awaited = batch.iter().filter(|request| request.is_awaited()).count();
+        while batch.len() < BATCH_REQUESTS_MAX && bytes < BATCH_BYTES_MAX {
             let request = if let Ok(request) = self.requests.try_recv() {
                 request
             } else {
@@ -214,14 +214,14 @@ impl Shell {
             };
             awaited += usize::from(request.is_awaited());
             bytes += request.bytes;
-            taken.push_back(request);
+            batch.push_back(request);
         }
-        pacer.record(runtime::now(), taken.len(), awaited);
+        pacer.record(runtime::now(), batch.len(), awaited);
         Ok(())
     }
 
-    /// Commits an empty batch, so that whatever this master left in flight when it led in the same term is either
-    /// applied here or will never be. In another term the journal has seen to that.
+    /// Commits an empty batch, so that proposals left in flight earlier in the same term are either applied here or
+    /// never will be. A new term gives that guarantee by itself.
     async fn catch_up(&self, term: u64) -> bool {
         let (sender, receiver) = oneshot::channel();
         let barrier = Batch { at: Time(0), records: Vec::new() }.encode();
@@ -245,12 +245,12 @@ fn raise(level: FeatureLevel, term_start: EventNumber) -> Input<ReplyTo> {
 
 /// Wraps a command whose reply no client waits for.
 fn internal(command: Command) -> Input<ReplyTo> {
-    Input { command, caller: Caller::default(), ticket: ReplyTo::Nobody }
+    Input { command, caller: Caller::default(), ticket: ReplyTo::Discard }
 }
 
 impl Request {
     fn is_awaited(&self) -> bool {
-        !matches!(self.ticket, ReplyTo::Nobody)
+        !matches!(self.ticket, ReplyTo::Discard)
     }
 
     fn into_input(mut self, term_start: EventNumber) -> Input<ReplyTo> {
@@ -261,7 +261,7 @@ impl Request {
     }
 }
 
-/// One term of leading.
+/// The state of one term as leader.
 struct LeaderTerm {
     term: u64,
     clock: Clock,
@@ -289,7 +289,7 @@ impl LeaderTerm {
                 .cache_proposed_state(proposal.payload.clone(), self.core.state().clone());
             self.journal.propose(self.term, proposal.payload, move |outcome| {
                 meter.store.record(began.elapsed());
-                // there is room for the whole window; a leader that is gone does not listen
+                // The channel holds a whole window, and a deposed leader needs no outcome.
                 let _ = done.try_send((sequence, outcome));
             });
             if runtime::planted("SendBeforeCommit") {

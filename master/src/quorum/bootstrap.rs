@@ -16,41 +16,41 @@ use tokio::sync::watch;
 use crate::config::{Config, QuorumError};
 use crate::quorum::rpc::JoinState;
 
-/// How long a founder may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait before the founders are asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// How often to say that some have not answered.
-const REMIND: Duration = Duration::from_secs(10);
+/// How long an initial member may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before the initial members are polled again.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval between log messages about members that have not responded.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why this master cannot take a place in a quorum.
+/// Why this master cannot join a quorum.
 #[derive(Debug, thiserror::Error)]
 pub enum FormError {
-    /// The list of founders makes no sense.
+    /// The list of initial members is invalid.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    /// The quorum is there, and this data directory is not part of it.
+    /// The quorum exists, and this work directory is not a member.
     #[error(
         "{address} belongs to cluster {cluster_id}, and this work directory is not a member of its quorum; \
          start this master with --join and an empty directory, then run `mesolith quorum replace` or \
          `mesolith quorum add`"
     )]
     AlreadyFormed {
-        /// Who says so.
+        /// The master that reported the quorum.
         address: String,
-        /// The quorum.
+        /// The quorum's cluster id.
         cluster_id: String,
     },
-    /// A founder belongs to another quorum.
+    /// An initial member belongs to another quorum.
     #[error(
         "{address} belongs to another quorum (cluster {cluster_id}); to join an existing quorum, start this \
          master with --join and an empty directory, then run `mesolith quorum replace` or `mesolith quorum \
          add`"
     )]
     OtherQuorum {
-        /// The founder.
+        /// The member's address.
         address: String,
-        /// Its quorum.
+        /// Its cluster id.
         cluster_id: String,
     },
     /// ZooKeeper records a quorum without this master, or of another size.
@@ -65,15 +65,15 @@ pub enum FormError {
         /// The znode that holds them.
         path: String,
     },
-    /// A founder writes another journal format.
+    /// An initial member uses another journal format.
     #[error("{address} uses journal format {theirs}, but this master uses format {FORMAT}")]
     Format {
-        /// The founder.
+        /// The member's address.
         address: String,
         /// Its format.
         theirs: u32,
     },
-    /// The journal is that of a member which the others reach elsewhere.
+    /// The journal belongs to a member with another address.
     #[error(
         "the journal in {dir} belongs to {recorded} in the quorum {members}, but this master's address is \
          {known}; use the original --ip, --port and --masters, or move the whole quorum with `mesolith quorum \
@@ -82,84 +82,86 @@ pub enum FormError {
     OtherAddress {
         /// The work directory.
         dir: String,
-        /// Where the others reach this member.
+        /// The member's address in the quorum.
         recorded: String,
         /// All members.
         members: String,
         /// Names of this master.
         known: String,
     },
-    /// The place could not be taken.
+    /// The node id could not be persisted.
     #[error("cannot join the quorum")]
     Join(#[source] OpenError),
-    /// The service that peers talk to has gone.
+    /// The peer service has stopped.
     #[error("this master was stopped before it joined a quorum")]
     Stopped,
 }
 
-/// A place in a quorum.
+/// This master's membership in a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeAssignment {
-    /// The number.
+    /// The node id.
     pub(crate) node: u64,
-    /// For founders: everyone, and the name of the quorum that is to be formed.
+    /// For initial members: all members, and the cluster id of the quorum to form.
     pub(crate) founding: Option<(BTreeMap<u64, Member>, String)>,
 }
 
-/// Finds the place of the master with this identity, waiting as long as it takes.
-pub(crate) async fn take_place(
-    (config, way): (&Config, &ConnectOptions),
+/// Determines this master's node id, waiting as long as necessary.
+pub(crate) async fn assign_node(
+    (config, connect_options): (&Config, &ConnectOptions),
     identity: &mut Identity,
-    place: &mut watch::Receiver<JoinState>,
+    join_state: &mut watch::Receiver<JoinState>,
 ) -> Result<NodeAssignment, FormError> {
     if identity.node != 0 {
         return Ok(NodeAssignment { node: identity.node, founding: None });
     }
     if config.join {
-        return accept_invitation(&config.work_dir, identity, place).await;
+        return accept_invitation(&config.work_dir, identity, join_state).await;
     }
-    found((config, way), identity).await
+    found((config, connect_options), identity).await
 }
 
-/// Waits until a leader's first message gives this master its place.
+/// Waits until a leader's first message assigns this master a node id.
 async fn accept_invitation(
     dir: &Path,
     identity: &mut Identity,
-    place: &mut watch::Receiver<JoinState>,
+    join_state: &mut watch::Receiver<JoinState>,
 ) -> Result<NodeAssignment, FormError> {
     tracing::info!("waiting to be added to a quorum (mesolith quorum add)");
-    let invited = place.wait_for(|place| matches!(place, JoinState::Invited(..))).await;
+    let invited =
+        join_state.wait_for(|join_state| matches!(join_state, JoinState::Invited(..))).await;
     let invited = invited.map_err(|_| FormError::Stopped)?.clone();
     let JoinState::Invited(_, invitation) = invited else { return Err(FormError::Stopped) };
     identity.join(dir, invitation.node, &invitation.cluster_id).map_err(FormError::Join)?;
     Ok(NodeAssignment { node: invitation.node, founding: None })
 }
 
-/// Asks the founders until it is clear what this master is among them.
+/// Polls the initial members until this master's node id is determined.
 pub(crate) async fn found(
-    (config, way): (&Config, &ConnectOptions),
+    (config, connect_options): (&Config, &ConnectOptions),
     identity: &mut Identity,
 ) -> Result<NodeAssignment, FormError> {
     let founders = initial_members(config).await?;
     let own = config.address();
-    let mut reminder = tokio::time::interval(REMIND);
+    let mut reminder = tokio::time::interval(LOG_INTERVAL);
     reminder.tick().await;
     loop {
-        let asked = founders.iter().map(|address| ask((address, way), &own, identity));
-        let answers = join_all(asked).await;
-        if let Some((address, status)) = answers.iter().flatten().find_map(PeerReport::formed) {
+        let request =
+            founders.iter().map(|address| poll_member((address, connect_options), &own, identity));
+        let reports = join_all(request).await;
+        if let Some((address, status)) = reports.iter().flatten().find_map(PeerReport::formed) {
             return rejoin(config, identity, address, status);
         }
-        let missing = founders.iter().zip(&answers).filter_map(|(address, answer)| {
-            answer.as_ref().err().map(|why| format!("{address}: {why}"))
+        let missing = founders.iter().zip(&reports).filter_map(|(address, report)| {
+            report.as_ref().err().map(|cause| format!("{address}: {cause}"))
         });
         let missing: Vec<_> = missing.collect();
         if missing.is_empty() {
-            return agree(&own, answers.into_iter().flatten().collect());
+            return agree(&own, reports.into_iter().flatten().collect());
         }
         tokio::select! {
             _ = reminder.tick() => tracing::info!(?missing, "waiting for the other masters"),
-            () = tokio::time::sleep(ASK_AGAIN) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
@@ -179,7 +181,7 @@ async fn initial_members(config: &Config) -> Result<Vec<String>, FormError> {
     Ok(members)
 }
 
-/// What a founder says.
+/// The response of an initial member.
 #[derive(Clone, Debug)]
 struct PeerReport {
     address: String,
@@ -188,15 +190,15 @@ struct PeerReport {
 }
 
 impl PeerReport {
-    /// The founder and its quorum, if it is in one that is formed.
+    /// Returns the member's address and quorum status, if its quorum is formed.
     fn formed(&self) -> Option<(&str, &QuorumStatus)> {
         (!self.status.members.is_empty()).then_some((&*self.address, &self.status))
     }
 }
 
-/// The errors say why there is no answer.
-async fn ask(
-    (address, way): (&str, &ConnectOptions),
+/// Polls one member. The error gives the reason for a missing response.
+async fn poll_member(
+    (address, connect_options): (&str, &ConnectOptions),
     own: &str,
     identity: &Identity,
 ) -> Result<PeerReport, String> {
@@ -210,22 +212,22 @@ async fn ask(
         let status = QuorumStatus::default();
         return Ok(PeerReport { address: address.to_owned(), identity, status });
     }
-    let refused = |status: tonic::Status| match status.code() {
+    let describe = |status: tonic::Status| match status.code() {
         tonic::Code::Unauthenticated => "authentication failed; check --credential".to_owned(),
         _ => "no response".to_owned(),
     };
-    let asked = async {
-        let channel = rpc::channel(address, way).map_err(|error| error.to_string())?;
+    let request = async {
+        let channel = rpc::channel(address, connect_options).map_err(|error| error.to_string())?;
         let mut client = rpc::quorum_client(channel);
-        let identity = client.identify(IdentifyRequest {}).await.map_err(refused)?.into_inner();
-        let status = client.show(ShowRequest {}).await.map_err(refused)?.into_inner();
+        let identity = client.identify(IdentifyRequest {}).await.map_err(describe)?.into_inner();
+        let status = client.show(ShowRequest {}).await.map_err(describe)?.into_inner();
         Ok(PeerReport { address: address.to_owned(), identity, status })
     };
-    let answered = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
-    answered.unwrap_or_else(|_| Err("no response".to_owned()))
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, request).await;
+    response.unwrap_or_else(|_| Err("no response".to_owned()))
 }
 
-/// The quorum is there: this master goes back to its place, or has none.
+/// Recovers this master's node id from an existing quorum, or fails if it is not a member.
 fn rejoin(
     config: &Config,
     identity: &mut Identity,
@@ -241,15 +243,15 @@ fn rejoin(
     Ok(NodeAssignment { node: known.node_id, founding: None })
 }
 
-/// All founders have answered, and no quorum is there: what they form.
-fn agree(own: &str, answers: Vec<PeerReport>) -> Result<NodeAssignment, FormError> {
-    let cluster_id = answers.first().map_or_else(String::new, |first| {
+/// Derives the new quorum from the responses of all initial members.
+fn agree(own: &str, reports: Vec<PeerReport>) -> Result<NodeAssignment, FormError> {
+    let cluster_id = reports.first().map_or_else(String::new, |first| {
         let incarnation = &first.identity.incarnation;
         uuid::Uuid::parse_str(incarnation).map_or(incarnation.clone(), |it| it.to_string())
     });
     let mut node = 0;
     let mut members = BTreeMap::new();
-    for (number, PeerReport { address, identity, .. }) in (1..).zip(answers) {
+    for (number, PeerReport { address, identity, .. }) in (1..).zip(reports) {
         if identity.format != FORMAT {
             return Err(FormError::Format { address, theirs: identity.format });
         }
@@ -264,8 +266,8 @@ fn agree(own: &str, answers: Vec<PeerReport>) -> Result<NodeAssignment, FormErro
     Ok(NodeAssignment { node, founding: Some((members, cluster_id)) })
 }
 
-/// Makes sure that the others reach this master where it listens. One that is alone may move; one that
-/// was removed has no place to be at.
+/// Checks that this master's address is the one recorded in the quorum. A single master may move, and a removed one has
+/// no recorded address.
 pub(crate) fn check_address(
     config: &Config,
     node: u64,
@@ -286,32 +288,32 @@ pub(crate) fn check_address(
     })
 }
 
-/// Makes sure that the quorum that an open journal belongs to is formed. Done again by a founder
-/// that died halfway; a journal that holds something needs nothing.
+/// Forms the quorum of an open journal, unless the journal has entries. An initial member that crashed halfway repeats
+/// this step.
 pub(crate) async fn form(
-    (config, way): (&Config, &ConnectOptions),
+    (config, connect_options): (&Config, &ConnectOptions),
     journal: &Journal,
-    taken: NodeAssignment,
+    assignment: NodeAssignment,
 ) -> Result<(), FormError> {
     if journal.status().last_index > 0 || config.join {
         return Ok(());
     }
     let mut applied = journal.watch_applied();
     let formed = async {
-        let taken = match taken.founding {
-            Some(_) => taken,
-            None => found((config, way), &mut journal.identity()).await?,
+        let assignment = match assignment.founding {
+            Some(_) => assignment,
+            None => found((config, connect_options), &mut journal.identity()).await?,
         };
-        let Some((members, cluster_id)) = taken.founding else { return Ok(()) };
+        let Some((members, cluster_id)) = assignment.founding else { return Ok(()) };
         while let Err(error) = journal.form(members.clone(), &cluster_id).await {
             tracing::warn!(%error, "cannot form the quorum yet; retrying");
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     };
     tokio::select! {
         formed = formed => formed,
-        // a leader has found this master meanwhile
+        // A leader has reached this master in the meantime.
         _ = applied.wait_for(|index| *index > 0) => Ok(()),
     }
 }
@@ -320,7 +322,7 @@ pub(crate) async fn form(
 mod tests {
     use super::*;
 
-    fn answer(address: &str, incarnation: &str, cluster_id: &str) -> PeerReport {
+    fn report(address: &str, incarnation: &str, cluster_id: &str) -> PeerReport {
         let identity = quorum::Identity {
             incarnation: incarnation.to_owned(),
             cluster_id: cluster_id.to_owned(),
@@ -334,16 +336,16 @@ mod tests {
     const NAME: &str = "00112233-4455-6677-8899-aabbccddeeff";
 
     #[test]
-    fn founders_agree_without_talking_about_it() {
-        let answers = || vec![answer("a:1", FIRST, ""), answer("b:1", "x", NAME)];
-        let of_a = agree("a:1", answers()).expect("agreed");
-        let of_b = agree("b:1", answers()).expect("agreed");
+    fn initial_members_derive_the_same_quorum() {
+        let reports = || vec![report("a:1", FIRST, ""), report("b:1", "x", NAME)];
+        let of_a = agree("a:1", reports()).expect("agreed");
+        let of_b = agree("b:1", reports()).expect("agreed");
         assert_eq!((of_a.node, of_b.node), (1, 2));
         assert_eq!(of_a.founding, of_b.founding);
         assert_eq!(of_a.founding.expect("founding").1, NAME);
     }
 
-    fn check_place(flags: &[&str], members: &[&str], expected: Result<(), &str>) {
+    fn check_membership(flags: &[&str], members: &[&str], expected: Result<(), &str>) {
         let config = crate::config::tests::parse(flags).expect("flags");
         let member = |(node, address): (u64, &&str)| MemberStatus {
             node,
@@ -363,23 +365,23 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_where_the_others_reach_it() {
+    fn a_member_must_keep_its_recorded_address() {
         let members = ["127.0.0.1:10", "127.0.0.1:20", "127.0.0.1:30"];
         let at = |port: &'static str| ["--ip", "127.0.0.1", "--port", port];
-        check_place(&at("20"), &members, Ok(()));
+        check_membership(&at("20"), &members, Ok(()));
         let text = "belongs to 127.0.0.1:20 in the quorum 127.0.0.1:10,127.0.0.1:20,127.0.0.1:30, but \
                     this master's address is 127.0.0.1:21";
-        check_place(&at("21"), &members, Err(text));
-        check_place(&["--ip", "10.0.0.1", "--port", "20"], &members, Err("10.0.0.1:20"));
-        check_place(&["--port", "20"], &["a:10", "10.0.0.9:20"], Ok(()));
-        check_place(&at("20"), &["a:10", "added.by.name:20"], Ok(()));
-        check_place(&at("21"), &["127.0.0.1:10"], Ok(()));
-        check_place(&at("21"), &[], Ok(()));
+        check_membership(&at("21"), &members, Err(text));
+        check_membership(&["--ip", "10.0.0.1", "--port", "20"], &members, Err("10.0.0.1:20"));
+        check_membership(&["--port", "20"], &["a:10", "10.0.0.9:20"], Ok(()));
+        check_membership(&at("20"), &["a:10", "added.by.name:20"], Ok(()));
+        check_membership(&at("21"), &["127.0.0.1:10"], Ok(()));
+        check_membership(&at("21"), &[], Ok(()));
     }
 
     #[test]
-    fn a_founder_of_another_quorum_is_named() {
-        let error = agree("a:1", vec![answer("a:1", FIRST, ""), answer("b:1", "x", "other")]);
-        assert!(error.expect_err("refused").to_string().contains("b:1 belongs to another quorum"));
+    fn an_initial_member_of_another_quorum_is_reported() {
+        let error = agree("a:1", vec![report("a:1", FIRST, ""), report("b:1", "x", "other")]);
+        assert!(error.expect_err("rejected").to_string().contains("b:1 belongs to another quorum"));
     }
 }

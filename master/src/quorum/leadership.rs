@@ -6,22 +6,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use journal::{LeaderContact, Leadership, Lease};
 use tokio::sync::watch;
 
-/// Whether this master may answer for the cluster.
+/// Whether this master may serve requests for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderStatus {
-    /// It leads in this term, and serves.
+    /// This master leads in this term and serves requests.
     Leading(u64),
-    /// It leads, and is about to serve.
+    /// This master leads, but has not committed its first entry.
     Recovering,
-    /// Another one leads, at this address.
+    /// The master at this address leads.
     Following(String),
-    /// Nobody does, as far as is known.
+    /// No leader is known.
     Electing,
-    /// Its journal has stopped; the text says why.
+    /// The journal has stopped, for this reason.
     Stopped(String),
 }
 
-/// Tells where this master stands at any moment.
+/// Provides this master's current leader status.
 #[derive(Clone, Debug)]
 pub(crate) struct LeadershipWatch {
     leadership: watch::Receiver<Leadership>,
@@ -39,21 +39,21 @@ impl LeadershipWatch {
         Self { leadership, lease, heard, serving: Arc::new(AtomicU64::new(0)) }
     }
 
-    /// Where this master stands now. Leadership that is gone is gone here at once, also when this
-    /// process stood still meanwhile and has not heard of it yet.
+    /// Returns the current status. An expired lease takes effect immediately, even if this process was paused and has
+    /// not learned of a new leader.
     pub(crate) fn now(&self) -> LeaderStatus {
-        let standing = self.told();
-        match standing {
-            // a master whose disk is full still hears from the one that leads
+        let leader_status = self.reported();
+        match leader_status {
+            // A master with a full disk still receives the leader's messages.
             LeaderStatus::Electing | LeaderStatus::Stopped(_) => match self.heard.leader() {
                 Some((_, address)) => LeaderStatus::Following(address),
-                None => standing,
+                None => leader_status,
             },
-            standing => standing,
+            leader_status => leader_status,
         }
     }
 
-    fn told(&self) -> LeaderStatus {
+    fn reported(&self) -> LeaderStatus {
         match &*self.leadership.borrow() {
             Leadership::Leader { .. } if !self.lease.holds() => LeaderStatus::Electing,
             Leadership::Leader { term } if self.serving.load(Ordering::Acquire) == *term => {
@@ -68,18 +68,18 @@ impl LeadershipWatch {
         }
     }
 
-    /// The leader of `term` has committed its first decision: from now on it serves.
+    /// Starts serving: the leader of `term` has committed its first decision.
     pub(crate) fn serve(&self, term: u64) {
         self.serving.store(term, Ordering::Release);
     }
 
-    /// The leader that served does not any more.
-    pub(crate) fn rest(&self) {
+    /// Stops serving as leader.
+    pub(crate) fn stop_serving(&self) {
         self.serving.store(0, Ordering::Release);
     }
 
-    /// What the journal says, now and from now on.
-    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
+    /// Returns a receiver of the journal's leadership changes.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 }
@@ -91,22 +91,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_serves_only_in_the_term_it_was_told() {
+    fn a_leader_serves_only_in_its_committed_term() {
         let (sender, receiver) = watch::channel(Leadership::Electing);
         let lease = Lease::new();
         lease.renew(Instant::now(), Duration::MAX);
-        let stand = LeadershipWatch::new(receiver, lease.clone(), LeaderContact::default());
-        assert_eq!(stand.now(), LeaderStatus::Electing);
+        let leadership = LeadershipWatch::new(receiver, lease.clone(), LeaderContact::default());
+        assert_eq!(leadership.now(), LeaderStatus::Electing);
         sender.send_replace(Leadership::Leader { term: 2 });
-        assert_eq!(stand.now(), LeaderStatus::Recovering);
-        stand.serve(2);
-        assert_eq!(stand.now(), LeaderStatus::Leading(2));
+        assert_eq!(leadership.now(), LeaderStatus::Recovering);
+        leadership.serve(2);
+        assert_eq!(leadership.now(), LeaderStatus::Leading(2));
         lease.end();
-        assert_eq!(stand.now(), LeaderStatus::Electing, "nothing confirms it");
+        assert_eq!(leadership.now(), LeaderStatus::Electing, "the lease has ended");
         lease.renew(Instant::now(), Duration::MAX);
         sender.send_replace(Leadership::Leader { term: 4 });
-        assert_eq!(stand.now(), LeaderStatus::Recovering);
+        assert_eq!(leadership.now(), LeaderStatus::Recovering);
         sender.send_replace(Leadership::Follower { leader: (3, "c:1".into()) });
-        assert_eq!(stand.now(), LeaderStatus::Following("c:1".into()));
+        assert_eq!(leadership.now(), LeaderStatus::Following("c:1".into()));
     }
 }

@@ -14,26 +14,25 @@ use tokio::sync::broadcast;
 /// The committed state at one index. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedState {
-    /// Index of the last entry folded in.
+    /// The index of the last applied entry.
     pub index: u64,
     /// The state.
     pub state: State,
 }
 
-/// Entries that listeners may be behind before they read them from the journal's files.
+/// How many entries a subscriber may lag before it must read them from the journal files.
 const ENTRIES_BEHIND_MAX: usize = 256;
 
-/// What a replica has done.
+/// A change of the replica.
 #[derive(Clone, Debug)]
 pub(crate) enum Applied {
-    /// It has folded an entry.
+    /// An entry was applied.
     Entry(Committed),
-    /// It was far behind and took a whole state in the place of entries.
+    /// The replica was far behind, and installed a snapshot instead of entries.
     Snapshot,
 }
 
-/// Where readers find the newest committed state, without ever waiting for the fold, and hear of entries
-/// once they are part of it.
+/// Gives readers the newest committed state without blocking, and notifies them of applied entries.
 #[derive(Clone, Debug)]
 pub struct Reader {
     newest: Arc<ArcSwap<CommittedState>>,
@@ -48,62 +47,62 @@ impl Default for Reader {
     }
 }
 
-/// Entries that this master has proposed itself, each with the state that follows from it and all before it.
+/// The entries that this master has proposed, each with the state after it.
 type ProposedStates = VecDeque<(Bytes, State)>;
 
 impl Reader {
-    /// Spares the fold of an entry, should it be committed: whoever proposes it has come to this state already.
+    /// Caches the state after a proposed entry, so that the replica need not apply it again on commit.
     pub(crate) fn cache_proposed_state(&self, payload: Bytes, state: State) {
         self.lock().push_back((payload, state));
     }
 
-    /// What was foreseen may never be.
-    pub(crate) fn forget(&self) {
+    /// Drops the cached states, whose entries may never commit.
+    pub(crate) fn clear_proposed_states(&self) {
         self.lock().clear();
     }
 
-    /// The state after this very entry, if it was foreseen. Compared is where its bytes are, not what they say: the same
-    /// may have been proposed on top of something else.
+    /// Returns the cached state after this entry. Compares the payload's address and not its content, because the same
+    /// content may have been proposed on another state.
     fn after(&self, payload: &Bytes) -> Option<State> {
         let mut proposed = self.lock();
-        let is_it = |(known, _): &(Bytes, State)| {
+        let is_same = |(known, _): &(Bytes, State)| {
             known.as_ptr() == payload.as_ptr() && known.len() == payload.len()
         };
-        let place = proposed.iter().position(is_it)?;
-        proposed.drain(..=place).next_back().map(|(_, state)| state)
+        let position = proposed.iter().position(is_same)?;
+        proposed.drain(..=position).next_back().map(|(_, state)| state)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, ProposedStates> {
         self.proposed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The newest committed state.
+    /// Returns the newest committed state with its index.
     pub fn load(&self) -> Arc<CommittedState> {
         self.newest.load_full()
     }
 
-    /// The newest committed state alone; a few reference counts.
+    /// Returns the newest committed state. The clone costs a few reference counts.
     pub fn state(&self) -> State {
         self.newest.load().state.clone()
     }
 
-    /// What is applied from now on.
+    /// Subscribes to the entries that are applied from now on.
     pub(crate) fn listen(&self) -> broadcast::Receiver<Applied> {
         self.applied.subscribe()
     }
 }
 
-/// The journal's machine: folds batches and publishes the state.
+/// The journal's state machine: applies batches and publishes the state.
 #[derive(Debug, Default)]
 pub struct Replica {
     current: CommittedState,
-    /// Entries that are folded into it and that nobody has heard of.
+    /// Applied entries that subscribers have not been notified of.
     unpublished: Vec<Committed>,
     published: Reader,
 }
 
 impl Replica {
-    /// An empty replica, and the readers' side of it.
+    /// Creates an empty replica and its reader.
     pub fn new() -> (Self, Reader) {
         let replica = Self::default();
         let reader = replica.published.clone();
@@ -130,7 +129,7 @@ impl Machine for Replica {
     fn publish(&mut self) {
         self.published.newest.store(Arc::new(self.current.clone()));
         for entry in self.unpublished.drain(..) {
-            // nobody needs to listen
+            // There may be no subscriber.
             let _ = self.published.applied.send(Applied::Entry(entry));
         }
     }
@@ -193,24 +192,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_applied_is_published_and_survives_a_snapshot() {
+    fn applied_entries_are_published_and_survive_a_snapshot() {
         let (mut replica, reader) = Replica::new();
         replica.apply(&entry(3, elected())).expect("a batch");
         assert_eq!(reader.load().index, 0);
         replica.publish();
-        let frozen = reader.load();
-        assert_eq!((frozen.index, &*frozen.state.cluster.id), (3, "c"));
+        let committed = reader.load();
+        assert_eq!((committed.index, &*committed.state.cluster.id), (3, "c"));
 
         let mut bytes = Vec::new();
-        replica.snapshot().write(&mut bytes).expect("memory takes all");
+        replica.snapshot().write(&mut bytes).expect("written");
         let (mut other, reader) = Replica::new();
         other.restore(&mut &*bytes).expect("our own snapshot");
         assert_eq!(reader.load().index, 3);
-        assert_eq!(reader.load().state.digest(), frozen.state.digest());
+        assert_eq!(reader.load().state.digest(), committed.state.digest());
     }
 
     #[test]
-    fn what_was_foreseen_is_not_folded_again() {
+    fn a_cached_proposed_state_is_reused() {
         let (mut replica, reader) = Replica::new();
         let [lost, own] = [elected(), elected()].map(Bytes::from);
         let proposed = |id: &str| {
@@ -231,9 +230,9 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_understood_stops_the_replica() {
+    fn an_undecodable_entry_stops_the_replica() {
         let (mut replica, reader) = Replica::new();
-        let error = replica.apply(&entry(1, b"no batch".to_vec())).expect_err("refused");
+        let error = replica.apply(&entry(1, b"no batch".to_vec())).expect_err("rejected");
         assert!(!error.0.is_empty());
         assert_eq!(reader.load().index, 0);
         assert!(replica.restore(&mut &b"short"[..]).is_err());

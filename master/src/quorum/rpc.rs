@@ -19,26 +19,26 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::features::{FeatureGate, JoinGuard};
 
-/// What a master is before its journal is open, and after.
+/// This master's progress in joining a quorum.
 #[derive(Clone, Debug)]
 pub(crate) enum JoinState {
-    /// It waits for its place in a quorum.
+    /// It waits for a node id.
     Waiting(Identity),
-    /// It has been given one.
+    /// A leader has assigned a node id.
     Invited(Identity, Invitation),
-    /// It has one.
+    /// The journal is open.
     Open(Box<Journal>),
 }
 
-/// The service. It answers from the first moment on, since forming a quorum needs it.
+/// The quorum service. It runs before the journal is open, because forming a quorum needs it.
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumService {
     pub(crate) address: String,
-    /// Where its journal lies.
+    /// The journal's directory.
     pub(crate) dir: PathBuf,
-    pub(crate) place: watch::Sender<JoinState>,
-    pub(crate) way: ConnectOptions,
-    /// Whether a leader's first message may give this master its place.
+    pub(crate) join_state: watch::Sender<JoinState>,
+    pub(crate) connect_options: ConnectOptions,
+    /// Whether a leader's first message may assign this master a node id.
     pub(crate) may_join: bool,
     pub(crate) features: FeatureGate,
 }
@@ -47,7 +47,7 @@ type FrameStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
 
 impl QuorumService {
     fn journal(&self) -> Result<Journal, Status> {
-        match &*self.place.borrow() {
+        match &*self.join_state.borrow() {
             JoinState::Open(journal) => Ok((**journal).clone()),
             JoinState::Waiting(_) | JoinState::Invited(..) => {
                 Err(Status::unavailable("this master has not joined a quorum yet"))
@@ -55,35 +55,35 @@ impl QuorumService {
         }
     }
 
-    /// What a peer may have before the journal is open: it may need that to open its own.
-    async fn lend(&self, request: Bytes) -> Option<Bytes> {
+    /// Serves entries from closed segments before the journal is open. A peer may need them to open its own.
+    async fn serve_closed(&self, request: Bytes) -> Option<Bytes> {
         let (JoinState::Waiting(identity) | JoinState::Invited(identity, _)) =
-            self.place.borrow().clone()
+            self.join_state.borrow().clone()
         else {
             return None;
         };
         let dir = self.dir.clone();
-        let lent = tokio::task::spawn_blocking(move || {
+        let served = tokio::task::spawn_blocking(move || {
             journal::serve_closed_entries(&dir, &identity, &request)
         });
-        lent.await.ok().flatten()
+        served.await.ok().flatten()
     }
 
-    /// Takes the place that a leader's message gives to this master.
-    fn consider(&self, request: &Bytes) {
+    /// Accepts the node id in a leader's message, if this master is joining.
+    fn accept_invitation(&self, request: &Bytes) {
         if !self.may_join {
             return;
         }
-        self.place.send_if_modified(|place| {
-            let JoinState::Waiting(identity) = place else { return false };
+        self.join_state.send_if_modified(|join_state| {
+            let JoinState::Waiting(identity) = join_state else { return false };
             let Some(invitation) = journal::invitation(identity, request) else { return false };
-            *place = JoinState::Invited(identity.clone(), invitation);
+            *join_state = JoinState::Invited(identity.clone(), invitation);
             true
         });
     }
 
     fn identity(&self) -> quorum::Identity {
-        let (identity, is_blank) = match &*self.place.borrow() {
+        let (identity, is_blank) = match &*self.join_state.borrow() {
             JoinState::Waiting(identity) | JoinState::Invited(identity, _) => {
                 (identity.clone(), true)
             }
@@ -114,10 +114,10 @@ impl Quorum for QuorumService {
 
     async fn ask(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let request = request.into_inner().body;
-        self.consider(&request);
+        self.accept_invitation(&request);
         let body = match self.journal() {
             Ok(journal) => journal.handle_ask(request).await,
-            Err(status) => self.lend(request).await.ok_or(status)?,
+            Err(status) => self.serve_closed(request).await.ok_or(status)?,
         };
         Ok(Response::new(Frame { body }))
     }
@@ -129,16 +129,16 @@ impl Quorum for QuorumService {
         let mut incoming = request.into_inner();
         let Ok(journal) = self.journal() else {
             if let Some(first) = incoming.message().await? {
-                self.consider(&first.body);
+                self.accept_invitation(&first.body);
             }
             return Err(Status::unavailable("this master has not joined a quorum yet"));
         };
-        let answers = journal.handle_append(frames(incoming));
-        let answers = answers.map(|answer| match answer {
+        let responses = journal.handle_append(frames(incoming));
+        let responses = responses.map(|response| match response {
             Ok(body) => Ok(Frame { body }),
             Err(error) => Err(Status::internal(error.to_string())),
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn snapshot(
@@ -154,13 +154,13 @@ impl Quorum for QuorumService {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         let journal = self.journal()?;
-        change(&journal, &self.way, &self.features, request.into_inner()).await?;
+        change(&journal, &self.connect_options, &self.features, request.into_inner()).await?;
         let status = Some(show(&journal, &self.features));
         Ok(Response::new(ChangeReply { status }))
     }
 
     async fn show(&self, _: Request<ShowRequest>) -> Result<Response<QuorumStatus>, Status> {
-        match &*self.place.borrow() {
+        match &*self.join_state.borrow() {
             JoinState::Open(journal) => Ok(Response::new(show(journal, &self.features))),
             JoinState::Waiting(_) | JoinState::Invited(..) => {
                 let state = "waiting to join a quorum".to_owned();
@@ -180,7 +180,7 @@ fn frames(incoming: Streaming<Frame>) -> Frames {
 
 async fn change(
     journal: &Journal,
-    way: &ConnectOptions,
+    connect_options: &ConnectOptions,
     features: &FeatureGate,
     request: ChangeRequest,
 ) -> Result<(), Status> {
@@ -189,12 +189,14 @@ async fn change(
     let changed = match request.kind() {
         Kind::Add => {
             let guard = features.lock_for_join().await;
-            let (next, member) = newcomer(journal, way, &guard, &request.address).await?;
+            let (next, member) =
+                identify_joiner(journal, connect_options, &guard, &request.address).await?;
             journal.add(next, member).await
         }
         Kind::Replace => {
             let guard = features.lock_for_join().await;
-            let (next, member) = newcomer(journal, way, &guard, &request.address).await?;
+            let (next, member) =
+                identify_joiner(journal, connect_options, &guard, &request.address).await?;
             journal.replace(node, next, member).await
         }
         Kind::Remove => journal.remove(node).await,
@@ -209,44 +211,44 @@ async fn change(
     })
 }
 
-/// The next free number, and who is to have it: a master that waits at `address` with `--join`.
-async fn newcomer(
+/// Identifies the master that waits at `address` with `--join`, and assigns it the next free node id.
+async fn identify_joiner(
     journal: &Journal,
-    way: &ConnectOptions,
+    connect_options: &ConnectOptions,
     guard: &JoinGuard<'_>,
     address: &str,
 ) -> Result<(u64, Member), Status> {
-    let channel =
-        rpc::channel(address, way).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let channel = rpc::channel(address, connect_options)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let identity = rpc::quorum_client(channel).identify(IdentifyRequest {}).await;
     let identity = identity
         .map_err(|error| {
-            let what = format!("cannot reach a master at {address}: {}", error.message());
-            Status::unavailable(what)
+            let message = format!("cannot reach a master at {address}: {}", error.message());
+            Status::unavailable(message)
         })?
         .into_inner();
     guard.check(address, &identity)?;
     let ours = journal.identity().cluster_id;
     if !identity.cluster_id.is_empty() && identity.cluster_id != ours {
-        let what = format!("the master at {address} belongs to quorum {}", identity.cluster_id);
-        return Err(Status::failed_precondition(what));
+        let message = format!("the master at {address} belongs to quorum {}", identity.cluster_id);
+        return Err(Status::failed_precondition(message));
     }
     let members = journal.status().members;
-    // a master that was added halfway keeps the number it was given
+    // A master whose addition was interrupted keeps its node id.
     let known = members.iter().find(|member| member.incarnation == identity.incarnation);
     if known.is_none() && identity.node_id != 0 {
-        let what = format!(
+        let message = format!(
             "the master at {address} has the journal of a former member; restart it with --join and an empty --work-dir"
         );
-        return Err(Status::failed_precondition(what));
+        return Err(Status::failed_precondition(message));
     }
     let highest = members.iter().map(|member| member.node).max().unwrap_or(0);
     let next = known.map_or(highest + 1, |known| known.node);
     Ok((next, Member { address: address.to_owned(), incarnation: identity.incarnation }))
 }
 
-/// Who leads, 0 when nobody does: as clients are told, not as openraft remembers it. A leader that no
-/// majority answers leads nobody.
+/// Returns the leader's node id as reported to clients, or 0. Unlike openraft's view, a leader without a majority does
+/// not count.
 fn leader(journal: &Journal, own: u64) -> u64 {
     match &*journal.leadership().borrow() {
         Leadership::Leader { .. } if journal.lease().holds() => own,

@@ -8,8 +8,7 @@ use protocol::quorum::quorum_client::QuorumClient;
 use protocol::rpc::{self, Channel, ConnectOptions};
 use tonic::Status;
 
-/// Makes connections. Each kind of traffic gets one of its own, so that no heartbeat waits behind a
-/// snapshot.
+/// Creates peer connections. Each kind of traffic has its own, so that no heartbeat waits behind a snapshot.
 #[derive(Clone, Debug)]
 pub(crate) struct GrpcTransport(pub(crate) ConnectOptions);
 
@@ -30,30 +29,30 @@ struct GrpcPeer {
 impl Peer for GrpcPeer {
     fn ask(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         Box::pin(async move {
-            let answer = self.client.clone()?.ask(Frame { body: request }).await;
-            Ok(answer.map_err(failed)?.into_inner().body)
+            let response = self.client.clone()?.ask(Frame { body: request }).await;
+            Ok(response.map_err(failed)?.into_inner().body)
         })
     }
 
     fn append(&self, requests: Frames) -> BoxFuture<'_, Result<Frames, TransportError>> {
         Box::pin(async move {
-            let answers = self.client.clone()?.append(outgoing(requests)).await;
-            let answers = answers.map_err(failed)?.into_inner();
+            let responses = self.client.clone()?.append(outgoing(requests)).await;
+            let responses = responses.map_err(failed)?.into_inner();
             let frames: Frames =
-                answers.map(|answer| answer.map(|frame| frame.body).map_err(failed)).boxed();
+                responses.map(|response| response.map(|frame| frame.body).map_err(failed)).boxed();
             Ok(frames)
         })
     }
 
     fn snapshot(&self, chunks: Frames) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         Box::pin(async move {
-            let answer = self.client.clone()?.snapshot(outgoing(chunks)).await;
-            Ok(answer.map_err(failed)?.into_inner().body)
+            let response = self.client.clone()?.snapshot(outgoing(chunks)).await;
+            Ok(response.map_err(failed)?.into_inner().body)
         })
     }
 }
 
-/// Frames as gRPC sends them; the first one that cannot be had ends the stream.
+/// Converts frames to gRPC messages. The first error ends the stream.
 fn outgoing(frames: Frames) -> impl futures::Stream<Item = Frame> + Send + 'static {
     frames
         .take_while(|frame| std::future::ready(frame.is_ok()))
@@ -61,7 +60,7 @@ fn outgoing(frames: Frames) -> impl futures::Stream<Item = Frame> + Send + 'stat
         .map(|body| Frame { body })
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "it is what map_err hands over")]
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
 fn failed(status: Status) -> TransportError {
     TransportError(format!("{}: {}", status.code(), status.message()))
 }

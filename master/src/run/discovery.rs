@@ -17,7 +17,7 @@ pub(super) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
                 "--zk alone does not form a quorum; to run several masters, add --quorum or --masters"
             );
         }
-        let leading_term = || match master.stand.now() {
+        let leading_term = || match master.leadership.now() {
             LeaderStatus::Leading(term) => Some(term),
             _ => None,
         };

@@ -45,40 +45,40 @@ use crate::sessions::render_pool::RenderPool;
 use crate::sessions::streams::Streams;
 use crate::telemetry::counters::Counters;
 
-/// Connections that the system may hold before they are accepted.
+/// The listen backlog.
 const BACKLOG: u32 = 1024;
 
 /// Why a master could not run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The list of founders makes no sense.
+    /// The list of initial members is invalid.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    /// The port cannot be had.
+    /// The port cannot be bound.
     #[error("cannot listen on {address}")]
     Listen {
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
-        /// What the system said.
+        /// The system error.
         #[source]
         source: io::Error,
     },
-    /// TLS cannot be spoken as the flags say.
+    /// The TLS configuration is invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Nobody could prove who he is.
+    /// The authentication configuration is invalid.
     #[error(transparent)]
     Access(#[from] AccessError),
     /// A module cannot be loaded.
     #[error(transparent)]
     Module(#[from] modules::LoadError),
-    /// The system gives no threads.
+    /// Threads cannot be created.
     #[error("cannot start the journal's threads")]
     Threads(#[source] io::Error),
     /// The data directory cannot be used.
     #[error("cannot open the journal")]
     Journal(#[source] OpenError),
-    /// No place in a quorum can be taken.
+    /// This master cannot join the quorum.
     #[error(transparent)]
     Form(#[from] FormError),
 }
@@ -89,17 +89,16 @@ impl From<CredentialsError> for RunError {
     }
 }
 
-/// Runs a master until `shutdown` is done.
+/// Runs a master until `shutdown` completes.
 ///
 /// # Errors
-/// When the flags make no sense, the port or the directory cannot be used, or the master cannot
-/// take its place in the quorum.
+/// The flags are invalid, the port or the directory cannot be used, or the master cannot join the quorum.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
     let listener = listen(&config)?;
     run_on(listener, config, shutdown).await
 }
 
-/// The same on a port that is open already, which is then what `config.port` says.
+/// Like [`run`], on a bound listener, whose port replaces `config.port`.
 ///
 /// # Errors
 /// As [`run`].
@@ -148,34 +147,39 @@ async fn run_master(
     let access = access.with_modules(&config.modules, &modules.all)?;
     let reloads = security.watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
-    let (place, seen) = watch::channel(JoinState::Waiting(identity.clone()));
-    let (quorum_auth, way) = QuorumAuth::new(&config, &access, seen.clone());
-    let doors = Services::new(
+    let (join_state, join_updates) = watch::channel(JoinState::Waiting(identity.clone()));
+    let (quorum_auth, connect_options) = QuorumAuth::new(&config, &access, join_updates.clone());
+    let services = Services::new(
         quorum_auth.clone(),
         QuorumService {
             address: config.address(),
             dir: config.work_dir.clone(),
-            place: place.clone(),
-            way: way.clone(),
+            join_state: join_state.clone(),
+            connect_options: connect_options.clone(),
             may_join: config.join,
-            features: FeatureGate::new(config.max_feature_level, way.clone()),
+            features: FeatureGate::new(config.max_feature_level, connect_options.clone()),
         },
     );
     let bound = SocketAddr::new(config.ip, config.port);
     tracing::info!(address = %config.address(), %bound, "master listening");
-    let served = tokio::spawn(serve(listener, way.tls.clone(), doors.clone(), threads.handle()));
-    let ran = tokio::select! {
+    let served = tokio::spawn(serve(
+        listener,
+        connect_options.tls.clone(),
+        services.clone(),
+        threads.handle(),
+    ));
+    let result = tokio::select! {
         () = stop.cancelled() => Ok(()),
         () = reloads => Ok(()),
         () = config.allowlists.watch() => Ok(()),
         () = quorum_auth.run() => Ok(()),
-        failed = work((&config, &threads), (&way, access, modules), identity, (place, seen), &doors) => failed,
+        failed = join_and_serve((&config, &threads), (&connect_options, access, modules), identity, (join_state, join_updates), &services) => failed,
     };
     served.abort();
-    // its end is that it was aborted; the port is free only then
+    // The port is free only after the aborted task has ended.
     let _ = served.await;
-    doors.close().await;
-    ran
+    services.close().await;
+    result
 }
 
 /// Validates a configuration without changing anything, and returns every problem.
@@ -212,52 +216,57 @@ fn listen(config: &Config) -> Result<TcpListener, RunError> {
     listen().map_err(|source| RunError::Listen { address, source })
 }
 
-/// Takes a place in the quorum, opens the doors, and leads when it is this master's turn.
-async fn work(
+/// Joins the quorum, starts serving clients, and leads when elected.
+async fn join_and_serve(
     (config, threads): (&Arc<Config>, &RaftRuntime),
-    (way, access, modules): (&ConnectOptions, Access, MasterModules),
+    (connect_options, access, modules): (&ConnectOptions, Access, MasterModules),
     mut identity: Identity,
-    (place, mut seen): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
-    doors: &Services,
+    (join_state, mut join_updates): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
+    services: &Services,
 ) -> Result<(), RunError> {
-    let taken = bootstrap::take_place((config, way), &mut identity, &mut seen).await?;
+    let assignment =
+        bootstrap::assign_node((config, connect_options), &mut identity, &mut join_updates).await?;
     let (replica, committed) = Replica::new();
-    doors.features.attach(&committed);
-    let settings = config.journal.settings(&config.work_dir, taken.node);
+    services.features.attach(&committed);
+    let settings = config.journal.settings(&config.work_dir, assignment.node);
     let (counters, began) = (Counters::default(), Instant::now());
-    let opening = Journal::open(settings, Box::new(replica), Arc::new(GrpcTransport(way.clone())));
+    let opening = Journal::open(
+        settings,
+        Box::new(replica),
+        Arc::new(GrpcTransport(connect_options.clone())),
+    );
     let journal = threads.host(opening).await.map_err(RunError::Journal)?;
     counters.fetch.record(began.elapsed());
-    // a journal that has stopped already says so by itself
+    // A stopped journal logs its own error.
     let members = journal.members().await.unwrap_or_default();
-    if let Err(error) = bootstrap::check_address(config, taken.node, &members) {
+    if let Err(error) = bootstrap::check_address(config, assignment.node, &members) {
         journal.shutdown().await;
         return Err(error.into());
     }
-    place.send_replace(JoinState::Open(Box::new(journal.clone())));
-    let tasks = start((config, access, modules), journal.clone(), (committed, counters), doors);
-    bootstrap::form((config, way), &journal, taken).await?;
+    join_state.send_replace(JoinState::Open(Box::new(journal.clone())));
+    let tasks = start((config, access, modules), journal.clone(), (committed, counters), services);
+    bootstrap::form((config, connect_options), &journal, assignment).await?;
     Box::pin(tasks).await;
     Ok(())
 }
 
-/// Starts what leads and what sends; the future ends with them.
+/// Starts the leader and effect tasks. The future completes when they end.
 fn start(
     (config, access, modules): (&Arc<Config>, Access, MasterModules),
     journal: Journal,
     (committed, counters): (Reader, Counters),
-    doors: &Services,
+    services: &Services,
 ) -> impl Future<Output = ()> + use<> {
     let (inbox, requests) = inbox();
     let (outgoing_sender, outgoing) = mpsc::channel(2 * WINDOW_BATCHES);
-    let stand = LeadershipWatch::new(journal.leadership(), journal.lease(), journal.heard());
+    let leadership = LeadershipWatch::new(journal.leadership(), journal.lease(), journal.heard());
     let shell = Shell {
         journal: journal.clone(),
         committed: committed.clone(),
         settings: Arc::new(config.settings()),
         whitelist: config.allowlists.whitelist.clone(),
-        features: doors.features.clone(),
-        stand: stand.clone(),
+        features: services.features.clone(),
+        leadership: leadership.clone(),
         requests,
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
@@ -271,7 +280,7 @@ fn start(
         config: config.clone(),
         queries: Queries::of_master(config, &journal, committed.clone()),
         journal,
-        stand,
+        leadership,
         committed,
         streams: Streams::new(inbox.clone()),
         inbox,
@@ -281,12 +290,12 @@ fn start(
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
         rejected_agents: RejectionLog::default(),
-        desk: RenderPool::of_this_machine(),
+        render_pool: RenderPool::for_host(),
         documents,
         listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
         started: clock::wall(),
     });
-    doors.open(master.clone());
+    services.open(master.clone());
     let publisher = discovery::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);

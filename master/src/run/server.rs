@@ -36,14 +36,14 @@ use crate::quorum::handoff::{Handoff, MovableStream};
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 
-/// The largest head of a request.
+/// Maximum size of a request head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Interval between HTTP/2 keepalive pings. Agent sessions have their own, more frequent pings.
 const KEEPALIVE: Duration = Duration::from_secs(120);
 /// Longer than the agent ping timeout, so that a silent agent is not reported as disconnected.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Delay after a failed accept.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// The request handlers behind the port.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ pub(crate) struct Services {
     quorum_auth: QuorumAuth,
     pub(crate) features: FeatureGate,
     tls: Option<Tls>,
-    /// Set once this master has its place.
+    /// Set once this master has joined the quorum.
     master: Arc<OnceLock<Open>>,
 }
 
@@ -65,7 +65,7 @@ struct Open {
 
 impl Services {
     pub(crate) fn new(quorum_auth: QuorumAuth, quorum: QuorumService) -> Self {
-        let tls = quorum.way.tls.clone();
+        let tls = quorum.connect_options.tls.clone();
         let features = quorum.features.clone();
         Self {
             quorum: rpc::quorum_server(quorum),
@@ -76,7 +76,7 @@ impl Services {
         }
     }
 
-    /// From now on clients and agents are served.
+    /// Starts serving clients and agents.
     pub(crate) fn open(&self, master: Arc<Master>) {
         let agents = rpc::agents_server(AgentsService(master.clone()));
         let dialer = Dialer::new(
@@ -85,11 +85,11 @@ impl Services {
             link_descriptors(),
         );
         let v0 = v0::Frontend::new(master.clone(), dialer);
-        // it is opened once only
+        // Called only once.
         let _ = self.master.set(Open { master, agents, v0 });
     }
 
-    /// Ends the journal, if there is one: what was acknowledged is on disk already.
+    /// Shuts down the journal, if it is open. Acknowledged entries are already on disk.
     pub(crate) async fn close(&self) {
         if let Some(open) = self.master.get() {
             open.master.journal.shutdown().await;
@@ -97,7 +97,7 @@ impl Services {
         }
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         request: Request<Incoming>,
         active: &ActiveRequest,
@@ -117,7 +117,7 @@ impl Services {
         let is_agents = path.starts_with("/mesolith.agents.");
         match self.master.get().cloned() {
             Some(open) if is_agents => grpc(open.agents.oneshot(request).await),
-            Some(open) => api::answer(open.master, request).await,
+            Some(open) => api::handle(open.master, request).await,
             None if is_agents => {
                 let status = Status::unavailable("this master has not joined a quorum yet");
                 status.into_http::<tonic::body::Body>().map(boxed)
@@ -127,8 +127,8 @@ impl Services {
     }
 }
 
-fn grpc(answered: Result<Response<tonic::body::Body>, Infallible>) -> Response<Body> {
-    match answered {
+fn grpc(result: Result<Response<tonic::body::Body>, Infallible>) -> Response<Body> {
+    match result {
         Ok(response) => response.map(boxed),
         Err(never) => match never {},
     }
@@ -154,8 +154,13 @@ fn early(path: &str) -> Response<Body> {
 }
 
 /// Accepts connections until dropped, which also closes them.
-pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Services, raft: Handle) {
-    let (doors, tls) = (Arc::new(doors), tls.map(Arc::new));
+pub(crate) async fn serve(
+    listener: TcpListener,
+    tls: Option<Tls>,
+    services: Services,
+    raft: Handle,
+) {
+    let (services, tls) = (Arc::new(services), tls.map(Arc::new));
     let mut capacity = Capacity::new();
     let mut connections = JoinSet::new();
     loop {
@@ -165,7 +170,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                     tracing::debug!(%error, "cannot set TCP_NODELAY");
                 }
                 let Ok(local) = stream.local_addr() else { continue };
-                let (doors, tls) = (doors.clone(), tls.clone());
+                let (services, tls) = (services.clone(), tls.clone());
                 let slot = capacity.admit(address.ip()).await;
                 let handoff = Handoff::new(raft.clone());
                 connections.spawn(handoff.clone().run(async move {
@@ -181,10 +186,10 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
                             let stream = accepted.inspect_err(|error| {
                                 tracing::debug!(%error, %address, "TLS handshake failed");
                             });
-                            select_protocol(stream.ok()?, address, local, &doors, &slot).await
+                            select_protocol(stream.ok()?, address, local, &services, &slot).await
                         });
                         let Some(stream) = opening.await else { return };
-                        converse(stream, Peer(address.ip()), doors, &slot, handoff).await;
+                        serve_http(stream, Peer(address.ip()), services, &slot, handoff).await;
                     });
                     tokio::select! {
                         () = served => {}
@@ -194,7 +199,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, doors: Servic
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
+                tokio::time::sleep(ACCEPT_RETRY).await;
             }
         }
         while connections.try_join_next().is_some() {}
@@ -220,17 +225,17 @@ async fn select_protocol(
                 Box::pin(open.v0.clone().serve(stream, origin, local, pin)).await;
                 break;
             }
-            tokio::time::sleep(ACCEPT_AGAIN).await;
+            tokio::time::sleep(ACCEPT_RETRY).await;
         },
         Ok(Err(_)) | Err(_) => tracing::debug!(%peer, "connection closed before its first request"),
     }
     None
 }
 
-async fn converse(
+async fn serve_http(
     stream: Box<Replay<Accepted<MovableStream>>>,
     peer: Peer,
-    doors: Arc<Services>,
+    services: Arc<Services>,
     slot: &Slot,
     handoff: Handoff,
 ) {
@@ -249,14 +254,14 @@ async fn converse(
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
-    let answer = service_fn(move |mut request: Request<Incoming>| {
-        let (doors, handoff) = (doors.clone(), handoff.clone());
+    let handle = service_fn(move |mut request: Request<Incoming>| {
+        let (services, handoff) = (services.clone(), handoff.clone());
         request.extensions_mut().insert(peer);
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));
         Box::pin(async move {
             let response = if is_allowed {
-                doors.answer(request, &active, &handoff).await
+                services.handle(request, &active, &handoff).await
             } else {
                 overloaded()
             };
@@ -268,7 +273,7 @@ async fn converse(
             Ok::<_, Infallible>(response.map(|body| boxed(body.map_err(hold))))
         })
     });
-    if let Err(error) = builder.serve_connection(TokioIo::new(stream), answer).await {
+    if let Err(error) = builder.serve_connection(TokioIo::new(stream), handle).await {
         tracing::debug!(error, "connection closed with an error");
     }
 }

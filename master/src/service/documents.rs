@@ -11,7 +11,7 @@ use statemachine::State;
 use super::master::Master;
 use super::operator::OperatorError;
 use super::render::StateSnapshot;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::quorum::replica::Reader;
 use crate::sessions::pacer::Pacer;
 use crate::sessions::render_pool::RenderPool;
@@ -43,15 +43,19 @@ impl Documents {
     pub(crate) fn start(committed: Reader) -> Arc<Self> {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let pacer = Mutex::new(Pacer::new(cpus as u32, Instant::now()));
-        let (cache, pool) = (ViewCache::default(), RenderPool::of_this_machine());
+        let (cache, pool) = (ViewCache::default(), RenderPool::for_host());
         let documents = Arc::new(Self { cache, pool, pacer, committed });
         tokio::spawn(expire(Arc::downgrade(&documents)));
         documents
     }
 
     /// Returns a principal's cache. All principals with an unfiltered view share one.
-    pub(crate) fn renderer(&self, rights: &Rights) -> Renderer<'_> {
-        self.cache.renderer(if rights.sees_all() { String::new() } else { rights.whose() })
+    pub(crate) fn renderer(&self, permissions: &Permissions) -> Renderer<'_> {
+        self.cache.renderer(if permissions.can_view_all() {
+            String::new()
+        } else {
+            permissions.whose()
+        })
     }
 
     fn pacer(&self) -> MutexGuard<'_, Pacer> {
@@ -97,17 +101,18 @@ impl Drop for PacedRequest {
 /// Renders the latest state, filtered by `rights`, once for all identical pending requests.
 pub(crate) async fn render(
     master: &Arc<Master>,
-    rights: Rights,
+    permissions: Permissions,
     subject: &str,
     accepts_gzip: bool,
-    build: impl FnOnce(&Master, &State, &Rights, &Renderer<'_>) -> Document + Send + 'static,
+    build: impl FnOnce(&Master, &State, &Permissions, &Renderer<'_>) -> Document + Send + 'static,
 ) -> Result<RenderedDocument, OperatorError> {
-    let key = format!("{:?}", (subject, accepts_gzip, rights.whose()));
+    let key = format!("{:?}", (subject, accepts_gzip, permissions.whose()));
     let (pool, master) = (&master.documents.pool, master.clone());
     let job = move || {
         let (started, snapshot) = (Instant::now(), StateSnapshot::now(&master));
-        let renderer = master.documents.renderer(&rights);
-        let document = build(&master, &rights.redacted(snapshot.state()), &rights, &renderer);
+        let renderer = master.documents.renderer(&permissions);
+        let document =
+            build(&master, &permissions.redacted(snapshot.state()), &permissions, &renderer);
         let is_gzip = accepts_gzip && document.size() as u64 >= gzip::MIN_BYTES;
         let chunks = if is_gzip { document.into_gzip() } else { document.into_chunks() };
         master.documents.pacer().rendered(Instant::now(), started.elapsed());

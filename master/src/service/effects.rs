@@ -26,7 +26,7 @@ use crate::wire::convert::{agent, framework, resources, task, time_info};
 /// Interval between heartbeats on scheduler and operator streams.
 pub(crate) const HEARTBEAT_SECONDS: f64 = 15.0;
 
-/// Sends what the leader releases, in order, until the leader's task is gone.
+/// Delivers the leader's releases in order, until the leader task ends.
 pub(crate) async fn send(master: Arc<Master>, mut outgoing: mpsc::Receiver<Outgoing>) {
     let mut previous = None;
     while let Some(next) = outgoing.recv().await {
@@ -49,23 +49,23 @@ fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
     for Decided { ticket, outcome, effects } in release.decided {
         match ticket {
             Some(ReplyTo::Operator(session, caller)) => listeners.push((session, caller)),
-            Some(ticket) => answer(master, &release.state, term, ticket, outcome),
+            Some(ticket) => reply(master, &release.state, term, ticket, outcome),
             None => {}
         }
         for effect in effects {
             dispatch(master, &release.state, effect);
         }
     }
-    // the state has all of this release in it: events go on after that
+    // The state includes this whole release, so a subscriber's events start after it.
     for (session, caller) in listeners {
         master.streams.listen(session);
-        // an operator that hung up does not want to know
+        // The operator may have disconnected.
         let _ = caller.send(release.state.clone());
     }
 }
 
 /// Delivers the outcome of a command to its sender.
-fn answer(
+fn reply(
     master: &Master,
     state: &State,
     term: u64,
@@ -73,16 +73,16 @@ fn answer(
     outcome: Result<Reply, Rejection>,
 ) {
     match (ticket, outcome) {
-        (ReplyTo::Nobody | ReplyTo::Operator(..), _) => {}
-        // a caller that hung up does not want to know
+        (ReplyTo::Discard | ReplyTo::Operator(..), _) => {}
+        // The caller may have disconnected.
         (ReplyTo::Caller(caller), outcome) => drop(caller.send(outcome)),
         (ReplyTo::Scheduler(session), Ok(Reply::Subscribed(framework, wire_id))) => {
             master.counters.retain(state);
             events::subscribed(master, session, framework, &wire_id);
         }
         (ReplyTo::Scheduler(session), outcome) => {
-            let why = outcome.err().map_or_else(String::new, |rejection| rejection.to_string());
-            events::fail(master, session, why);
+            let message = outcome.err().map_or_else(String::new, |rejection| rejection.to_string());
+            events::fail(master, session, message);
         }
         (ReplyTo::Agent { session, .. }, Ok(Reply::Registered(agent))) => {
             registered(master, state, (session, term), agent);
@@ -98,14 +98,14 @@ fn answer(
             }
             master.streams.end(session);
         }
-        (ReplyTo::Leaver(session), outcome) => {
+        (ReplyTo::UnregisteringAgent(session), outcome) => {
             if outcome.is_ok() {
                 let unregistered = agents::Unregistered {};
                 direct(master, session, to_agent::Message::Unregistered(unregistered));
             }
             master.streams.end(session);
         }
-        (ReplyTo::Leader(term), Ok(_)) => master.stand.serve(term),
+        (ReplyTo::Leader(term), Ok(_)) => master.leadership.serve(term),
         (ReplyTo::Leader(_), Err(rejection)) => {
             tracing::error!(%rejection, "cannot start the leader's term");
         }
@@ -161,9 +161,9 @@ fn dispatch(master: &Master, state: &State, effect: Effect) {
                 return;
             }
             if let Some(event) = operator::event(state, &message) {
-                master.streams.broadcast(|content_type, rights| {
-                    let heard = rights.heard(state, &message, event.clone())?;
-                    Some(record(content_type, &heard))
+                master.streams.broadcast(|content_type, permissions| {
+                    let visible = permissions.filter_event(state, &message, event.clone())?;
+                    Some(record(content_type, &visible))
                 });
             }
         }
@@ -291,7 +291,7 @@ fn reconcile(
     }
 }
 
-/// One record of a stream.
+/// Encodes one RecordIO record.
 pub(crate) fn record<M>(content_type: ContentType, message: &M) -> Bytes
 where
     M: json::JsonMessage + serde::Serialize + prost::Message,

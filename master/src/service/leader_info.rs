@@ -15,7 +15,7 @@ pub(crate) fn public(master: &Master, address: String) -> String {
 
 /// Returns the leader's `MasterInfo`. On a follower it lacks the fault domain.
 pub(crate) fn info(master: &Master) -> Option<MasterInfo> {
-    let address = match master.stand.now() {
+    let address = match master.leadership.now() {
         LeaderStatus::Following(address) => address,
         LeaderStatus::Electing => return None,
         LeaderStatus::Leading(_) | LeaderStatus::Recovering | LeaderStatus::Stopped(_) => {

@@ -32,52 +32,51 @@ use crate::telemetry::counters::Counters;
 pub(crate) struct Master {
     pub(crate) config: Arc<Config>,
     pub(crate) journal: Journal,
-    pub(crate) stand: LeadershipWatch,
+    pub(crate) leadership: LeadershipWatch,
     pub(crate) committed: Reader,
     pub(crate) inbox: Inbox,
     pub(crate) streams: Streams,
     pub(crate) counters: Counters,
-    /// Who may ask for what.
+    /// Authentication and authorization.
     pub(crate) access: Access,
     pub(crate) modules: MasterModules,
-    /// How fast schedulers may call.
+    /// Rate limits for scheduler calls.
     pub(crate) admission: Admission,
-    /// How far agents have done as they were told.
+    /// The directives that agents have confirmed.
     pub(crate) confirmed: Confirmed,
     pub(crate) rejected_agents: RejectionLog,
-    /// Where long answers are written.
-    pub(crate) desk: RenderPool<Rendered>,
+    /// Renders small responses.
+    pub(crate) render_pool: RenderPool<Rendered>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) documents: Arc<Documents>,
-    /// Room for those who listen to events.
+    /// Slots for event subscribers.
     pub(crate) listeners: Arc<Semaphore>,
     pub(crate) started: Time,
 }
 
 impl Master {
-    /// Has a command decided, and waits until what came of it is committed.
-    pub(crate) async fn ask(
+    /// Submits a command, and waits until its result is committed.
+    pub(crate) async fn execute(
         &self,
         term: u64,
         command: impl Into<Command>,
         bytes: usize,
         caller: Caller,
     ) -> Result<Result<Reply, Rejection>, SubmitError> {
-        self.inbox.ask(term, (command.into(), bytes), caller).await
+        self.inbox.execute(term, (command.into(), bytes), caller).await
     }
 
-    /// Tells the leader that a stream ended before it was known whose it was.
+    /// Reports to the leader that a stream ended before its registration completed.
     pub(crate) fn ended(&self, session: Session, command: impl Into<Command>) {
         self.inbox.ended(session.0 >> 32, command);
     }
 
-    /// What its journal's files have, from where nothing is missing before the entry `from`, and up to `to` at least. Takes
-    /// a while.
+    /// Opens the journal files so that they cover the entries from `from` to at least `to`. Blocks.
     pub(crate) fn past(&self, from: u64, to: u64) -> Result<history::Journal, JournalError> {
         let first = self.journal.status().first_index.max(from);
         let journal = history::Journal::open_since(&self.config.work_dir, first)?;
         match journal.last() {
-            // what comes after nothing leaves no gap
+            // Missing entries at the end do not show up as a gap.
             last if last < Some(to) => {
                 let first = last.map_or(0, |last| last + 1);
                 Err(ReadError::Gap { first, last: to }.into())
@@ -86,37 +85,36 @@ impl Master {
         }
     }
 
-    /// Has mended what kept somebody from reading the past. Whether it is worth to read on: not if the same was `mended`
-    /// for him before.
-    pub(crate) async fn mend(
+    /// Repairs the segment that caused a read error. Returns whether to retry the read, which it does only once per
+    /// segment in `repaired`.
+    pub(crate) async fn repair(
         &self,
         error: &JournalError,
-        mended: &mut BTreeSet<Option<PathBuf>>,
+        repaired: &mut BTreeSet<Option<PathBuf>>,
     ) -> bool {
-        let damaged = error.damaged_segment();
-        if !mended.insert(damaged.map(Path::to_path_buf)) {
+        let corrupt = error.damaged_segment();
+        if !repaired.insert(corrupt.map(Path::to_path_buf)) {
             return false;
         }
-        let done = self.journal.mend(damaged).await;
+        let done = self.journal.mend(corrupt).await;
         done.inspect_err(|error| tracing::error!(%error, "cannot repair journal history")).is_ok()
     }
 
-    /// This master as clients know it.
+    /// Returns this master's `MasterInfo`.
     pub(crate) fn info(&self) -> MasterInfo {
         let (host, port) = self.config.advertised();
         let domain = self.config.allocation.domain.clone();
         MasterInfo { domain, ..self.describe((&host, port), self.config.public_hostname()) }
     }
 
-    /// A master of this cluster as clients know it, but for its domain: the others reach it at this host
-    /// and port, clients by this name.
+    /// Builds a `MasterInfo` without a fault domain, from a master's quorum address and public host name.
     pub(crate) fn describe(&self, (host, port): (&str, u16), hostname: String) -> MasterInfo {
         let ip: Option<Ipv4Addr> = host.parse().ok();
         let capability =
             |it: master_info::capability::Type| master_info::Capability { r#type: Some(it as i32) };
         MasterInfo {
             id: self.journal.identity().cluster_id,
-            // as Mesos has it: the four bytes in the order of the network, read by a little-endian
+            // As in Mesos: the bytes in network order, read as a little-endian integer.
             ip: ip.map_or(0, |ip| u32::from_le_bytes(ip.octets())),
             port: u32::from(port),
             pid: Some(pid(host, port)),
@@ -137,13 +135,13 @@ impl Master {
         }
     }
 
-    /// Where this master is for clients that take that apart.
+    /// Returns this master's libprocess pid.
     pub(crate) fn pid(&self) -> String {
         let (host, port) = self.config.advertised();
         pid(&host, port)
     }
 
-    /// Addresses of all masters, this one first.
+    /// Returns the addresses of all masters, starting with this one.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let own = self.config.address();
         let members = self.journal.status().members;
@@ -152,7 +150,7 @@ impl Master {
     }
 }
 
-/// The libprocess address that clients take apart to find a master.
+/// Formats a master's libprocess pid, which clients parse to find it.
 fn pid(host: &str, port: u16) -> String {
     format!("master@{}", protocol::address::join(host, port))
 }

@@ -7,7 +7,7 @@ use statemachine::State;
 
 use super::master::Master;
 use super::operator::OperatorError;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::quorum::replica::CommittedState;
 
 /// The committed state at one index.
@@ -20,7 +20,7 @@ pub(crate) struct StateSnapshot {
 impl StateSnapshot {
     /// Takes a snapshot of the latest committed state.
     pub(crate) fn now(master: &Master) -> Self {
-        // entries that are no decisions are applied without a new state
+        // Raft's own entries advance the index without changing the state.
         let applied = *master.journal.watch_applied().borrow();
         let newest = master.committed.load();
         Self { index: newest.index.max(applied), newest }
@@ -39,14 +39,14 @@ impl StateSnapshot {
 #[derive(Clone, Debug)]
 pub(crate) struct Rendered {
     /// The state that was rendered, for views.
-    seen: Option<StateSnapshot>,
+    snapshot: Option<StateSnapshot>,
     /// `None` if the call is not supported.
     body: Option<Bytes>,
 }
 
 impl Rendered {
     fn plain(body: impl Into<Bytes>) -> Self {
-        Self { seen: None, body: Some(body.into()) }
+        Self { snapshot: None, body: Some(body.into()) }
     }
 }
 
@@ -54,20 +54,20 @@ impl Rendered {
 /// `subject` and principal.
 pub(crate) async fn view(
     master: &Arc<Master>,
-    rights: Rights,
+    permissions: Permissions,
     subject: &str,
-    write: impl FnOnce(&Master, &State, &Rights) -> Option<Bytes> + Send + 'static,
+    write: impl FnOnce(&Master, &State, &Permissions) -> Option<Bytes> + Send + 'static,
 ) -> Result<(StateSnapshot, Option<Bytes>), OperatorError> {
-    let subject = format!("{subject}{}", rights.whose());
-    let (asked, what) = (Arc::clone(master), subject.clone());
+    let subject = format!("{subject}{}", permissions.whose());
+    let (shared, label) = (Arc::clone(master), subject.clone());
     let write = move || {
-        let seen = StateSnapshot::now(&asked);
-        let body = write(&asked, &rights.redacted(seen.state()), &rights);
-        Rendered { seen: Some(seen), body }
+        let snapshot = StateSnapshot::now(&shared);
+        let body = write(&shared, &permissions.redacted(snapshot.state()), &permissions);
+        Rendered { snapshot: Some(snapshot), body }
     };
-    match master.desk.write(subject, write).await {
-        Some(Rendered { seen: Some(seen), body }) => Ok((seen, body)),
-        _ => Err(render_error(&what)),
+    match master.render_pool.write(subject, write).await {
+        Some(Rendered { snapshot: Some(snapshot), body }) => Ok((snapshot, body)),
+        _ => Err(render_error(&label)),
     }
 }
 
@@ -77,11 +77,11 @@ pub(crate) async fn text<B: Into<Bytes>>(
     subject: String,
     write: impl FnOnce() -> B + Send + 'static,
 ) -> Result<Bytes, OperatorError> {
-    let what = subject.clone();
-    let written = master.desk.write(subject, || Rendered::plain(write())).await;
-    written.and_then(|written| written.body).ok_or_else(|| render_error(&what))
+    let label = subject.clone();
+    let rendered = master.render_pool.write(subject, || Rendered::plain(write())).await;
+    rendered.and_then(|rendered| rendered.body).ok_or_else(|| render_error(&label))
 }
 
-fn render_error(what: &str) -> OperatorError {
-    OperatorError::Unavailable(format!("cannot render {what}"))
+fn render_error(label: &str) -> OperatorError {
+    OperatorError::Unavailable(format!("cannot render {label}"))
 }

@@ -33,7 +33,7 @@ impl Confirmed {
         });
     }
 
-    /// Whether an agent has confirmed this directive.
+    /// Checks whether an agent has confirmed this directive.
     pub(crate) fn has(&self, agent: AgentId, directive: EventNumber) -> bool {
         self.0.borrow().get(&agent).is_some_and(|confirmed| *confirmed >= directive)
     }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_confirmed_stays_so() {
+    fn confirmations_never_move_backwards() {
         let confirmed = Confirmed::default();
         for number in [5, 3] {
             confirmed.note(AgentId(1), EventNumber(number));

@@ -38,7 +38,7 @@ impl<T> Outbox<T> {
     /// Queues a message of approximately `bytes` bytes.
     pub(crate) fn push(&self, bytes: usize, message: T) -> Result<(), PushError> {
         let before = self.waiting.fetch_add(bytes, Ordering::Relaxed);
-        // the first message always fits, however large
+        // The first message always fits, however large it is.
         if before > 0 && before.saturating_add(bytes) > OUTBOX_BYTES_MAX {
             return Err(PushError);
         }
@@ -76,21 +76,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn messages_come_out_in_order_and_make_room() {
+    async fn messages_are_delivered_in_order_and_free_capacity() {
         let (outbox, mut drain) = outbox();
         for number in 0..3 {
-            outbox.push(OUTBOX_BYTES_MAX / 3, number).expect("there is room");
+            outbox.push(OUTBOX_BYTES_MAX / 3, number).expect("it fits");
         }
         assert_eq!(drain.next().await, Some(0));
-        outbox.push(OUTBOX_BYTES_MAX / 3, 3).expect("there is room again");
+        outbox.push(OUTBOX_BYTES_MAX / 3, 3).expect("capacity was freed");
         drop(outbox);
         let rest = [drain.next().await, drain.next().await, drain.next().await, drain.next().await];
         assert_eq!(rest, [Some(1), Some(2), Some(3), None]);
     }
 
-    /// semantics 300; gaps 24
     #[test]
-    fn a_client_that_takes_nothing_is_stuck() {
+    fn a_full_queue_rejects_messages() {
         let (outbox, drain) = outbox();
         outbox.push(2 * OUTBOX_BYTES_MAX, ()).expect("one message always fits");
         assert_eq!(outbox.push(1, ()), Err(PushError));
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_is_gone_is_stuck() {
+    fn a_closed_queue_rejects_messages() {
         let (outbox, drain) = outbox();
         drop(drain);
         assert_eq!(outbox.push(1, ()), Err(PushError));

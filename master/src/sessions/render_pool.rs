@@ -18,26 +18,26 @@ type Waiting<T> = Shared<BoxFuture<'static, Option<T>>>;
 /// Renders responses. Clones share the concurrency limit.
 #[derive(Clone)]
 pub(crate) struct RenderPool<T> {
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     waiting: Arc<Mutex<HashMap<String, Waiting<T>>>>,
 }
 
 impl<T> fmt::Debug for RenderPool<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RenderPool").field("places", &self.places).finish_non_exhaustive()
+        f.debug_struct("RenderPool").field("slots", &self.slots).finish_non_exhaustive()
     }
 }
 
 impl<T: Clone + Send + Sync + 'static> RenderPool<T> {
-    /// Creates a pool that runs `places` jobs at a time.
-    pub(crate) fn new(places: usize) -> Self {
-        Self { places: Arc::new(Semaphore::new(places)), waiting: Arc::default() }
+    /// Creates a pool that runs `slots` jobs at a time.
+    pub(crate) fn new(slots: usize) -> Self {
+        Self { slots: Arc::new(Semaphore::new(slots)), waiting: Arc::default() }
     }
 
     /// Uses half of the CPUs, leaving the rest to the leader and to Raft.
-    pub(crate) fn of_this_machine() -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Self::new((processors / 2).max(1))
+    pub(crate) fn for_host() -> Self {
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        Self::new((cpus / 2).max(1))
     }
 
     /// Returns the result of `write`, or of a queued job with the same `subject`; `None` if it panicked.
@@ -47,22 +47,22 @@ impl<T: Clone + Send + Sync + 'static> RenderPool<T> {
         subject: String,
         write: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let written = {
+        let rendered = {
             let mut waiting = lock(&self.waiting);
             let begin = |subject: &String| self.begin(subject.clone(), write);
             waiting.entry(subject).or_insert_with_key(begin).clone()
         };
-        written.await
+        rendered.await
     }
 
     fn begin(&self, subject: String, write: impl FnOnce() -> T + Send + 'static) -> Waiting<T> {
-        let (places, waiting) = (Arc::clone(&self.places), Arc::clone(&self.waiting));
+        let (slots, waiting) = (Arc::clone(&self.slots), Arc::clone(&self.waiting));
         let job = tokio::spawn(async move {
-            let _place = places.acquire_owned().await.ok()?;
+            let _slot = slots.acquire_owned().await.ok()?;
             lock(&waiting).remove(&subject);
             tokio::task::spawn_blocking(write).await.ok()
         });
-        job.map(|written| written.ok().flatten()).boxed().shared()
+        job.map(|rendered| rendered.ok().flatten()).boxed().shared()
     }
 }
 
@@ -82,60 +82,60 @@ mod tests {
 
     use super::*;
 
-    /// Keeps the only place of a desk taken until something is sent.
-    fn occupy(desk: &RenderPool<usize>) -> mpsc::Sender<()> {
+    /// Occupies a slot of the pool until the returned sender sends.
+    fn occupy(pool: &RenderPool<usize>) -> mpsc::Sender<()> {
         let (sender, receiver) = mpsc::channel();
-        let desk = desk.clone();
+        let pool = pool.clone();
         tokio::spawn(async move {
-            desk.write("other".to_owned(), move || receiver.recv().map_or(0, |()| 0)).await
+            pool.write("other".to_owned(), move || receiver.recv().map_or(0, |()| 0)).await
         });
         sender
     }
 
-    async fn is_occupied(desk: &RenderPool<usize>) {
-        while desk.places.available_permits() > 0 || !lock(&desk.waiting).is_empty() {
+    async fn is_occupied(pool: &RenderPool<usize>) {
+        while pool.slots.available_permits() > 0 || !lock(&pool.waiting).is_empty() {
             tokio::task::yield_now().await;
         }
     }
 
     #[tokio::test]
-    async fn all_who_wait_for_the_same_get_one_answer() {
-        let desk = RenderPool::new(1);
-        let done = occupy(&desk);
-        is_occupied(&desk).await;
+    async fn identical_pending_requests_share_one_result() {
+        let pool = RenderPool::new(1);
+        let done = occupy(&pool);
+        is_occupied(&pool).await;
         let count = Arc::new(AtomicUsize::new(0));
-        let ask = |subject: &str| {
+        let request = |subject: &str| {
             let count = Arc::clone(&count);
-            desk.write(subject.to_owned(), move || count.fetch_add(1, Ordering::Relaxed))
+            pool.write(subject.to_owned(), move || count.fetch_add(1, Ordering::Relaxed))
         };
-        let asked = join_all((0..1000).map(|number| ask(["a", "b"][number % 2])));
-        let (answers, ()) = tokio::join!(asked, async {
-            while lock(&desk.waiting).len() < 2 {
+        let requests = join_all((0..1000).map(|number| request(["a", "b"][number % 2])));
+        let (results, ()) = tokio::join!(requests, async {
+            while lock(&pool.waiting).len() < 2 {
                 tokio::task::yield_now().await;
             }
-            done.send(()).expect("somebody waits");
+            done.send(()).expect("the job is waiting");
         });
         assert_eq!(count.load(Ordering::Relaxed), 2);
-        let first = answers[0];
-        assert!(answers.iter().step_by(2).all(|answer| *answer == first), "{answers:?}");
-        assert_ne!(answers[1], first);
+        let first = results[0];
+        assert!(results.iter().step_by(2).all(|result| *result == first), "{results:?}");
+        assert_ne!(results[1], first);
     }
 
     #[tokio::test]
-    async fn what_is_being_written_is_not_for_who_comes_later() {
-        let desk = RenderPool::new(2);
-        let done = occupy(&desk);
-        while !lock(&desk.waiting).is_empty() || desk.places.available_permits() == 2 {
+    async fn a_running_job_is_not_shared_with_later_requests() {
+        let pool = RenderPool::new(2);
+        let done = occupy(&pool);
+        while !lock(&pool.waiting).is_empty() || pool.slots.available_permits() == 2 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(desk.write("other".to_owned(), || 7).await, Some(7));
-        done.send(()).expect("somebody waits");
+        assert_eq!(pool.write("other".to_owned(), || 7).await, Some(7));
+        done.send(()).expect("the job is waiting");
     }
 
     #[tokio::test]
-    async fn a_panic_takes_no_place() {
-        let desk = RenderPool::new(1);
-        assert_eq!(desk.write("a".to_owned(), || panic!("on purpose")).await, None);
-        assert_eq!(desk.write("a".to_owned(), || 1).await, Some(1));
+    async fn a_panic_releases_its_slot() {
+        let pool = RenderPool::new(1);
+        assert_eq!(pool.write("a".to_owned(), || panic!("on purpose")).await, None);
+        assert_eq!(pool.write("a".to_owned(), || 1).await, Some(1));
     }
 }

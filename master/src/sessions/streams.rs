@@ -11,7 +11,7 @@ use protocol::v1::scheduler::Event;
 use protocol::{pb, recordio};
 use statemachine::{AgentId, FrameworkId, Session, agent, framework};
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::leader::Inbox;
 use crate::sessions::outbox::{Drain, Outbox, outbox};
 
@@ -74,7 +74,7 @@ struct Agent {
 struct Operator {
     content_type: ContentType,
     /// Filters the events that the operator receives.
-    rights: Rights,
+    permissions: Permissions,
     outbox: Outbox<Bytes>,
     /// Set once the initial state has been taken.
     is_listening: bool,
@@ -125,12 +125,12 @@ impl Streams {
         &self,
         term: u64,
         content_type: ContentType,
-        rights: Rights,
+        permissions: Permissions,
         max: usize,
     ) -> Opened<Bytes> {
         let (outbox, opened) = self.opened(term);
         let mut open = self.lock();
-        let operator = Operator { content_type, rights, outbox, is_listening: false };
+        let operator = Operator { content_type, permissions, outbox, is_listening: false };
         open.operators.insert(opened.session, operator);
         while open.operators.len() > max {
             open.operators.pop_first();
@@ -167,7 +167,7 @@ impl Streams {
         self.lock().agents.get(&session)?.agent
     }
 
-    /// Whether an agent's stream has not ended.
+    /// Checks whether an agent's stream is open.
     pub(crate) fn is_open(&self, session: Session) -> bool {
         self.lock().agents.contains_key(&session)
     }
@@ -188,9 +188,9 @@ impl Streams {
         let scheduler = open.schedulers.get(&session)?;
         let framework = scheduler.framework;
         let record = scheduler.encoding.encode(event);
-        let stuck = scheduler.outbox.push(record.len(), record).is_err();
+        let is_full = scheduler.outbox.push(record.len(), record).is_err();
         drop(open);
-        if stuck {
+        if is_full {
             tracing::warn!(%session, "closing scheduler stream: its send queue is full");
             self.end(session);
         }
@@ -202,9 +202,9 @@ impl Streams {
         let open = self.lock();
         let Some(agent) = open.agents.get(&session) else { return };
         let bytes = prost::Message::encoded_len(&message);
-        let stuck = agent.outbox.push(bytes, Box::new(message)).is_err();
+        let is_full = agent.outbox.push(bytes, Box::new(message)).is_err();
         drop(open);
-        if stuck {
+        if is_full {
             tracing::warn!(%session, "closing agent stream: its send queue is full");
             self.end(session);
         }
@@ -234,14 +234,14 @@ impl Streams {
 
     /// Queues a record for every operator, and closes streams whose queue is full. For an operator with
     /// restricted permissions the record is rendered separately, and may be omitted.
-    pub(crate) fn broadcast(&self, write: impl Fn(ContentType, &Rights) -> Option<Bytes>) {
+    pub(crate) fn broadcast(&self, write: impl Fn(ContentType, &Permissions) -> Option<Bytes>) {
         let mut written: [Option<Bytes>; 2] = [None, None];
         self.lock().operators.retain(|_, operator| {
             if !operator.is_listening {
                 return true;
             }
-            let write = || write(operator.content_type, &operator.rights);
-            let record = if operator.rights.sees_all() {
+            let write = || write(operator.content_type, &operator.permissions);
+            let record = if operator.permissions.can_view_all() {
                 let slot =
                     &mut written[usize::from(operator.content_type == ContentType::Protobuf)];
                 *slot = slot.take().or_else(write);

@@ -12,7 +12,7 @@ use statemachine::{FrameworkId, State};
 use super::operations::OperationCounts;
 use super::timer::Timer;
 
-/// Counters by name, without `master/`, that are there before anything has been counted.
+/// The counters, without `master/`, that are reported even when they are zero.
 const NAMES: [&str; 39] = [
     "dropped_messages",
     "invalid_executor_to_framework_messages",
@@ -55,12 +55,12 @@ const NAMES: [&str; 39] = [
     "http_requests",
 ];
 
-/// How many of something there are now.
+/// A gauge of concurrent items.
 #[derive(Debug, Default)]
 pub(crate) struct Level(AtomicI64);
 
 impl Level {
-    /// One more, until the guard is dropped.
+    /// Increments the gauge until the guard is dropped.
     pub(crate) fn enter(&self) -> impl Drop + '_ {
         self.rise();
         Entered(self)
@@ -87,24 +87,24 @@ impl Drop for Entered<'_> {
     }
 }
 
-/// What the leader's task measures of itself.
+/// Metrics of the leader task.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// How often resources were allocated.
+    /// The number of allocation cycles.
     pub(crate) allocation_runs: AtomicU64,
-    /// How long that took.
+    /// The duration of a cycle.
     pub(crate) allocation_run: Timer,
-    /// How long it was waited for, from when the turn began that asked for it.
+    /// The delay from the start of the loop iteration to the start of its cycle.
     pub(crate) allocation_latency: Timer,
-    /// How long the journal took to commit what was proposed.
+    /// The time from a proposal to its commit.
     pub(crate) store: Timer,
-    /// Decisions that may leave and have not been sent yet.
+    /// Committed releases that have not been delivered yet.
     pub(crate) unsent: Level,
     /// Completed resource operations.
     pub(crate) operations: OperationCounts,
 }
 
-/// What passes between a framework and this master.
+/// Message counts of one framework, by type.
 #[derive(Debug, Default)]
 struct Traffic {
     calls: BTreeMap<i32, u64>,
@@ -112,58 +112,57 @@ struct Traffic {
     operations: BTreeMap<i32, u64>,
 }
 
-/// All that this process counts.
+/// All counters of this process.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     named: Mutex<BTreeMap<&'static str, u64>>,
     traffic: Mutex<BTreeMap<FrameworkId, Traffic>>,
-    /// Requests that are being answered.
+    /// HTTP requests in progress.
     pub(crate) requests: Level,
-    /// How long it took to read the journal when the process began.
+    /// The time taken to open the journal at startup.
     pub(crate) fetch: Timer,
-    /// What the leader's task measures.
     pub(crate) meter: Arc<Meter>,
 }
 
 impl Counters {
-    /// Something happened that is counted under this name.
+    /// Increments a counter.
     pub(crate) fn count(&self, name: &'static str) {
         *lock(&self.named).entry(name).or_default() += 1;
     }
 
-    /// Counts under the first name or under the second.
+    /// Increments the first or the second counter.
     pub(crate) fn count_either(&self, is_first: bool, names: [&'static str; 2]) {
         let [first, second] = names;
         self.count(if is_first { first } else { second });
     }
 
-    /// A framework has called.
+    /// Counts a call from a framework.
     pub(crate) fn call(&self, framework: FrameworkId, r#type: call::Type) {
         let mut traffic = lock(&self.traffic);
         let calls = &mut traffic.entry(framework).or_default().calls;
         *calls.entry(r#type as i32).or_default() += 1;
     }
 
-    /// A framework was sent an event.
+    /// Counts an event to a framework.
     pub(crate) fn event(&self, framework: FrameworkId, r#type: i32) {
         let mut traffic = lock(&self.traffic);
         let events = &mut traffic.entry(framework).or_default().events;
         *events.entry(r#type).or_default() += 1;
     }
 
-    /// A framework has asked for an operation on what it was offered.
+    /// Counts an offer operation of a framework.
     pub(crate) fn operation(&self, framework: FrameworkId, r#type: i32) {
         let mut traffic = lock(&self.traffic);
         let operations = &mut traffic.entry(framework).or_default().operations;
         *operations.entry(r#type).or_default() += 1;
     }
 
-    /// Forgets frameworks that are over.
+    /// Drops the counters of removed frameworks.
     pub(crate) fn retain(&self, state: &State) {
         lock(&self.traffic).retain(|framework, _| state.frameworks.contains_key(framework));
     }
 
-    /// Everything that is not about one framework.
+    /// Adds all metrics that are not per framework.
     pub(crate) fn add_to(&self, metrics: &mut Metrics) {
         let named = lock(&self.named);
         for name in NAMES {
@@ -173,7 +172,7 @@ impl Counters {
         drop(named);
         metrics.gauge("master/event_queue_http_requests", self.requests.get());
         metrics.gauge("master/event_queue_dispatches", self.meter.unsent.get());
-        // allocations are a part of the leader's turns: nothing waits for them alone
+        // Allocation runs inside the leader loop, so it has no queue of its own.
         for name in ["allocator/event_queue_dispatches", "allocator/mesos/event_queue_dispatches"] {
             metrics.gauge(name, 0.0);
         }
@@ -185,7 +184,7 @@ impl Counters {
         self.fetch.add_to(metrics, "registrar/state_fetch_ms");
     }
 
-    /// What has passed between one framework and this master, by the end of its name.
+    /// Returns the counters of one framework, by metric name suffix.
     pub(crate) fn of_framework(&self, framework: FrameworkId) -> Vec<(String, f64)> {
         let traffic = lock(&self.traffic);
         let empty = Traffic::default();
@@ -201,17 +200,17 @@ impl Counters {
     }
 }
 
-/// The sum, and how many there were of each type that has a name; 0 is the unknown one.
+/// Adds the total and a count for each named type, except UNKNOWN (0).
 fn add_kinds(
     found: &mut Vec<(String, f64)>,
-    what: &str,
+    prefix: &str,
     counts: &BTreeMap<i32, u64>,
     name: impl Fn(i32) -> Option<&'static str>,
 ) {
-    found.push((what.to_owned(), counts.values().sum::<u64>() as f64));
+    found.push((prefix.to_owned(), counts.values().sum::<u64>() as f64));
     for (number, name) in (1..64).filter_map(|number| Some((number, name(number)?))) {
         let count = counts.get(&number).copied().unwrap_or(0);
-        found.push((format!("{what}/{}", name.to_lowercase()), count as f64));
+        found.push((format!("{prefix}/{}", name.to_lowercase()), count as f64));
     }
 }
 

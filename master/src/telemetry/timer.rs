@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use protocol_server::metrics::{Durations, Metrics};
 
-/// How many of the latest times are looked at.
+/// The number of recent samples that percentiles are computed from.
 const SAMPLES_MAX: usize = 1000;
 
-/// Parts of all samples, by the name that says how many lie below.
+/// The reported percentiles, by metric name suffix.
 const PERCENTILES: [(&str, f64); 6] =
     [("p50", 0.5), ("p90", 0.9), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999), ("p9999", 0.9999)];
 
-/// Times of one kind.
+/// A series of durations.
 #[derive(Debug, Default)]
 pub(crate) struct Timer(Mutex<Samples>);
 
@@ -26,18 +26,18 @@ struct Samples {
 }
 
 impl Timer {
-    /// It took so long once more.
-    pub(crate) fn record(&self, took: Duration) {
+    /// Records one duration.
+    pub(crate) fn record(&self, duration: Duration) {
         let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         samples.count += 1;
-        samples.histogram.record(took);
+        samples.histogram.record(duration);
         if samples.latest.len() >= SAMPLES_MAX {
             samples.latest.pop_front();
         }
-        samples.latest.push_back(took.as_secs_f64() * 1000.0);
+        samples.latest.push_back(duration.as_secs_f64() * 1000.0);
     }
 
-    /// Adds the last time and how the latest were spread, once there is one.
+    /// Adds the latest duration and the percentiles, once there is a sample.
     pub(crate) fn add_to(&self, metrics: &mut Metrics, name: &str) {
         let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut sorted: Vec<f64> = samples.latest.iter().copied().collect();
@@ -52,16 +52,15 @@ impl Timer {
         metrics.counter(format!("{name}/count"), count as f64);
         metrics.gauge(format!("{name}/min"), *min);
         metrics.gauge(format!("{name}/max"), *max);
-        for (percentile, part) in PERCENTILES {
-            metrics.gauge(format!("{name}/{percentile}"), at(&sorted, part));
+        for (percentile, quantile) in PERCENTILES {
+            metrics.gauge(format!("{name}/{percentile}"), at(&sorted, quantile));
         }
     }
 }
 
-/// The value that this part of the samples, which are sorted, lies below; between two samples in
-/// proportion.
-fn at(sorted: &[f64], part: f64) -> f64 {
-    let position = part * sorted.len().saturating_sub(1) as f64;
+/// Returns a quantile of sorted samples, with linear interpolation.
+fn at(sorted: &[f64], quantile: f64) -> f64 {
+    let position = quantile * sorted.len().saturating_sub(1) as f64;
     let below = sorted.get(position as usize).copied().unwrap_or_default();
     let above = sorted.get(position.ceil() as usize).copied().unwrap_or(below);
     below + (above - below) * position.fract()
@@ -73,8 +72,8 @@ mod tests {
 
     fn check(milliseconds: impl IntoIterator<Item = u64>, expected: &[(&str, f64)]) {
         let timer = Timer::default();
-        for took in milliseconds {
-            timer.record(Duration::from_millis(took));
+        for duration in milliseconds {
+            timer.record(Duration::from_millis(duration));
         }
         let mut metrics = Metrics::default();
         timer.add_to(&mut metrics, "t");
@@ -87,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_spread_over_percentiles() {
+    fn timers_report_percentiles() {
         check([], &[]);
         let one = [("t", 7.0), ("t/count", 1.0), ("t/min", 7.0), ("t/max", 7.0), ("t/p99", 7.0)];
         check([7], &one);

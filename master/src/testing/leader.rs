@@ -45,7 +45,7 @@ impl LeaderLoop {
             committed,
             settings,
             features,
-            stand: status.clone(),
+            leadership: status.clone(),
             requests,
             outgoing,
             meter: Arc::default(),
@@ -84,7 +84,7 @@ impl LeaderLoop {
 
     /// Queues a command, unless the inbox is full. Its decision is released with `ticket`.
     pub fn submit(&self, term: u64, command: Command, ticket: Option<u64>) {
-        let ticket = ticket.map_or(ReplyTo::Nobody, |number| ReplyTo::Scheduler(Session(number)));
+        let ticket = ticket.map_or(ReplyTo::Discard, |number| ReplyTo::Scheduler(Session(number)));
         let _ = self.inbox.submit(term, (command, 0), Caller::default(), ticket).now_or_never();
     }
 }

@@ -19,10 +19,10 @@ use crate::quorum::threads::RaftRuntime;
 use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
 
-/// Opens a journal that folds into `machine`, and answers its peers on `listener` from now on.
+/// Opens a journal that applies its entries to `machine`, and serves its peers on `listener`.
 ///
 /// # Errors
-/// When the directory cannot be used.
+/// The directory cannot be used.
 pub async fn open_journal(
     listener: TcpListener,
     config: Config,
@@ -35,13 +35,13 @@ pub async fn open_journal(
     let journal = threads
         .host(Journal::open(config, machine, Arc::new(GrpcTransport(ConnectOptions::default()))))
         .await?;
-    let (place, _) = watch::channel(JoinState::Open(Box::new(journal.clone())));
+    let (join_state, _) = watch::channel(JoinState::Open(Box::new(journal.clone())));
     let features = FeatureGate::new(None, ConnectOptions::default());
     let service = QuorumService {
         address,
         dir,
-        place,
-        way: ConnectOptions::default(),
+        join_state,
+        connect_options: ConnectOptions::default(),
         may_join: false,
         features,
     };

@@ -44,7 +44,7 @@ impl Chunk {
 
 fn deflate(input: &[u8]) -> Bytes {
     let (mut compressor, mut output) = (Compress::new(Compression::fast(), false), Vec::new());
-    // The flush is complete when it leaves room in the output.
+    // The flush is complete when the output has spare capacity.
     while output.len() == output.capacity() {
         output.reserve(input.len());
         let rest = &input[compressor.total_in() as usize..];

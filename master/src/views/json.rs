@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Writes a view. Names are strings and memory takes all, so nothing can fail here.
+/// Serializes a view. This cannot fail: keys are strings, and the output is in memory.
 pub(crate) fn to_vec(view: &impl Serialize) -> Vec<u8> {
     let mut output = Vec::new();
     append(&mut output, view);

@@ -21,7 +21,7 @@ use statemachine::{AgentId, Connection, FrameworkId, OfferId, Role, State, TaskS
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Whether a framework is there to be offered something.
+/// Checks whether a framework is active and connected.
 pub(crate) fn is_active(framework: &Framework) -> bool {
     framework.connection.is_active() && framework.connection.is_connected()
 }
@@ -57,7 +57,7 @@ fn is_awaited(agent: &Agent) -> bool {
     matches!(agent.connection, Connection::Awaited { .. })
 }
 
-/// Custom executors that are not out of reach.
+/// Returns the custom executors on reachable agents.
 pub(crate) fn active_executors(state: &State) -> impl Iterator<Item = &Arc<Executor>> {
     state.executors.values().filter(|executor| executor.holds)
 }
@@ -88,14 +88,14 @@ fn used_by_framework(
     used(state.tasks_of(framework.id), executors.of(framework), [])
 }
 
-/// What tasks and executors on an agent use, and what lingers there, by the role that it is allocated to.
+/// Sums the used and lingering resources of an agent by allocation role.
 pub(crate) fn used_on_agent(state: &State, agent: &Agent) -> BTreeMap<Role, Resources> {
     let tasks = agent.tasks.iter().filter_map(|key| state.tasks.get(key));
     used(tasks, state.executors_on(agent.id), [agent])
 }
 
-/// What tasks and executors use, and what lingers on agents, by the role that it is allocated to. A shared volume counts
-/// once on its agent, however many use it.
+/// Sums the resources of tasks and executors, and those lingering on agents, by allocation role. A shared volume counts
+/// once per agent.
 pub(crate) fn used<'a>(
     tasks: impl Iterator<Item = &'a Arc<Task>>,
     executors: impl Iterator<Item = &'a Arc<Executor>>,
@@ -110,7 +110,7 @@ pub(crate) fn used<'a>(
     sum_by_role(tasks.chain(executors).chain(lingering))
 }
 
-/// What is offered of some offers, by role; shared volumes once for each agent.
+/// Sums the resources of offers by role. A shared volume counts once per agent.
 pub(crate) fn offered<'a>(
     state: &State,
     offers: impl IntoIterator<Item = &'a OfferId>,
@@ -136,7 +136,7 @@ fn sum_by_role<'a>(
     by_role.into_iter().map(|(role, parts)| (role, total(&parts))).collect()
 }
 
-/// The sum over all roles.
+/// Sums resources over all roles.
 pub(crate) fn total(by_role: &BTreeMap<Role, Resources>) -> Resources {
     let mut sum = Resources::default();
     for resources in by_role.values() {

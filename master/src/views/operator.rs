@@ -12,7 +12,7 @@ use statemachine::{FrameworkId, OperatorMessage, State};
 use super::response;
 use crate::wire::convert::{framework, status, task};
 
-/// The event for a message; none if what it is about is gone already, of which another event tells.
+/// Builds the event for a message. Returns `None` if its subject has been removed, which another event reports.
 pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {
     Some(match message {
         OperatorMessage::TaskAdded(added) => {
@@ -20,23 +20,23 @@ pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {
             let task = redacted(task::write(state, framework, added));
             Event { task_added: Some(TaskAdded { task }), ..of_type(Type::TaskAdded) }
         }
-        OperatorMessage::TaskUpdated(updated, said) => {
+        OperatorMessage::TaskUpdated(updated, latest) => {
             let framework = framework_of(state, updated.key.framework)?;
             let subject = status::Subject::of_task(updated);
             let updated = TaskUpdated {
                 framework_id: (*framework.wire_id).into(),
-                status: redacted(status::write(state, &subject, said)),
+                status: redacted(status::write(state, &subject, latest)),
                 state: updated.state as i32,
             };
             Event { task_updated: Some(updated), ..of_type(Type::TaskUpdated) }
         }
         OperatorMessage::FrameworkAdded(id) => {
-            let framework = response::framework_alone(known(state, *id)?);
+            let framework = response::framework_alone(find_framework(state, *id)?);
             let added = Some(FrameworkAdded { framework });
             Event { framework_added: added, ..of_type(Type::FrameworkAdded) }
         }
         OperatorMessage::FrameworkUpdated(id) => {
-            let framework = response::framework_alone(known(state, *id)?);
+            let framework = response::framework_alone(find_framework(state, *id)?);
             let updated = Some(FrameworkUpdated { framework });
             Event { framework_updated: updated, ..of_type(Type::FrameworkUpdated) }
         }
@@ -47,7 +47,7 @@ pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {
         }
         OperatorMessage::AgentAdded(id) => {
             let mut agent = response::agent(state, state.agents.get(id)?);
-            // events are of v1 alone, which has no such field
+            // Events use only v1 fields, and v1 has no `checkpoint`.
             agent.agent_info.checkpoint = None;
             Event { agent_added: Some(AgentAdded { agent }), ..of_type(Type::AgentAdded) }
         }
@@ -58,17 +58,17 @@ pub(crate) fn event(state: &State, message: &OperatorMessage) -> Option<Event> {
     })
 }
 
-fn known(state: &State, id: FrameworkId) -> Option<&Framework> {
+fn find_framework(state: &State, id: FrameworkId) -> Option<&Framework> {
     state.frameworks.get(&id).map(AsRef::as_ref)
 }
 
-/// Whose a task is or was: what ends with its framework is told once that is over.
+/// Finds a current or completed framework. Tasks that end with their framework are reported after its removal.
 pub(crate) fn framework_of(state: &State, id: FrameworkId) -> Option<&Framework> {
-    let over = || state.completed_frameworks.iter().rev().map(|it| &*it.framework);
-    known(state, id).or_else(|| over().find(|framework| framework.id == id))
+    let completed = || state.completed_frameworks.iter().rev().map(|it| &*it.framework);
+    find_framework(state, id).or_else(|| completed().find(|framework| framework.id == id))
 }
 
-/// An event that says no more than its type.
+/// Returns an event that has only a type.
 pub(crate) fn of_type(r#type: Type) -> Event {
     Event { r#type: Some(r#type as i32), ..Event::default() }
 }

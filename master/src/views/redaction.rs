@@ -14,128 +14,128 @@ use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
 use statemachine::{AgentId, FrameworkId, OperatorMessage, Role, State};
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::views::operator;
 use crate::wire::convert::{decode_own, task};
 
-/// What decides who sees which part of a state.
-const SIGHTS: [Action; 4] =
+/// The actions that determine which parts of the state are visible.
+const VIEW_ACTIONS: [Action; 4] =
     [Action::ViewFrameworks, Action::ViewTasks, Action::ViewExecutors, Action::ViewRoles];
-/// Stands for whoever uses what somebody may know of, but not whose it is.
-const SOMEBODY: FrameworkId = FrameworkId(u32::MAX);
+/// The placeholder owner of resources whose real owner is hidden.
+const HIDDEN_FRAMEWORK: FrameworkId = FrameworkId(u32::MAX);
 
-impl Rights {
-    /// Whether nothing of a state is hidden from him.
-    pub(crate) fn sees_all(&self) -> bool {
-        SIGHTS.into_iter().all(|action| self.may_all(action))
+impl Permissions {
+    /// Checks whether the principal may view the whole state.
+    pub(crate) fn can_view_all(&self) -> bool {
+        VIEW_ACTIONS.into_iter().all(|action| self.may_all(action))
     }
 
-    /// Refuses him what cannot be shown in part, if he may not view all.
+    /// Fails unless the principal may view the whole state. For endpoints that cannot be filtered.
     pub(crate) fn check_all(&self) -> Result<(), String> {
-        SIGHTS.into_iter().try_for_each(|action| self.0.check_all(action))
+        VIEW_ACTIONS.into_iter().try_for_each(|action| self.0.check_all(action))
     }
 
-    /// The state as he may see it: without frameworks, tasks, executors and reservations that he may not view. What
-    /// they use stays in use.
+    /// Returns the state without the frameworks, tasks, executors and reservations that the principal may not view.
+    /// Their resources still count as used.
     pub(crate) fn redacted(&self, state: &State) -> State {
-        let mut seen = state.clone();
-        if self.sees_all() {
-            return seen;
+        let mut visible = state.clone();
+        if self.can_view_all() {
+            return visible;
         }
         let mut hidden: BTreeMap<AgentId, Vec<(Role, Resources)>> = BTreeMap::new();
         let known = |id: FrameworkId| {
-            state.frameworks.get(&id).filter(|framework| self.sees_framework(framework))
+            state.frameworks.get(&id).filter(|framework| self.can_view_framework(framework))
         };
         for task in state.tasks.values() {
-            if !known(task.key.framework).is_some_and(|it| self.sees_task(it, task)) {
-                seen.tasks.remove(&task.key);
+            if !known(task.key.framework).is_some_and(|it| self.can_view_task(it, task)) {
+                visible.tasks.remove(&task.key);
                 let held = task.holds().then(|| (task.role.clone(), task.resources.clone()));
                 hidden.entry(task.agent).or_default().extend(held);
             }
         }
         for (key, executor) in &state.executors {
-            if !known(key.framework).is_some_and(|it| self.sees_executor(it, executor)) {
-                seen.executors.remove(key);
+            if !known(key.framework).is_some_and(|it| self.can_view_executor(it, executor)) {
+                visible.executors.remove(key);
                 let held =
                     executor.holds.then(|| (executor.role.clone(), executor.resources.clone()));
                 hidden.entry(key.agent).or_default().extend(held);
             }
         }
         for key in state.operations.keys().filter(|key| known(key.framework).is_none()) {
-            seen.operations.remove(key);
+            visible.operations.remove(key);
         }
         for (id, framework) in &state.frameworks {
             if known(*id).is_some() {
-                seen.frameworks.insert(*id, Arc::new(self.redacted_framework(framework)));
+                visible.frameworks.insert(*id, Arc::new(self.redacted_framework(framework)));
             } else {
-                seen.frameworks.remove(id);
+                visible.frameworks.remove(id);
             }
         }
-        let over =
-            state.completed_frameworks.iter().filter(|it| self.sees_framework(&it.framework));
+        let completed =
+            state.completed_frameworks.iter().filter(|it| self.can_view_framework(&it.framework));
         let redacted = |it: &Arc<CompletedFramework>| {
             let framework = self.redacted_framework(&it.framework).into();
             Arc::new(CompletedFramework { framework, ..(**it).clone() })
         };
-        seen.completed_frameworks = over.map(redacted).collect();
+        visible.completed_frameworks = completed.map(redacted).collect();
         for (id, agent) in &state.agents {
             let hidden = hidden.remove(id).unwrap_or_default();
-            seen.agents.insert(*id, Arc::new(self.redacted_agent(agent, hidden)));
+            visible.agents.insert(*id, Arc::new(self.redacted_agent(agent, hidden)));
         }
         for (id, offer) in &state.offers {
             let (role, resources) = self.redacted_share((&offer.role, &offer.resources));
-            seen.offers.insert(*id, Arc::new(Offer { role, resources, ..(**offer).clone() }));
+            visible.offers.insert(*id, Arc::new(Offer { role, resources, ..(**offer).clone() }));
         }
-        seen
+        visible
     }
 
-    /// The event for a message, as far as he may hear of it.
-    pub(crate) fn heard(
+    /// Filters an event for the principal. Returns `None` if it may not view the event's subject.
+    pub(crate) fn filter_event(
         &self,
         state: &State,
         message: &OperatorMessage,
         mut event: Event,
     ) -> Option<Event> {
-        if self.sees_all() {
+        if self.can_view_all() {
             return Some(event);
         }
         let known = |id: &FrameworkId| operator::framework_of(state, *id);
-        let is_heard = match message {
+        let is_visible = match message {
             OperatorMessage::TaskAdded(task) | OperatorMessage::TaskUpdated(task, _) => {
                 known(&task.key.framework)
-                    .is_some_and(|it| self.sees_framework(it) && self.sees_task(it, task))
+                    .is_some_and(|it| self.can_view_framework(it) && self.can_view_task(it, task))
             }
             OperatorMessage::FrameworkAdded(id) | OperatorMessage::FrameworkUpdated(id) => {
-                known(id).is_some_and(|it| self.sees_framework(it))
+                known(id).is_some_and(|it| self.can_view_framework(it))
             }
-            OperatorMessage::FrameworkRemoved(framework) => self.sees_framework(framework),
+            OperatorMessage::FrameworkRemoved(framework) => self.can_view_framework(framework),
             OperatorMessage::AgentAdded(_) => {
                 self.redact_added(event.agent_added.as_mut().map(|added| &mut added.agent));
                 true
             }
             OperatorMessage::AgentRemoved(_) => true,
         };
-        is_heard.then_some(event)
+        is_visible.then_some(event)
     }
 
-    /// Whether he may view a framework.
-    pub(crate) fn sees_framework(&self, framework: &Framework) -> bool {
+    /// Checks whether the principal may view a framework.
+    pub(crate) fn can_view_framework(&self, framework: &Framework) -> bool {
         self.may(Action::ViewFrameworks, Some(runs_as(None, &framework.description.user)))
     }
 
-    fn sees_task(&self, framework: &Framework, task: &Task) -> bool {
+    fn can_view_task(&self, framework: &Framework, task: &Task) -> bool {
         let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
-        self.sees_as(Action::ViewTasks, framework, user)
+        self.can_view_as(Action::ViewTasks, framework, user)
     }
 
-    fn sees_executor(&self, framework: &Framework, executor: &Executor) -> bool {
+    fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
-        self.sees_as(Action::ViewExecutors, framework, user)
+        self.can_view_as(Action::ViewExecutors, framework, user)
     }
 
-    /// Whether he may view what runs as this user, or else as its framework does.
-    fn sees_as(
+    /// Authorizes viewing an object that runs as `user`, or by default as its framework's user.
+    fn can_view_as(
         &self,
         action: Action,
         framework: &Framework,
@@ -146,49 +146,50 @@ impl Rights {
     }
 
     fn redacted_framework(&self, framework: &Framework) -> Framework {
-        let completed = framework.completed.iter().filter(|task| self.sees_task(framework, task));
+        let completed =
+            framework.completed.iter().filter(|task| self.can_view_task(framework, task));
         Framework { completed: completed.cloned().collect(), ..framework.clone() }
     }
 
-    /// An agent without what is reserved for roles that he may not view. `hidden` is what those use there whom he may not
-    /// view either.
+    /// Returns an agent without the reservations of hidden roles. `hidden` holds the resources of its hidden tasks and
+    /// executors.
     fn redacted_agent(&self, agent: &Agent, hidden: Vec<(Role, Resources)>) -> Agent {
-        let mut seen = agent.clone();
-        let somebody = Lingering { wire_id: "".into(), holds: hidden };
-        seen.lingering.insert(SOMEBODY, Arc::new(somebody));
-        for (id, lingering) in &seen.lingering.clone() {
+        let mut visible = agent.clone();
+        let placeholder = Lingering { wire_id: "".into(), holds: hidden };
+        visible.lingering.insert(HIDDEN_FRAMEWORK, Arc::new(placeholder));
+        for (id, lingering) in &visible.lingering.clone() {
             let holds = lingering.holds.iter();
             let holds = holds.map(|(role, held)| self.redacted_share((role, held))).collect();
             let lingering = Lingering { holds, ..(**lingering).clone() };
-            seen.lingering.insert(*id, Arc::new(lingering));
+            visible.lingering.insert(*id, Arc::new(lingering));
         }
-        (_, seen.total) = self.redacted_share((&Role::from("*"), &agent.total));
-        seen
+        (_, visible.total) = self.redacted_share((&Role::from("*"), &agent.total));
+        visible
     }
 
-    /// The same for an agent as events show it: to fold a whole state for each would take too long.
+    /// Redacts the agent in an event. Redacting a whole state for each event would be too slow.
     fn redact_added(&self, agent: Option<&mut get_agents::Agent>) {
         let Some(agent) = agent else { return };
-        let sees = |role: &str| self.may(Action::ViewRoles, Some(role));
+        let can_view = |role: &str| self.may(Action::ViewRoles, Some(role));
         for resources in [
             &mut agent.agent_info.resources,
             &mut agent.total_resources,
             &mut agent.allocated_resources,
             &mut agent.offered_resources,
         ] {
-            resources.retain(|it| it.reservations.last().is_none_or(|last| sees(last.role())));
+            resources.retain(|it| it.reservations.last().is_none_or(|last| can_view(last.role())));
             let allocated = resources.iter_mut().filter_map(|it| it.allocation_info.as_mut());
-            for allocated in allocated.filter(|it| !sees(it.role())) {
+            for allocated in allocated.filter(|it| !can_view(it.role())) {
                 allocated.role = Some("*".to_owned());
             }
         }
     }
 
-    /// What a role has been given, without what is reserved for roles that he may not view, nor the name of one.
+    /// Removes the reservations of hidden roles from an allocation, and replaces a hidden role's name with `*`.
     fn redacted_share(&self, (role, held): (&Role, &Resources)) -> (Role, Resources) {
-        let sees = |role: &str| self.may(Action::ViewRoles, Some(role));
-        let held = held.filtered(|it| it.role().is_none_or(|role| sees(role)));
-        (if sees(role) { role.clone() } else { "*".into() }, held)
+        let can_view = |role: &str| self.may(Action::ViewRoles, Some(role));
+        let held = held.filtered(|it| it.role().is_none_or(|role| can_view(role)));
+        (if can_view(role) { role.clone() } else { "*".into() }, held)
     }
 }
 
@@ -203,8 +204,8 @@ mod tests {
     use super::*;
     use crate::views::{response, total, used_on_agent};
 
-    /// Frameworks of the users `ann` and `bob`, in roles of the same names, with tasks on one agent, which has something
-    /// reserved for both. One of ann's two tasks runs as `bob`.
+    /// Creates frameworks of the users `ann` and `bob` in roles of the same names, with tasks on one agent that has
+    /// reservations for both. One of ann's two tasks runs as `bob`.
     fn world() -> World {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:512;cpus(ann):1;cpus(bob):1");
@@ -227,8 +228,8 @@ mod tests {
         world
     }
 
-    /// What ann may do if she may only do these.
-    fn ann(lists: &[(&str, &str, &str)]) -> Rights {
+    /// Returns the permissions of `ann` under ACLs that allow only these actions.
+    fn ann(lists: &[(&str, &str, &str)]) -> Permissions {
         let list = |(action, objects, value): &(&str, &str, &str)| {
             let (to, of) = (r#"{"values":["ann"]}"#, format!(r#"{{"values":["{value}"]}}"#));
             format!(r#""{action}":[{{"principals":{to},"{objects}":{of}}}]"#)
@@ -236,49 +237,48 @@ mod tests {
         let lists = lists.iter().map(list).chain([r#""permissive":false"#.to_owned()]);
         let acls = format!("{{{}}}", lists.collect::<Vec<_>>().join(","));
         let acls = Some(Arc::new(acls.parse().expect("lists")));
-        Rights(access::Rights::new(acls, Some("ann".into())))
+        Permissions(access::Rights::new(acls, Some("ann".into())))
     }
 
-    const HER_OWN: [(&str, &str, &str); 4] = [
+    const OWN_OBJECTS: [(&str, &str, &str); 4] = [
         ("view_frameworks", "users", "ann"),
         ("view_tasks", "users", "ann"),
         ("view_executors", "users", "ann"),
         ("view_roles", "roles", "ann"),
     ];
 
-    /// semantics 296, 303, gaps 74
     #[test]
-    fn what_may_not_be_viewed_is_left_out_and_stays_in_use() {
+    fn hidden_objects_are_omitted_but_their_resources_stay_used() {
         let state = world().state;
-        let seen = ann(&HER_OWN).redacted(&state);
+        let visible = ann(&OWN_OBJECTS).redacted(&state);
         assert_eq!((state.frameworks.len(), state.tasks.len()), (2, 3));
-        assert_eq!((seen.frameworks.len(), seen.tasks.len()), (1, 1));
-        let agent = &seen.agents[&AgentId(0)];
+        assert_eq!((visible.frameworks.len(), visible.tasks.len()), (1, 1));
+        let agent = &visible.agents[&AgentId(0)];
         assert_eq!(agent.total, resources("cpus:4;mem:512;cpus(ann):1"));
-        assert_eq!(total(&used_on_agent(&seen, agent)).in_brief(), "cpus:1.5;mem:96");
-        let shown = protocol::json::to_vec(&response::state(&seen));
-        assert!(!String::from_utf8_lossy(&shown).contains("bob"));
-        let blind = ann(&[]).redacted(&state);
-        assert_eq!((blind.frameworks.len(), blind.tasks.len()), (0, 0));
-        assert_eq!(Rights::ALL.redacted(&state), state);
+        assert_eq!(total(&used_on_agent(&visible, agent)).in_brief(), "cpus:1.5;mem:96");
+        let rendered = protocol::json::to_vec(&response::state(&visible));
+        assert!(!String::from_utf8_lossy(&rendered).contains("bob"));
+        let denied = ann(&[]).redacted(&state);
+        assert_eq!((denied.frameworks.len(), denied.tasks.len()), (0, 0));
+        assert_eq!(Permissions::ALL.redacted(&state), state);
     }
 
-    /// semantics 301
     #[test]
-    fn nobody_hears_of_what_he_may_not_view() {
+    fn events_about_hidden_objects_are_omitted() {
         let world = world();
-        let (state, ann) = (&world.state, ann(&HER_OWN));
-        let hears = |message: &OperatorMessage| {
+        let (state, ann) = (&world.state, ann(&OWN_OBJECTS));
+        let receives = |message: &OperatorMessage| {
             let event = operator::event(state, message).expect("an event");
-            let heard = ann.heard(state, message, event);
-            heard.map(|event| String::from_utf8_lossy(&protocol::json::to_vec(&event)).into_owned())
+            let visible = ann.filter_event(state, message, event);
+            visible
+                .map(|event| String::from_utf8_lossy(&protocol::json::to_vec(&event)).into_owned())
         };
         let tasks = state.tasks.values().map(|task| OperatorMessage::TaskAdded(task.clone()));
-        assert_eq!(tasks.filter(|task| hears(task).is_some()).count(), 1);
+        assert_eq!(tasks.filter(|task| receives(task).is_some()).count(), 1);
         let frameworks = state.frameworks.keys().map(|id| OperatorMessage::FrameworkAdded(*id));
-        assert_eq!(frameworks.filter(|framework| hears(framework).is_some()).count(), 1);
-        let agent = hears(&OperatorMessage::AgentAdded(AgentId(0))).expect("hers to hear");
+        assert_eq!(frameworks.filter(|framework| receives(framework).is_some()).count(), 1);
+        let agent = receives(&OperatorMessage::AgentAdded(AgentId(0))).expect("a visible event");
         assert!(agent.contains("ann") && !agent.contains("bob"), "{agent}");
-        assert!(hears(&OperatorMessage::AgentRemoved(AgentId(0))).is_some());
+        assert!(receives(&OperatorMessage::AgentRemoved(AgentId(0))).is_some());
     }
 }

@@ -23,7 +23,7 @@ use crate::wire::convert::{
     agent, constraints, framework, maintenance, offer, operation, resources, task, time_info,
 };
 
-/// Everything that `GET_STATE` shows of a state, be it of now or of the past.
+/// Builds the `GET_STATE` response for a current or historical state.
 pub fn state(state: &State) -> GetState {
     GetState {
         get_tasks: Some(tasks(state)),
@@ -33,32 +33,32 @@ pub fn state(state: &State) -> GetState {
     }
 }
 
-/// Tasks; pending and orphan ones do not exist.
+/// Builds `GET_TASKS`. There are never pending or orphan tasks.
 pub(crate) fn tasks(state: &State) -> GetTasks {
-    let mut answer = GetTasks::default();
+    let mut response = GetTasks::default();
     for framework in state.frameworks.values() {
         let write = |it: &Arc<Task>| redacted(task::write(state, framework, it));
         let (active, unreachable) = partition_tasks(state, framework);
-        answer.tasks.extend(active.into_iter().map(write));
-        answer.unreachable_tasks.extend(unreachable.into_iter().map(write));
-        answer.completed_tasks.extend(framework.completed.iter().map(write));
+        response.tasks.extend(active.into_iter().map(write));
+        response.unreachable_tasks.extend(unreachable.into_iter().map(write));
+        response.completed_tasks.extend(framework.completed.iter().map(write));
     }
     for completed in &state.completed_frameworks {
         let framework = &completed.framework;
         let ended =
             framework.completed.iter().map(|it| redacted(task::write(state, framework, it)));
-        answer.completed_tasks.extend(ended);
+        response.completed_tasks.extend(ended);
     }
-    answer
+    response
 }
 
-/// Operations that frameworks gave an id and have not acknowledged the end of.
+/// Builds `GET_OPERATIONS`: operations with an id whose terminal status is not acknowledged yet.
 pub(crate) fn operations(state: &State) -> GetOperations {
-    let write = |followed: &Arc<Followed>| operation::write(state, followed);
+    let write = |tracked: &Arc<Followed>| operation::write(state, tracked);
     GetOperations { operations: state.operations.values().map(write).collect() }
 }
 
-/// Custom executors. Mesos does not list those of agents out of reach either.
+/// Builds `GET_EXECUTORS`. As in Mesos, executors on unreachable agents are omitted.
 pub(crate) fn executors(state: &State) -> GetExecutors {
     let executors = active_executors(state).map(|it| executor(state, it)).collect();
     GetExecutors { executors, ..GetExecutors::default() }
@@ -71,9 +71,9 @@ pub(super) fn executor(state: &State, executor: &Executor) -> get_executors::Exe
     }
 }
 
-/// Frameworks, with those that are over.
+/// Builds `GET_FRAMEWORKS`, including completed frameworks.
 pub(crate) fn frameworks(state: &State) -> GetFrameworks {
-    let over =
+    let describe_completed =
         |completed: &Arc<statemachine::framework::CompletedFramework>| get_frameworks::Framework {
             active: false,
             connected: false,
@@ -84,12 +84,12 @@ pub(crate) fn frameworks(state: &State) -> GetFrameworks {
     let executors = FrameworkExecutors::new(state);
     GetFrameworks {
         frameworks: state.frameworks.values().map(|it| framework(state, &executors, it)).collect(),
-        completed_frameworks: state.completed_frameworks.iter().map(over).collect(),
+        completed_frameworks: state.completed_frameworks.iter().map(describe_completed).collect(),
         ..GetFrameworks::default()
     }
 }
 
-/// One framework with all it holds.
+/// Describes a framework with its offers and resources.
 fn framework(
     state: &State,
     executors: &FrameworkExecutors<'_>,
@@ -111,7 +111,7 @@ fn framework(
     }
 }
 
-/// One framework by itself, as events show it (semantics 299).
+/// Describes a framework without its offers and resources, as events do.
 pub(crate) fn framework_alone(it: &Framework) -> get_frameworks::Framework {
     let reregistered = it.reregistered_at.unwrap_or(it.registered_at);
     get_frameworks::Framework {
@@ -125,7 +125,7 @@ pub(crate) fn framework_alone(it: &Framework) -> get_frameworks::Framework {
     }
 }
 
-/// Agents that can be reached, and those that were connected to the last leader (semantics 312).
+/// Builds `GET_AGENTS`: registered agents, and those that have yet to reregister with this leader.
 pub(crate) fn agents(state: &State) -> GetAgents {
     GetAgents {
         agents: registered_agents(state).map(|it| agent(state, it)).collect(),
@@ -133,12 +133,12 @@ pub(crate) fn agents(state: &State) -> GetAgents {
     }
 }
 
-/// Every agent of ours keeps a checkpoint, and masters alone say so.
+/// Returns the `AgentInfo` with `checkpoint` set. Every agent checkpoints, but only masters report the field.
 pub(super) fn agent_info(state: &State, agent: &statemachine::agent::Agent) -> v1::AgentInfo {
     v1::AgentInfo { checkpoint: Some(true), ..agent::write(state, agent) }
 }
 
-/// One agent with all it has.
+/// Describes an agent with its resources.
 pub(crate) fn agent(state: &State, it: &statemachine::agent::Agent) -> get_agents::Agent {
     get_agents::Agent {
         agent_info: agent_info(state, it),

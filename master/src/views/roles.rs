@@ -7,27 +7,24 @@ use statemachine::resources::Quantities;
 use statemachine::{FrameworkId, Role, State, quota};
 
 use super::{active_executors, offered, used};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 
-/// One role. What is held in it is held in those below it, too.
+/// The totals of one role, including its descendants.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RoleView {
-    /// Frameworks that subscribe to this very role, or left it and still run something in it (semantics 63).
+    /// Frameworks that subscribe to exactly this role, or have left it and still run tasks in it.
     pub(crate) frameworks: BTreeSet<FrameworkId>,
-    /// What tasks and executors use, and what lingers of frameworks that are over.
+    /// The resources of tasks and executors, and lingering resources of removed frameworks.
     pub(crate) allocated: Quantities,
-    /// What is offered.
     pub(crate) offered: Quantities,
-    /// What is reserved.
     pub(crate) reserved: Quantities,
-    /// What counts against a quota, reserved or used; offers do not, as they can be taken back (semantics 179).
+    /// The reserved or used resources that count against quota. Offers do not, because they can be rescinded.
     pub(crate) consumed: Quantities,
-    /// Its weight.
     pub(crate) weight: f64,
 }
 
-/// All known roles that may be viewed, by name.
-pub(crate) fn roles(state: &State, rights: &Rights) -> BTreeMap<Role, RoleView> {
+/// Returns all known roles that the principal may view.
+pub(crate) fn roles(state: &State, permissions: &Permissions) -> BTreeMap<Role, RoleView> {
     let mut roles: BTreeMap<Role, RoleView> = BTreeMap::new();
     for framework in state.frameworks.values() {
         for role in framework.description.roles.iter() {
@@ -65,14 +62,14 @@ pub(crate) fn roles(state: &State, rights: &Rights) -> BTreeMap<Role, RoleView> 
     for role in state.weights.keys().chain(state.quotas.keys()) {
         upwards(&mut roles, role, |_| ());
     }
-    roles.retain(|role, _| rights.may(Action::ViewRoles, Some(role)));
+    roles.retain(|role, _| permissions.may(Action::ViewRoles, Some(role)));
     for (role, view) in &mut roles {
         view.weight = state.weights.get(role).map_or(1.0, |weight| *weight as f64 / 1000.0);
     }
     roles
 }
 
-/// Changes a role and all above it, which makes them known.
+/// Updates a role and its ancestors, creating their entries.
 fn upwards(roles: &mut BTreeMap<Role, RoleView>, role: &Role, change: impl Fn(&mut RoleView)) {
     for role in role.ancestors().chain([role.clone()]) {
         change(roles.entry(role).or_default());
@@ -89,9 +86,8 @@ mod tests {
     use statemachine::resources::{Name, Scalar};
     use statemachine::testing::{World, resources};
 
-    /// gaps 51
     #[test]
-    fn what_lingers_is_allocated() {
+    fn lingering_resources_count_as_allocated() {
         let mut world = World::new();
         world.agent("cpus:4;mem:64");
         let framework = world.framework(&["a"]);
@@ -99,31 +95,32 @@ mod tests {
         world.must(Teardown { framework });
         let used = total(&used_on_agent(&world.state, &world.state.agents[&agent]));
         assert_eq!(used, resources("cpus:1"));
-        assert_eq!(roles(&world.state, Rights::ALL)[&"a".into()].allocated, Quantities::of(&used));
+        assert_eq!(
+            roles(&world.state, Permissions::ALL)[&"a".into()].allocated,
+            Quantities::of(&used)
+        );
     }
 
-    /// semantics 137
     #[test]
-    fn what_is_held_below_is_held_above() {
+    fn totals_include_descendant_roles() {
         let mut world = World::new();
         world.agent("cpus:4;mem:64;cpus(eng/db):1;ports:[1-9]");
         let framework = world.framework(&["eng/web"]);
         world.launch(framework, "t", "cpus:1;ports:[1-2]");
         world.allocate();
-        let known = roles(&world.state, Rights::ALL);
-        let told = |role: &str| {
+        let known = roles(&world.state, Permissions::ALL);
+        let totals = |role: &str| {
             let it = &known[&role.into()];
             [&it.allocated, &it.offered, &it.reserved, &it.consumed].map(ToString::to_string)
         };
-        assert_eq!(told("eng"), ["cpus:1", "cpus:3;mem:64", "cpus:1", "cpus:2"]);
-        assert_eq!(told("eng/web"), ["cpus:1", "cpus:3;mem:64", "none", "cpus:1"]);
-        assert_eq!(told("eng/db"), ["none", "none", "cpus:1", "cpus:1"]);
+        assert_eq!(totals("eng"), ["cpus:1", "cpus:3;mem:64", "cpus:1", "cpus:2"]);
+        assert_eq!(totals("eng/web"), ["cpus:1", "cpus:3;mem:64", "none", "cpus:1"]);
+        assert_eq!(totals("eng/db"), ["none", "none", "cpus:1", "cpus:1"]);
         assert!(known[&"eng".into()].frameworks.is_empty());
     }
 
-    /// semantics 63, 137
     #[test]
-    fn whatever_is_held_or_said_of_a_role_makes_it_known_and_all_above() {
+    fn any_use_of_a_role_lists_it_and_its_ancestors() {
         let mut world = World::new();
         world.agent("cpus:4;mem:64;cpus(static/role):1");
         let framework = world.framework(&["used/still"]);
@@ -138,7 +135,7 @@ mod tests {
         let quota = Quota { limits, ..Quota::default() };
         let quotas = vec![("quota/role".into(), quota)];
         world.must(SetQuotas { quotas, force: true, before: Before::Any });
-        let known = roles(&world.state, Rights::ALL);
+        let known = roles(&world.state, Permissions::ALL);
         let expected = [
             "*",
             "of",

@@ -17,9 +17,9 @@ use super::cache::ViewCache;
 use super::encoded::ResponseEncoder;
 use super::{classic, operator, response};
 
-const HAS: &str = "cpus:8;mem:8192";
+const AGENT_RESOURCES: &str = "cpus:8;mem:8192";
 
-/// Launches a task whose payload is as the wire has it.
+/// Launches a task with an encoded `TaskInfo` as its payload.
 fn launch(world: &mut World, framework: FrameworkId, id: &str) -> AgentId {
     world.allocate();
     let offer = world.state.offers[&world.offers(framework)[0]].clone();
@@ -30,14 +30,14 @@ fn launch(world: &mut World, framework: FrameworkId, id: &str) -> AgentId {
     offer.agent
 }
 
-/// A framework with a task of each kind on one agent each: `runs`, `ends` (which it does not know yet),
-/// `over` and `away`; and one that is over, with a task `old`.
+/// Creates a framework with four tasks: `runs` (running), `ends` (terminal, unacknowledged), `over` (completed) and
+/// `away` (unreachable). A completed framework has the task `old`.
 fn world() -> (World, FrameworkId) {
     let mut world = World::new();
-    let agents = [world.agent(HAS), world.agent(HAS)];
+    let agents = [world.agent(AGENT_RESOURCES), world.agent(AGENT_RESOURCES)];
     let framework = world.framework(&["a"]);
     let away = launch(&mut world, framework, "away");
-    world.update(framework, "away", TaskState::Running, 1).expect("taken");
+    world.update(framework, "away", TaskState::Running, 1).expect("accepted");
     world.acknowledge(framework, "away", 1);
     world.disconnect(away);
     world.pass_ms(600_000);
@@ -46,7 +46,7 @@ fn world() -> (World, FrameworkId) {
         launch(&mut world, framework, id);
         world.pass_ms(1000);
         let state = if id == "runs" { TaskState::Running } else { TaskState::Finished };
-        world.update(framework, id, state, number).expect("taken");
+        world.update(framework, id, state, number).expect("accepted");
         if id != "ends" {
             world.acknowledge(framework, id, number);
         }
@@ -62,30 +62,30 @@ fn ids(tasks: &[protocol::v1::Task]) -> Vec<&str> {
     tasks.iter().map(|task| &*task.task_id.value).collect()
 }
 
-/// semantics 195, 314: what its framework has not acknowledged is still among the tasks, as it is.
+/// A terminal task stays in `tasks` until its update is acknowledged.
 #[test]
 #[expect(deprecated, reason = "fields that stay empty")]
-fn tasks_are_listed_by_how_far_they_are() {
+fn tasks_are_listed_by_lifecycle_phase() {
     let (world, _) = world();
-    let answer = response::tasks(&world.state);
-    assert_eq!(ids(&answer.tasks), ["ends", "runs"]);
-    assert_eq!(answer.tasks[0].state(), protocol::v1::TaskState::TaskFinished);
-    assert_eq!(ids(&answer.unreachable_tasks), ["away"]);
-    assert_eq!(ids(&answer.completed_tasks), ["over", "old"]);
-    assert!(answer.pending_tasks.is_empty() && answer.orphan_tasks.is_empty());
+    let listing = response::tasks(&world.state);
+    assert_eq!(ids(&listing.tasks), ["ends", "runs"]);
+    assert_eq!(listing.tasks[0].state(), protocol::v1::TaskState::TaskFinished);
+    assert_eq!(ids(&listing.unreachable_tasks), ["away"]);
+    assert_eq!(ids(&listing.completed_tasks), ["over", "old"]);
+    assert!(listing.pending_tasks.is_empty() && listing.orphan_tasks.is_empty());
 }
 
-/// semantics 313, bettered: as many frameworks that are over as the retention keeps.
+/// Unlike in Mesos, completed frameworks survive a failover.
 #[test]
 #[expect(deprecated, reason = "fields that stay empty")]
 fn frameworks_are_listed_whether_or_not_they_are_connected() {
     let (mut world, framework) = world();
     world.lead(2);
     let shown = |world: &World| {
-        let answer = response::frameworks(&world.state);
-        assert!(answer.recovered_frameworks.is_empty());
-        let [known] = &answer.frameworks[..] else { panic!("not one: {answer:?}") };
-        let [over] = &answer.completed_frameworks[..] else { panic!("not one: {answer:?}") };
+        let listing = response::frameworks(&world.state);
+        assert!(listing.recovered_frameworks.is_empty());
+        let [known] = &listing.frameworks[..] else { panic!("not one: {listing:?}") };
+        let [over] = &listing.completed_frameworks[..] else { panic!("not one: {listing:?}") };
         assert!(!over.active && !over.connected && over.unregistered_time.is_some());
         (known.connected, known.active, known.recovered)
     };
@@ -98,38 +98,36 @@ fn frameworks_are_listed_whether_or_not_they_are_connected() {
     assert_eq!(shown(&world), (false, false, false));
 }
 
-/// semantics 312
 #[test]
-fn agents_are_listed_while_they_can_be_reached() {
+fn agents_are_listed_while_reachable() {
     let (mut world, _) = world();
     let listed = |world: &World| {
-        let answer = response::agents(&world.state);
-        (answer.agents.len(), answer.recovered_agents.len())
+        let listing = response::agents(&world.state);
+        (listing.agents.len(), listing.recovered_agents.len())
     };
     assert_eq!(listed(&world), (1, 0), "the other is unreachable");
     world.lead(2);
     assert_eq!(listed(&world), (0, 1));
-    let there = world.state.agents.values().find(|agent| agent.is_active()).expect("one").id;
-    let mut back = world.hello(Some(there), HAS);
+    let active_agent = world.state.agents.values().find(|agent| agent.is_active()).expect("one").id;
+    let mut back = world.hello(Some(active_agent), AGENT_RESOURCES);
     back.last_launch = world.state.cluster.events;
     world.must(back);
     assert_eq!(listed(&world), (1, 0));
-    world.must(MarkGone { agent: there });
+    world.must(MarkGone { agent: active_agent });
     assert_eq!(listed(&world), (0, 0));
 }
 
-/// gaps 34: whoever reads has a state to itself, while decisions go on.
+/// A reader's snapshot is unaffected by later decisions.
 #[test]
-fn a_view_stays_what_it_was() {
+fn a_snapshot_is_immutable() {
     let (mut world, framework) = world();
-    let seen = world.state.clone();
-    let before = response::state(&seen);
+    let snapshot = world.state.clone();
+    let before = response::state(&snapshot);
     world.must(Teardown { framework });
-    assert_eq!(response::state(&seen), before);
+    assert_eq!(response::state(&snapshot), before);
     assert_ne!(response::state(&world.state), before);
 }
 
-/// semantics 299
 #[test]
 fn events_show_a_framework_without_its_offers() {
     let (mut world, framework) = world();
@@ -157,7 +155,7 @@ fn check_page(world: &World, change: impl FnOnce(&mut classic::Page), expected: 
     assert_eq!(shown, expected);
 }
 
-/// semantics 291: newest first unless it is asked for otherwise, active, unreachable and over alike.
+/// The default order is newest first, across active, unreachable and completed tasks.
 #[test]
 fn tasks_are_paged_in_the_order_of_their_first_status() {
     let (world, _) = world();
@@ -170,13 +168,14 @@ fn tasks_are_paged_in_the_order_of_their_first_status() {
     newest.rotate_left(1);
     check_page(&world, |page| page.framework_id = Some("c-0000".to_owned()), &newest[..4]);
     check_page(&world, |page| page.task_id = Some("ends".to_owned()), &["ends"]);
-    let of_nobody = |page: &mut classic::Page| page.framework_id = Some("nobody".to_owned());
-    check_page(&world, of_nobody, &[]);
+    let of_unknown_framework =
+        |page: &mut classic::Page| page.framework_id = Some("unknown".to_owned());
+    check_page(&world, of_unknown_framework, &[]);
 }
 
-/// semantics 289: which keys a task has, and that a command task has no executor of its own.
+/// A command task has an empty `executor_id`.
 #[test]
-fn a_task_has_the_keys_that_clients_know() {
+fn a_classic_task_has_the_mesos_keys() {
     let (world, _) = world();
     let all =
         classic::frameworks(&world.state, &ViewCache::default().renderer(String::new()), None);
@@ -192,11 +191,11 @@ fn a_task_has_the_keys_that_clients_know() {
     assert_eq!(task.get("limits"), None::<&Value>);
 }
 
-/// As `used_resources` have it, which leave out what nobody can reach.
+/// This matches `used_resources`, which omits unreachable agents.
 #[test]
-fn executors_are_listed_while_they_can_be_reached() {
+fn executors_are_listed_while_their_agent_is_reachable() {
     let mut world = World::new();
-    let agent = world.agent(HAS);
+    let agent = world.agent(AGENT_RESOURCES);
     let framework = world.framework(&["a"]);
     world.allocate();
     let mut task = command_task("t", agent, "cpus:0.1;mem:32");

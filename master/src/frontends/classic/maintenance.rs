@@ -27,15 +27,16 @@ pub(crate) async fn handle(
     let reads = parts.method == Method::GET;
     let allowed = match endpoint {
         Endpoint::MaintenanceSchedule if reads => {
-            let seen = read::seen(master, parts).await?;
-            let answer = json(to_vec(&schedule(seen.state(), &caller::rights(master, parts))));
-            return Ok(tagged(seen.mark(answer), &seen.state().schedule_tag()));
+            let snapshot = read::snapshot(master, parts).await?;
+            let response =
+                json(to_vec(&schedule(snapshot.state(), &caller::permissions(master, parts))));
+            return Ok(tagged(snapshot.mark(response), &snapshot.state().schedule_tag()));
         }
         Endpoint::MaintenanceStatus if reads => {
-            let seen = read::seen(master, parts).await?;
-            return Ok(seen.mark(json(to_vec(&machines_status(
-                seen.state(),
-                &caller::rights(master, parts),
+            let snapshot = read::snapshot(master, parts).await?;
+            return Ok(snapshot.mark(json(to_vec(&machines_status(
+                snapshot.state(),
+                &caller::permissions(master, parts),
             )))));
         }
         Endpoint::MaintenanceStatus => "GET",

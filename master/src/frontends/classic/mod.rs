@@ -17,12 +17,12 @@ use protocol::v1::VersionInfo;
 use protocol::{build_info, duration_text, jsonp};
 use statemachine::State;
 
-use super::http::body::{ApiError, Body, json, redirect, status, whole};
+use super::http::body::{ApiError, Body, buffered, json, redirect, status};
 use super::http::change;
 use super::http::read;
 use super::http::route::{Endpoint, parameter};
 use super::http::{caller, document, leader, outcome};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::master::Master;
 use crate::service::metrics;
 use crate::service::{leader_info, operator};
@@ -31,10 +31,10 @@ use crate::views::document::Document;
 use crate::views::json::to_vec;
 use crate::wire::convert::seconds;
 
-/// Tasks that `/tasks` shows unless it is asked for more or less.
-const TASKS_SHOWN: usize = 100;
+/// The default `limit` of `/tasks`.
+const DEFAULT_TASK_LIMIT: usize = 100;
 
-/// Metrics take no time worth limiting; a limit that is none is refused all the same, as Mesos does.
+/// Validates `timeout`, as Mesos does. The value is unused, because collecting metrics does not block.
 fn check_timeout(query: &str) -> Result<(), ApiError> {
     let Some(text) = parameter(query, "timeout") else { return Ok(()) };
     duration_text::parse(&text)
@@ -42,15 +42,15 @@ fn check_timeout(query: &str) -> Result<(), ApiError> {
         .map_err(|error| ApiError::BadRequest(format!("invalid timeout '{text}': {error}")))
 }
 
-/// Answers one request.
-pub(crate) async fn answer(
+/// Handles a request to a classic endpoint.
+pub(crate) async fn handle(
     master: &Arc<Master>,
     endpoint: Endpoint,
     parts: &Parts,
     body: &Bytes,
 ) -> Result<Response<Body>, ApiError> {
     match endpoint {
-        // what every master answers itself
+        // Every master serves these itself.
         Endpoint::Health => return Ok(status(StatusCode::OK)),
         Endpoint::Redirect => {
             return Ok(redirect(&format!("//{}", leader::leader(master)?)));
@@ -87,29 +87,31 @@ pub(crate) async fn answer(
         }
         Endpoint::Outcome => {
             leader::readable(master, &parts.uri).await?;
-            return outcome::answer(master, parts.uri.query().unwrap_or_default()).await;
+            return outcome::handle(master, parts.uri.query().unwrap_or_default()).await;
         }
         Endpoint::State
         | Endpoint::StateSummary
         | Endpoint::Slaves
         | Endpoint::Frameworks
         | Endpoint::Tasks => return cluster_view(master, endpoint, parts).await,
-        Endpoint::Roles => drop(read::seen(master, parts).await?),
+        Endpoint::Roles => drop(read::snapshot(master, parts).await?),
     }
     let query = parts.uri.query().unwrap_or_default();
-    let rights = caller::rights(master, parts);
+    let permissions = caller::permissions(master, parts);
     match endpoint {
-        Endpoint::Flags => rights.check(Action::ViewFlags, None),
-        Endpoint::MetricsSnapshot => rights.check(Action::GetEndpoints, Some("/metrics/snapshot")),
+        Endpoint::Flags => permissions.check(Action::ViewFlags, None),
+        Endpoint::MetricsSnapshot => {
+            permissions.check(Action::GetEndpoints, Some("/metrics/snapshot"))
+        }
         _ => Ok(()),
     }
     .map_err(ApiError::Forbidden)?;
     let subject = format!("{endpoint:?} with '{query}'");
-    let write = move |master: &Master, state: &State, rights: &Rights| {
-        Some(write((master, state, rights), endpoint).into())
+    let write = move |master: &Master, state: &State, permissions: &Permissions| {
+        Some(write((master, state, permissions), endpoint).into())
     };
-    let (seen, written) = read::view(master, rights, &subject, write).await?;
-    Ok(seen.mark(json_or_jsonp(query, written.unwrap_or_default())?))
+    let (snapshot, rendered) = read::view(master, permissions, &subject, write).await?;
+    Ok(snapshot.mark(json_or_jsonp(query, rendered.unwrap_or_default())?))
 }
 
 /// Serves the endpoints whose responses grow with the cluster.
@@ -118,7 +120,7 @@ async fn cluster_view(
     endpoint: Endpoint,
     parts: &Parts,
 ) -> Result<Response<Body>, ApiError> {
-    read::seen(master, parts).await?;
+    read::snapshot(master, parts).await?;
     let query = parts.uri.query().unwrap_or_default().to_owned();
     let callback = parameter(&query, jsonp::PARAMETER);
     let content_type = match &callback {
@@ -133,7 +135,7 @@ async fn cluster_view(
         parts,
         &subject,
         content_type,
-        move |master, state, rights, renderer| {
+        move |master, state, permissions, renderer| {
             let json = match endpoint {
                 Endpoint::StateSummary => {
                     let hostname = master.config.public_hostname();
@@ -148,7 +150,7 @@ async fn cluster_view(
                     parameter(&query, "framework_id").as_deref(),
                 ),
                 Endpoint::Tasks => Document::json(&classic::tasks(state, &page(&query))),
-                _ => classic::state(state, renderer, &host(master, rights)),
+                _ => classic::state(state, renderer, &host(master, permissions)),
             };
             match callback {
                 Some(name) => json.enclose(format!("{name}(").as_bytes(), b")"),
@@ -159,15 +161,18 @@ async fn cluster_view(
     .await
 }
 
-/// JSON, in a call of the function that the query names, if it does.
+/// Returns JSON, wrapped in a function call if the query has a `jsonp` parameter.
 pub(crate) fn json_or_jsonp(query: &str, body: Bytes) -> Result<Response<Body>, ApiError> {
     let Some(function) = parameter(query, jsonp::PARAMETER) else { return Ok(json(body)) };
     let wrapped = jsonp::wrap(&function, &body);
     let wrapped = wrapped.map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    Ok(whole(jsonp::MEDIA_TYPE, wrapped))
+    Ok(buffered(jsonp::MEDIA_TYPE, wrapped))
 }
 
-fn write((master, state, rights): (&Master, &State, &Rights), endpoint: Endpoint) -> Vec<u8> {
+fn write(
+    (master, state, permissions): (&Master, &State, &Permissions),
+    endpoint: Endpoint,
+) -> Vec<u8> {
     match endpoint {
         Endpoint::Version => to_vec(&Version {
             mesos: build_info::version(),
@@ -178,11 +183,11 @@ fn write((master, state, rights): (&Master, &State, &Rights), endpoint: Endpoint
             to_vec(&serde_json::json!({ "flags": flags }))
         }
         Endpoint::MetricsSnapshot => {
-            let metrics = metrics::snapshot(master, rights);
+            let metrics = metrics::snapshot(master, permissions);
             to_vec(&metrics.values().collect::<BTreeMap<_, _>>())
         }
         Endpoint::SystemStats => to_vec(&protocol_server::metrics::host::statistics()),
-        Endpoint::Roles => to_vec(&classic::roles(state, rights)),
+        Endpoint::Roles => to_vec(&classic::roles(state, permissions)),
         Endpoint::Health
         | Endpoint::Redirect
         | Endpoint::LoggingToggle
@@ -206,7 +211,7 @@ fn write((master, state, rights): (&Master, &State, &Rights), endpoint: Endpoint
     }
 }
 
-/// `/version`: Mesos's, and our own beside it.
+/// The body of `/version`: the Mesos API version and the Mesolith version.
 #[derive(serde::Serialize)]
 struct Version {
     #[serde(flatten)]
@@ -215,11 +220,13 @@ struct Version {
 }
 
 fn toggle_logging(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiError> {
-    let rights = caller::rights(master, parts);
-    rights.check(Action::GetEndpoints, Some("/logging/toggle")).map_err(ApiError::Forbidden)?;
-    rights.check(Action::SetLogLevel, None).map_err(ApiError::Forbidden)?;
+    let permissions = caller::permissions(master, parts);
+    permissions
+        .check(Action::GetEndpoints, Some("/logging/toggle"))
+        .map_err(ApiError::Forbidden)?;
+    permissions.check(Action::SetLogLevel, None).map_err(ApiError::Forbidden)?;
     let text = protocol_server::logging::toggle(parts.uri.query().unwrap_or_default());
-    Ok(whole("text/plain; charset=utf-8", text.map_err(ApiError::BadRequest)?))
+    Ok(buffered("text/plain; charset=utf-8", text.map_err(ApiError::BadRequest)?))
 }
 
 fn page(query: &str) -> Page {
@@ -227,7 +234,7 @@ fn page(query: &str) -> Page {
     let limit = parameter(query, "limit").and_then(|text| text.parse::<i128>().ok());
     let number = |name: &str| parameter(query, name).and_then(|text| text.parse().ok());
     Page {
-        limit: limit.map_or(TASKS_SHOWN, |limit| limit.try_into().unwrap_or(usize::MAX)),
+        limit: limit.map_or(DEFAULT_TASK_LIMIT, |limit| limit.try_into().unwrap_or(usize::MAX)),
         offset: number("offset").unwrap_or(0),
         ascending: parameter(query, "order").as_deref() == Some("asc"),
         framework_id: parameter(query, "framework_id"),
@@ -235,9 +242,9 @@ fn page(query: &str) -> Page {
     }
 }
 
-fn host(master: &Master, rights: &Rights) -> Host {
+fn host(master: &Master, permissions: &Permissions) -> Host {
     let flags =
-        if rights.may(Action::ViewFlags, None) { master.config.flags() } else { Vec::new() };
+        if permissions.may(Action::ViewFlags, None) { master.config.flags() } else { Vec::new() };
     Host {
         version: protocol::API_VERSION,
         started: seconds(master.started),
@@ -260,7 +267,7 @@ mod tests {
         assert_eq!((limit, offset, ascending), expected, "{query}");
     }
 
-    /// semantics 291: any order but `asc` is descending.
+    /// Any order but `asc` is descending.
     #[test]
     fn pages_have_a_hundred_tasks_newest_first() {
         check("", (100, 0, false));

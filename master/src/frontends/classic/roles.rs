@@ -12,7 +12,7 @@ use crate::frontends::http::{caller, read};
 use crate::service::master::Master;
 use crate::service::operator::{quota, weights};
 
-/// `GET /quota`, `POST /quota` with a `QuotaRequest` and `DELETE /quota/ROLE`.
+/// Handles `GET /quota`, `POST /quota` with a `QuotaRequest`, and `DELETE /quota/ROLE`.
 pub(crate) async fn handle_quota(
     master: &Master,
     parts: &Parts,
@@ -20,10 +20,11 @@ pub(crate) async fn handle_quota(
 ) -> Result<Response<Body>, ApiError> {
     match parts.method {
         Method::GET => {
-            let seen = read::seen(master, parts).await?;
-            let rights = caller::rights(master, parts);
-            let answer = json(protocol::json::to_vec(&quota::status_of(seen.state(), &rights)));
-            Ok(tagged(seen.mark(answer), &seen.state().quotas_tag()))
+            let snapshot = read::snapshot(master, parts).await?;
+            let permissions = caller::permissions(master, parts);
+            let response =
+                json(protocol::json::to_vec(&quota::status_of(snapshot.state(), &permissions)));
+            Ok(tagged(snapshot.mark(response), &snapshot.state().quotas_tag()))
         }
         Method::POST => {
             let change = change::read(master, parts, body)?;
@@ -44,7 +45,7 @@ pub(crate) async fn handle_quota(
     }
 }
 
-/// `GET /weights` and `PUT /weights`: arrays of the same objects.
+/// Handles `GET /weights` and `PUT /weights`, which both use an array of `WeightInfo`.
 pub(crate) async fn handle_weights(
     master: &Master,
     parts: &Parts,
@@ -52,11 +53,11 @@ pub(crate) async fn handle_weights(
 ) -> Result<Response<Body>, ApiError> {
     match parts.method {
         Method::GET => {
-            let seen = read::seen(master, parts).await?;
-            let shown = weights::list(seen.state(), &caller::rights(master, parts));
-            let written: Vec<_> = shown.iter().map(protocol::json::to_vec).collect();
-            let array = [b"[".as_slice(), &written.join(b",".as_slice()), b"]"].concat();
-            Ok(seen.mark(json(array)))
+            let snapshot = read::snapshot(master, parts).await?;
+            let visible = weights::list(snapshot.state(), &caller::permissions(master, parts));
+            let encoded: Vec<_> = visible.iter().map(protocol::json::to_vec).collect();
+            let array = [b"[".as_slice(), &encoded.join(b",".as_slice()), b"]"].concat();
+            Ok(snapshot.mark(json(array)))
         }
         Method::PUT => {
             let change = change::read(master, parts, body)?;

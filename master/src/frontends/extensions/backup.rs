@@ -25,7 +25,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// A client that reads nothing for this long is disconnected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) async fn answer(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn handle(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiError> {
     authorize(master, parts)?;
     if parts.method != Method::GET {
         return Err(ApiError::MethodNotAllowed("GET", parts.method.to_string()));
@@ -35,7 +35,7 @@ pub(crate) async fn answer(master: &Master, parts: &Parts) -> Result<Response<Bo
         Some("false") => BackupScope::WithoutHistory,
         Some(_) => return Err(ApiError::BadRequest("'history' must be true or false".into())),
     };
-    read::seen(master, parts).await?;
+    read::snapshot(master, parts).await?;
     let busy = |_| ApiError::Unavailable("Too many backups are in progress".into());
     let permit = BACKUPS.try_acquire().map_err(busy)?;
     let source = master.journal.backup(scope).await;
@@ -67,11 +67,11 @@ fn authorize(master: &Master, parts: &Parts) -> Result<(), ApiError> {
     }
     let principal = master.access.credentials().find(header).map(Into::into);
     if principal.is_none() && master.access.requires_any() {
-        return Err(ApiError::Unproven(crate::auth::Realm::ReadWrite));
+        return Err(ApiError::Unauthenticated(crate::auth::Realm::ReadWrite));
     }
-    let rights = master.access.rights(principal.as_ref());
-    rights.check(protocol::access::Action::ChangeQuorum, None).map_err(ApiError::Forbidden)?;
-    rights.check_all().map_err(ApiError::Forbidden)
+    let permissions = master.access.permissions(principal.as_ref());
+    permissions.check(protocol::access::Action::ChangeQuorum, None).map_err(ApiError::Forbidden)?;
+    permissions.check_all().map_err(ApiError::Forbidden)
 }
 
 /// Feeds the response body from a blocking thread.

@@ -33,39 +33,39 @@ use crate::quorum::replica::Applied;
 use crate::service::effects::HEARTBEAT_SECONDS;
 use crate::service::master::Master;
 
-/// Lines that wait for one client; the rest stays where it is.
+/// Maximum number of lines buffered for one client.
 const LINES_MAX: usize = 256;
 
-/// What a listener wants to hear.
+/// The parameters of a subscription.
 #[derive(Debug)]
-struct Wish {
-    /// The first entry; the next one that is applied if it is not said.
+struct Subscription {
+    /// The first entry to send. Default: the next entry that is applied.
     from: Option<u64>,
-    /// What has to be in a line.
+    /// Selects the lines to send.
     filter: Filter,
 }
 
-/// The client is not there any more, or what it asks for is not.
+/// The client has disconnected, or the requested entries are unavailable.
 struct Ended;
 
-/// Opens the stream. The journal has everything in it, so it is for those who may see all.
-pub(crate) async fn answer(
+/// Opens the stream. The journal is not redacted, so the client needs permission to view everything.
+pub(crate) async fn handle(
     master: &Arc<Master>,
     parts: &Parts,
 ) -> Result<Response<Body>, ApiError> {
-    caller::rights(master, parts).check_all().map_err(ApiError::Forbidden)?;
-    let wish = read(parts.uri.query().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    caller::permissions(master, parts).check_all().map_err(ApiError::Forbidden)?;
+    let subscription = read(parts.uri.query().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     let permit = permit(master)?;
-    if let Some(from) = wish.from {
-        check_begin(master, from).await?;
+    if let Some(from) = subscription.from {
+        check_start_index(master, from).await?;
     }
     let (sender, receiver) = mpsc::channel(LINES_MAX);
-    let listener = Listener { master: master.clone(), sender, wish, _permit: permit };
+    let listener = Listener { master: master.clone(), sender, subscription, _permit: permit };
     tokio::spawn(listener.run());
     Ok(response(receiver, "application/x-ndjson"))
 }
 
-/// Room for one more who listens.
+/// Reserves a slot for one event subscriber.
 pub(crate) fn permit(master: &Master) -> Result<OwnedSemaphorePermit, ApiError> {
     master.listeners.clone().try_acquire_owned().map_err(|_| {
         ApiError::Unavailable(
@@ -74,7 +74,7 @@ pub(crate) fn permit(master: &Master) -> Result<OwnedSemaphorePermit, ApiError> 
     })
 }
 
-/// An answer that goes on for as long as something is sent.
+/// Returns a response that streams from `receiver` until the sender is dropped.
 pub(crate) fn response(
     mut receiver: mpsc::Receiver<Bytes>,
     media_type: &'static str,
@@ -88,7 +88,7 @@ pub(crate) fn response(
     response
 }
 
-fn read(query: &str) -> Result<Wish, String> {
+fn read(query: &str) -> Result<Subscription, String> {
     let from = parameter(query, "from")
         .map(|text| text.parse().map_err(|_| format!("invalid start index '{text}'")));
     let names = parameters(query, Field::Event.name());
@@ -104,15 +104,15 @@ fn read(query: &str) -> Result<Wish, String> {
     let others = Field::ALL.into_iter().filter(|field| *field != Field::Event);
     let filter =
         others.fold(filter, |filter, field| filter.with(field, parameters(query, field.name())));
-    Ok(Wish { from: from.transpose()?, filter })
+    Ok(Subscription { from: from.transpose()?, filter })
 }
 
-/// What has been removed by the journal's retention cannot be told, nor all that hangs on it: whose the offers were that
-/// were made before the oldest state.
-async fn check_begin(master: &Master, from: u64) -> Result<(), ApiError> {
-    // who names no entry takes what there is, and most masters keep all
-    let kept = master.journal.status().first_index;
-    if from == 0 || kept <= 1 {
+/// Rejects a start index that retention has pruned, or that precedes the oldest snapshot: without a state, the
+/// frameworks of earlier offers are unknown.
+async fn check_start_index(master: &Master, from: u64) -> Result<(), ApiError> {
+    // Index 0 means the oldest available entry, and most masters prune nothing.
+    let first_retained = master.journal.status().first_index;
+    if from == 0 || first_retained <= 1 {
         return Ok(());
     }
     let journal = master.journal.clone();
@@ -120,40 +120,40 @@ async fn check_begin(master: &Master, from: u64) -> Result<(), ApiError> {
     let Ok(Ok(oldest)) = oldest else {
         return Err(ApiError::Unavailable("cannot read the journal".to_owned()));
     };
-    let first = oldest.map_or(kept, |index| index + 1);
+    let first = oldest.map_or(first_retained, |index| index + 1);
     if from >= first {
         return Ok(());
     }
     Err(ApiError::Unknown(format!("index {from} has been pruned: the journal begins at {first}")))
 }
 
-/// What tells one client.
+/// Streams events to one client.
 struct Listener {
     master: Arc<Master>,
     sender: mpsc::Sender<Bytes>,
-    wish: Wish,
+    subscription: Subscription,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Listener {
     async fn run(self) {
-        let mut next = self.wish.from;
-        // ends when the client does, and again and again when that is too slow
+        let mut next = self.subscription.from;
+        // Restarts whenever the client falls behind, and ends when it disconnects.
         while let Ok(last) = self.listen(next).await {
             next = Some(last + 1);
         }
     }
 
-    /// Tells all from there until entries come too fast; the last that was told.
+    /// Sends all events from `from` until the client falls behind, and returns the last index sent.
     async fn listen(&self, from: Option<u64>) -> Result<u64, Ended> {
-        // before it is known what is applied, so that nothing lies between
+        // Subscribe before reading the applied index, so that no entry is missed.
         let mut applied = self.master.committed.listen();
-        let frozen = self.master.committed.load();
-        let mut last = frozen.index;
-        let mut teller = LineRenderer::after(&frozen.state);
-        drop(frozen);
+        let committed = self.master.committed.load();
+        let mut last = committed.index;
+        let mut renderer = LineRenderer::after(&committed.state);
+        drop(committed);
         if let Some(from) = from.filter(|from| *from <= last) {
-            self.tell_past(from, last).await?;
+            self.send_history(from, last).await?;
         }
         let from = from.unwrap_or(0);
         let mut heartbeat = tokio::time::interval(Duration::from_secs_f64(HEARTBEAT_SECONDS));
@@ -163,11 +163,11 @@ impl Listener {
                     Ok(Applied::Entry(entry)) if entry.index <= last => {}
                     Ok(Applied::Entry(entry)) => {
                         last = entry.index;
-                        let lines = lines(&mut teller, &entry)?;
-                        self.tell(lines.into_iter().filter(|line| line.index >= from)).await?;
+                        let lines = lines(&mut renderer, &entry)?;
+                        self.send_lines(lines.into_iter().filter(|line| line.index >= from)).await?;
                     }
                     Err(RecvError::Lagged(_)) => return Ok(last),
-                    // entries are missing here: the client goes on at another master
+                    // A snapshot has skipped entries here, so the client must resume at another master.
                     Ok(Applied::Snapshot) | Err(RecvError::Closed) => return Err(Ended),
                 },
                 _ = heartbeat.tick() => {
@@ -178,25 +178,25 @@ impl Listener {
         }
     }
 
-    /// Tells what the journal's files have in this range.
-    async fn tell_past(&self, mut from: u64, to: u64) -> Result<(), Ended> {
-        let (mut since, mut mended) = (from, BTreeSet::new());
+    /// Sends the events in this index range from the journal files.
+    async fn send_history(&self, mut from: u64, to: u64) -> Result<(), Ended> {
+        let (mut since, mut repaired) = (from, BTreeSet::new());
         loop {
             let (sender, mut receiver) = mpsc::channel(LINES_MAX);
             let master = self.master.clone();
             let read = move || read_past(&master.past(since, to)?, (from, to), &sender);
             let reading = tokio::task::spawn_blocking(read);
             while let Some(line) = receiver.recv().await {
-                // an entry is read whole or not at all
+                // An entry is read completely or not at all.
                 from = line.index + 1;
                 since = from;
-                self.tell(std::iter::once(line)).await?;
+                self.send_lines(std::iter::once(line)).await?;
             }
             let Err(error) = reading.await.map_err(|_| Ended)? else { return Ok(()) };
-            if self.master.mend(&error, &mut mended).await {
+            if self.master.repair(&error, &mut repaired).await {
                 continue;
             }
-            // who names no entry takes what there is
+            // Index 0 means the oldest available entry.
             if std::mem::replace(&mut since, to) > 0 {
                 tracing::warn!(%error, from, to, "cannot read journal history for an event subscriber");
                 return Err(Ended);
@@ -204,8 +204,8 @@ impl Listener {
         }
     }
 
-    async fn tell(&self, lines: impl Iterator<Item = Line>) -> Result<(), Ended> {
-        for line in lines.filter(|line| self.wish.filter.takes(line)) {
+    async fn send_lines(&self, lines: impl Iterator<Item = Line>) -> Result<(), Ended> {
+        for line in lines.filter(|line| self.subscription.filter.takes(line)) {
             let text = serde_json::to_string(&line).map_err(|_| Ended)?;
             self.send(format!("{text}\n")).await?;
         }
@@ -217,13 +217,13 @@ impl Listener {
     }
 }
 
-fn lines(teller: &mut LineRenderer, entry: &Committed) -> Result<Vec<Line>, Ended> {
-    // it was decoded when it was applied
+fn lines(renderer: &mut LineRenderer, entry: &Committed) -> Result<Vec<Line>, Ended> {
+    // Cannot fail: the entry was decoded when it was applied.
     let batch = Batch::decode(&entry.payload).map_err(|_| Ended)?;
-    Ok(teller.tell(Place { index: entry.index, term: entry.term, committed: true }, &batch))
+    Ok(renderer.tell(Place { index: entry.index, term: entry.term, committed: true }, &batch))
 }
 
-/// Reads entries that are known to be applied; those of the journal's own are nobody's decisions.
+/// Reads applied entries. Skips the journal's internal entries, which contain no events.
 fn read_past(
     journal: &Journal,
     (from, to): (u64, u64),
@@ -242,21 +242,21 @@ fn read_past(
 mod tests {
     use super::*;
 
-    type Asked<'a> = &'a [(Field, &'a str)];
+    type Fields<'a> = &'a [(Field, &'a str)];
 
-    fn check(query: &str, expected: Result<(Option<u64>, Asked<'_>), &str>) {
-        let asked = |(from, asked): (_, Asked<'_>)| {
+    fn check(query: &str, expected: Result<(Option<u64>, Fields<'_>), &str>) {
+        let fields = |(from, fields): (_, Fields<'_>)| {
             let with = |filter: Filter, (field, name): &(Field, &str)| {
                 filter.with(*field, [(*name).to_owned()])
             };
-            (from, asked.iter().fold(Filter::default(), with))
+            (from, fields.iter().fold(Filter::default(), with))
         };
-        let read = read(query).map(|wish| (wish.from, wish.filter));
-        assert_eq!(read, expected.map(asked).map_err(str::to_owned), "{query}");
+        let read = read(query).map(|subscription| (subscription.from, subscription.filter));
+        assert_eq!(read, expected.map(fields).map_err(str::to_owned), "{query}");
     }
 
     #[test]
-    fn wishes_name_an_index_and_what_has_to_be_there() {
+    fn queries_select_a_start_index_and_filters() {
         check("", Ok((None, &[])));
         let events = [(Field::Event, "AgentGone"), (Field::Event, "OffersMade")];
         check("from=7&event=OffersMade,AgentGone", Ok((Some(7), &events)));

@@ -15,24 +15,24 @@ use crate::frontends::http::{caller, read};
 use crate::service::master::Master;
 use crate::views::json::to_vec;
 
-/// Answers `framework_id`, and `role`, `agent_id` and `needs` (`cpus:4;mem:1024`) if they are given.
-pub(crate) async fn answer(
+/// Handles a query with `framework_id` and the optional `role`, `agent_id` and `needs` (`cpus:4;mem:1024`).
+pub(crate) async fn handle(
     master: &Arc<Master>,
     parts: &Parts,
 ) -> Result<Response<Body>, ApiError> {
-    let seen = read::seen(master, parts).await?;
-    // others' shares decide who is offered what
-    caller::rights(master, parts).check_all().map_err(ApiError::Forbidden)?;
-    let asked = seen.clone();
+    let snapshot = read::snapshot(master, parts).await?;
+    // An explanation reveals the shares of other roles and frameworks.
+    caller::permissions(master, parts).check_all().map_err(ApiError::Forbidden)?;
+    let shared = snapshot.clone();
     let query = parts.uri.query().unwrap_or_default();
-    let why_not = asked_in(query).map_err(ApiError::BadRequest)?;
-    let question = why_not.question(seen.state(), &format!("at index {}", seen.index()));
+    let why_not = parse_query(query).map_err(ApiError::BadRequest)?;
+    let question = why_not.question(snapshot.state(), &format!("at index {}", snapshot.index()));
     let question = question.map_err(|unknown| ApiError::BadRequest(unknown.to_string()))?;
     let settings = Arc::new(master.config.settings());
-    // a cycle over the whole cluster takes a while
-    let subject = format!("/explain?{query} at {}", seen.index());
+    // An allocation cycle over the whole cluster is slow, so it runs in the render pool.
+    let subject = format!("/explain?{query} at {}", snapshot.index());
     let allocator = master.modules.allocator.clone();
-    let reasons = match (&allocator, seen.state().frameworks.get(&question.framework)) {
+    let reasons = match (&allocator, snapshot.state().frameworks.get(&question.framework)) {
         (Some(allocator), Some(framework)) => {
             allocator.reasons(framework.wire_id.to_string()).await
         }
@@ -40,16 +40,16 @@ pub(crate) async fn answer(
     };
     let write = move || {
         let context = Context { now: clock::wall(), seed: 0, principal: None, settings };
-        let mut explanation = history::explain(asked.state(), &context, &question);
+        let mut explanation = history::explain(shared.state(), &context, &question);
         if let Some(allocator) = allocator {
             allocator.annotate(&mut explanation, reasons.as_deref());
         }
         to_vec(&explanation)
     };
-    Ok(seen.mark(json(read::text(master, subject, write).await?)))
+    Ok(snapshot.mark(json(read::text(master, subject, write).await?)))
 }
 
-fn asked_in(query: &str) -> Result<OfferQuery, String> {
+fn parse_query(query: &str) -> Result<OfferQuery, String> {
     let framework =
         parameter(query, "framework_id").ok_or("Expecting 'framework_id=value' in query")?;
     let needs = quantities(parameter(query, "needs").as_deref().unwrap_or_default());

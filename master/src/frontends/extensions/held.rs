@@ -11,17 +11,17 @@ use crate::service::master::Master;
 use crate::service::operator::held::{list, mark_unreachable};
 use crate::views::json::to_vec;
 
-/// GET lists them. POST gives up those that the form names, as `agentId=ID,ID`, or all.
-pub(crate) async fn answer(
+/// Lists the held agents (GET), or marks them unreachable (POST): those in `agentId=ID,ID`, or all.
+pub(crate) async fn handle(
     master: &Master,
     parts: &Parts,
     body: &[u8],
 ) -> Result<Response<Body>, ApiError> {
     match parts.method {
         Method::GET => {
-            let seen = read::seen(master, parts).await?;
-            let held = HeldAgents { agents: list(seen.state()) };
-            Ok(seen.mark(json(to_vec(&held))))
+            let snapshot = read::snapshot(master, parts).await?;
+            let held = HeldAgents { agents: list(snapshot.state()) };
+            Ok(snapshot.mark(json(to_vec(&held))))
         }
         Method::POST => {
             let change = change::read(master, parts, body)?;

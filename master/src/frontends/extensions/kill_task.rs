@@ -11,7 +11,7 @@ use crate::service::master::Master;
 use crate::service::operator::tasks;
 
 /// Handles a POST of the form `frameworkId=ID&taskId=ID`, with an optional `gracePeriod`.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     master: &Master,
     parts: &Parts,
     body: &[u8],

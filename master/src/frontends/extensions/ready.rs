@@ -6,7 +6,7 @@ use crate::frontends::http::body::{ApiError, Body, status};
 use crate::frontends::http::leader;
 use crate::service::master::Master;
 
-pub(crate) async fn answer(master: &Master) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn handle(master: &Master) -> Result<Response<Body>, ApiError> {
     let ready = master.journal.ready().await;
     ready.map_err(|cause| ApiError::Unavailable(format!("Not ready: {cause}")))?;
     // A new leader is not ready until it has finished recovery.

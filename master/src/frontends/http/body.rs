@@ -15,15 +15,15 @@ use protocol_server::http::gzip::{self, DecompressError};
 use statemachine::Rejection;
 
 use super::outcome::OUTCOME;
-use crate::auth::{Realm, Unproven};
+use crate::auth::{Realm, Unauthenticated};
 use crate::service::operator::OperatorError;
 
-/// The largest body of a request.
+/// Maximum size of a request body.
 const BODY_BYTES_MAX: usize = 16 << 20;
-/// How long a body may take to arrive.
+/// Maximum time to receive a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The body of any answer.
+/// A response body.
 pub(crate) type Body = UnsyncBoxBody<Bytes, BoxError>;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -36,28 +36,28 @@ where
     body.map_err(Into::into).boxed_unsync()
 }
 
-/// Nothing.
+/// Returns an empty body.
 pub(crate) fn empty() -> Body {
     boxed(Empty::new())
 }
 
-/// An answer without a body.
+/// Returns a response without a body.
 pub(crate) fn status(status: StatusCode) -> Response<Body> {
     let mut response = Response::new(empty());
     *response.status_mut() = status;
     response
 }
 
-/// An answer in one piece.
-pub(crate) fn whole(content_type: &'static str, body: impl Into<Bytes>) -> Response<Body> {
+/// Returns a response with a buffered body.
+pub(crate) fn buffered(content_type: &'static str, body: impl Into<Bytes>) -> Response<Body> {
     let mut response = Response::new(boxed(Full::new(body.into())));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
-/// JSON in one piece.
+/// Returns a buffered JSON response.
 pub(crate) fn json(body: impl Into<Bytes>) -> Response<Body> {
-    whole(ContentType::Json.as_str(), body)
+    buffered(ContentType::Json.as_str(), body)
 }
 
 /// Why a body could not be read.
@@ -68,12 +68,12 @@ pub(crate) enum BodyError {
     Broken(String),
 }
 
-/// Reads a body whole, unpacked if it is gzip.
+/// Reads a complete body, and decompresses it if it is gzip-encoded.
 pub(crate) async fn collect(
     mut incoming: Incoming,
     headers: &HeaderMap,
 ) -> Result<Bytes, BodyError> {
-    // one that says so beforehand is not waited for
+    // A declared length above the limit is rejected immediately.
     if incoming.size_hint().lower() > BODY_BYTES_MAX as u64 {
         tokio::spawn(drain(incoming));
         return Err(BodyError::TooLarge);
@@ -100,47 +100,47 @@ pub(crate) async fn collect(
     }
 }
 
-/// Throws away what still comes of a body that is refused already: a connection that is closed with
-/// bytes unread is reset, and the client that still writes never sees the answer.
+/// Discards the rest of a rejected body. Closing a connection with unread bytes resets it, and a client that is still
+/// writing would never receive the response.
 async fn drain(mut incoming: Incoming) {
     let rest = async { while let Some(Ok(_)) = incoming.frame().await {} };
-    // one that is slow has had the answer all the same
+    // A slow client has already been sent the response.
     let _ = tokio::time::timeout(BODY_TIMEOUT, rest).await;
 }
 
-/// A request that is not carried out.
+/// The reason for an error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ApiError {
     BadRequest(String),
-    /// It does not prove who sends it, in this realm.
-    Unproven(Realm),
+    /// Authentication failed in this realm.
+    Unauthenticated(Realm),
     Forbidden(String),
     NotFound,
-    /// What the request names is not there.
+    /// The requested object does not exist.
     Unknown(String),
-    /// What it needs is in use.
+    /// The required resources are in use.
     Conflict(String),
-    /// What it replaces is not what its caller has seen.
+    /// The `If-Match` precondition failed.
     Changed(String),
-    /// With the method that is expected, and the one that came.
+    /// Holds the allowed methods and the received one.
     MethodNotAllowed(&'static str, String),
     NotAcceptable,
     TooLarge,
     TooSlow,
     UnsupportedMediaType,
     NotImplemented(String),
-    /// There is room again after so long.
+    /// A limit was reached. Holds the retry delay.
     TooMany(Duration, String),
     Unavailable(String),
-    /// Nobody knows yet whether it was done.
-    Undecided,
-    /// Another master leads: the same request goes there.
-    Elsewhere(String),
+    /// The outcome of the call is unknown.
+    OutcomeUnknown,
+    /// Redirects the request to the leader.
+    Redirect(String),
 }
 
-impl From<Unproven> for ApiError {
-    fn from(Unproven(realm): Unproven) -> Self {
-        Self::Unproven(realm)
+impl From<Unauthenticated> for ApiError {
+    fn from(Unauthenticated(realm): Unauthenticated) -> Self {
+        Self::Unauthenticated(realm)
     }
 }
 
@@ -153,7 +153,7 @@ impl From<OperatorError> for ApiError {
             OperatorError::Unsupported(text) => Self::NotImplemented(text),
             OperatorError::Unavailable(text) => Self::Unavailable(text),
             OperatorError::Rejected(rejection) => rejection.into(),
-            OperatorError::LeadershipLost => Self::Undecided,
+            OperatorError::LeadershipLost => Self::OutcomeUnknown,
         }
     }
 }
@@ -174,7 +174,7 @@ impl ApiError {
     pub(crate) fn into_response(self) -> Response<Body> {
         let (code, text) = match self {
             Self::BadRequest(text) => (StatusCode::BAD_REQUEST, text),
-            Self::Unproven(realm) => return unproven(realm),
+            Self::Unauthenticated(realm) => return unauthorized(realm),
             Self::Forbidden(text) => (StatusCode::FORBIDDEN, text),
             Self::NotFound => (StatusCode::NOT_FOUND, "404 Not Found.".to_owned()),
             Self::Unknown(text) => (StatusCode::NOT_FOUND, text),
@@ -199,12 +199,12 @@ impl ApiError {
                 "Expecting 'Content-Type' of application/json or application/x-protobuf".to_owned(),
             ),
             Self::NotImplemented(text) => (StatusCode::NOT_IMPLEMENTED, text),
-            Self::TooMany(again, text) => return too_many(again, text),
+            Self::TooMany(retry_after, text) => return too_many(retry_after, text),
             Self::Unavailable(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
-            Self::Undecided => return undecided(),
-            Self::Elsewhere(location) => return redirect(&location),
+            Self::OutcomeUnknown => return outcome_unknown(),
+            Self::Redirect(location) => return redirect(&location),
         };
-        let mut response = whole("text/plain; charset=utf-8", text);
+        let mut response = buffered("text/plain; charset=utf-8", text);
         *response.status_mut() = code;
         response
     }
@@ -214,17 +214,17 @@ fn not_allowed(allowed: &'static str, received: &str) -> Response<Body> {
     let text = format!(
         "405 Method Not Allowed. Expecting one of {{ '{allowed}' }}, but received '{received}'."
     );
-    let mut response = whole("text/plain; charset=utf-8", text);
+    let mut response = buffered("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     response
 }
 
-const UNPROVEN: &str =
+const UNAUTHORIZED_TEXT: &str =
     "401 Unauthorized. Authentication required. With the mesolith CLI, pass --credential FILE.";
 
-fn unproven(realm: Realm) -> Response<Body> {
-    let mut response = whole("text/plain; charset=utf-8", UNPROVEN);
+fn unauthorized(realm: Realm) -> Response<Body> {
+    let mut response = buffered("text/plain; charset=utf-8", UNAUTHORIZED_TEXT);
     *response.status_mut() = StatusCode::UNAUTHORIZED;
     if let Ok(challenge) = HeaderValue::from_str(&format!("Basic realm=\"{}\"", realm.name())) {
         response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
@@ -232,24 +232,24 @@ fn unproven(realm: Realm) -> Response<Body> {
     response
 }
 
-fn undecided() -> Response<Body> {
+fn outcome_unknown() -> Response<Body> {
     let text =
         "Leadership was lost before the commit was confirmed; the outcome of the call is unknown";
-    let mut response = whole("text/plain; charset=utf-8", text);
+    let mut response = buffered("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response.headers_mut().insert(OUTCOME, HeaderValue::from_static("UNKNOWN"));
     response
 }
 
-fn too_many(again: Duration, text: String) -> Response<Body> {
-    let mut response = whole("text/plain; charset=utf-8", text);
+fn too_many(retry_after: Duration, text: String) -> Response<Body> {
+    let mut response = buffered("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
-    let seconds = again.as_secs() + u64::from(again.subsec_nanos() > 0);
+    let seconds = retry_after.as_secs() + u64::from(retry_after.subsec_nanos() > 0);
     response.headers_mut().insert(RETRY_AFTER, seconds.max(1).into());
     response
 }
 
-/// A redirect to where the leader is.
+/// Returns a redirect to the leader.
 pub(crate) fn redirect(location: &str) -> Response<Body> {
     let mut response = status(StatusCode::TEMPORARY_REDIRECT);
     match HeaderValue::from_str(location) {

@@ -7,36 +7,36 @@ use http::request::Parts;
 use protocol::access::{authorization, user};
 use statemachine::Principal;
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::leader::Caller;
 use crate::service::caller::cut;
 use crate::service::master::Master;
 
-/// Where a request came from; the server puts it beside each.
+/// The client's IP address. The server adds it to the extensions of each request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer(pub(crate) IpAddr);
 
-/// Who has proven to send a request; put beside those of whom that is asked.
+/// The authenticated principal, in the extensions of a request whose realm requires authentication.
 #[derive(Clone, Debug)]
-pub(crate) struct Proven(pub(super) Principal);
+pub(crate) struct Authenticated(pub(super) Principal);
 
-/// Who has proven to send this request, if anybody.
-pub(crate) fn proven(parts: &Parts) -> Option<&Principal> {
-    parts.extensions.get::<Proven>().map(|Proven(principal)| principal)
+/// Returns the authenticated principal of a request, if any.
+pub(crate) fn authenticated(parts: &Parts) -> Option<&Principal> {
+    parts.extensions.get::<Authenticated>().map(|Authenticated(principal)| principal)
 }
 
-/// What the sender of a request may do.
-pub(crate) fn rights(master: &Master, parts: &Parts) -> Rights {
-    master.access.rights(proven(parts))
+/// Returns the permissions of a request's sender.
+pub(crate) fn permissions(master: &Master, parts: &Parts) -> Permissions {
+    master.access.permissions(authenticated(parts))
 }
 
-/// An operator: the user that its Basic credentials name, if it has any, and where it is.
+/// Identifies an operator by the user name in its Basic credentials, if any, and by its address.
 pub(crate) fn operator(parts: &Parts) -> Caller {
     let origin = parts.extensions.get::<Peer>().map(|Peer(address)| address.to_canonical());
     let named = || user(authorization(&parts.headers)).map(|name| Principal::from(cut(&name)));
     Caller {
-        principal: proven(parts).cloned().or_else(named),
-        is_proven: proven(parts).is_some(),
+        principal: authenticated(parts).cloned().or_else(named),
+        is_proven: authenticated(parts).is_some(),
         origin: origin.map(|address| address.to_string().into()),
     }
 }
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_are_who_they_say() {
+    fn an_unauthenticated_operator_is_recorded_under_its_claimed_name() {
         check("Basic b3BzOng=", Some("ops"));
         check("basic b3BzOng6eQ==", Some("ops"));
         check("Basic Ong=", None);

@@ -10,7 +10,7 @@ use super::{caller, leader};
 use crate::service::master::Master;
 use crate::service::operator::Change;
 
-/// In a request: what the call is known by, however often it comes (draft-ietf-httpapi-idempotency-key-header).
+/// Request header that identifies a call across retries (draft-ietf-httpapi-idempotency-key-header).
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// Builds the context of a mutating request. Fails unless this master leads.
@@ -18,20 +18,20 @@ pub(crate) fn read(master: &Master, parts: &Parts, body: &[u8]) -> Result<Change
     Ok(Change {
         term: leader::leading(master, &parts.uri)?,
         caller: caller::operator(parts),
-        rights: caller::rights(master, parts),
+        permissions: caller::permissions(master, parts),
         idempotency_key: call(parts, body),
-        precondition: seen(&parts.headers)?,
+        precondition: snapshot(&parts.headers)?,
     })
 }
 
-/// Names a call by its key and all that it asks for: under the same key another call is another one.
+/// Hashes the key with the whole request, so that different calls under one key are distinct.
 fn call(parts: &Parts, body: &[u8]) -> Option<Tag> {
     let key = parts.headers.get(IDEMPOTENCY_KEY)?;
     Some(Tag::of(&(key.as_bytes(), parts.method.as_str(), parts.uri.path(), body)))
 }
 
-/// The tag that what is replaced must have; none if anything may be replaced.
-fn seen(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
+/// Parses `If-Match`. Returns `None` if the request is unconditional.
+fn snapshot(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
     let Some(value) = headers.get(IF_MATCH).filter(|value| *value != "*") else { return Ok(None) };
     let tag = value.to_str().ok().and_then(|text| text.strip_prefix('"')?.strip_suffix('"'));
     let tag = tag.filter(|tag| !tag.contains('"'));
@@ -42,12 +42,12 @@ fn seen(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
     })
 }
 
-/// An answer, with the tag of what it shows.
-pub(crate) fn tagged(mut answer: Response<Body>, tag: &Tag) -> Response<Body> {
+/// Sets the `ETag` of a response.
+pub(crate) fn tagged(mut response: Response<Body>, tag: &Tag) -> Response<Body> {
     if let Ok(value) = HeaderValue::from_str(&format!("\"{tag}\"")) {
-        answer.headers_mut().insert(ETAG, value);
+        response.headers_mut().insert(ETAG, value);
     }
-    answer
+    response
 }
 
 #[cfg(test)]
@@ -56,12 +56,12 @@ mod tests {
 
     fn check(if_match: &str, expected: Result<Option<&str>, ()>) {
         let headers = [(IF_MATCH, HeaderValue::from_str(if_match).expect("a value"))];
-        let found = seen(&headers.into_iter().collect()).map_err(drop);
+        let found = snapshot(&headers.into_iter().collect()).map_err(drop);
         assert_eq!(found, expected.map(|tag| tag.map(Tag::from)), "{if_match}");
     }
 
     #[test]
-    fn one_tag_is_matched() {
+    fn if_match_accepts_a_single_strong_tag() {
         check("*", Ok(None));
         check("\"f00d\"", Ok(Some("f00d")));
         for text in ["", "f00d", "\"", "W/\"f00d\"", "\"f00d\", \"beef\""] {
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_known_by_its_key_and_what_it_asks_for() {
+    fn a_call_is_identified_by_its_key_path_and_body() {
         let named = |key: &str, path: &str, body: &[u8]| {
             let request = http::Request::post(path).header(IDEMPOTENCY_KEY, key).body(());
             call(&request.expect("a request").into_parts().0, body)

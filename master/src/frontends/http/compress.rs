@@ -22,18 +22,18 @@ pub(crate) async fn compress(
         return response;
     }
     let (mut parts, body) = response.into_parts();
-    // the size is known, so all of it is here already
+    // A body of known size is already in memory.
     let Ok(collected) = body.collect().await else {
         return Response::from_parts(parts, super::body::empty());
     };
-    let whole = collected.to_bytes();
+    let plain = collected.to_bytes();
     // Coalesced responses share one buffer, so its address identifies the work.
-    let subject = format!("{} bytes at {:p}", whole.len(), whole.as_ptr());
-    match read::text(master, subject, move || gzip::compress(&whole)).await {
-        Ok(packed) if !packed.is_empty() => {
+    let subject = format!("{} bytes at {:p}", plain.len(), plain.as_ptr());
+    match read::text(master, subject, move || gzip::compress(&plain)).await {
+        Ok(compressed) if !compressed.is_empty() => {
             parts.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             parts.headers.remove(CONTENT_LENGTH);
-            Response::from_parts(parts, boxed(Full::new(packed)))
+            Response::from_parts(parts, boxed(Full::new(compressed)))
         }
         _ => super::body::status(http::StatusCode::INTERNAL_SERVER_ERROR),
     }

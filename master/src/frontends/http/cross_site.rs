@@ -9,7 +9,7 @@ use super::caller;
 
 /// Stops other sites from loading an authenticated response as a script, which `?jsonp=` permits.
 pub(super) fn restrict_reads(request: &Parts, response: &mut HeaderMap) {
-    if request.method.is_safe() && caller::proven(request).is_some() {
+    if request.method.is_safe() && caller::authenticated(request).is_some() {
         response.insert("cross-origin-resource-policy", HeaderValue::from_static("same-site"));
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::Sleep;
 
 use super::body::{ApiError, Body, boxed};
 use super::{caller, read};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::documents::{self, PacedRequest};
 use crate::service::master::Master;
 use crate::views::cache::Renderer;
@@ -31,12 +31,12 @@ pub(crate) async fn respond(
     request: &Parts,
     subject: &str,
     content_type: &'static str,
-    build: impl FnOnce(&Master, &State, &Rights, &Renderer<'_>) -> Document + Send + 'static,
+    build: impl FnOnce(&Master, &State, &Permissions, &Renderer<'_>) -> Document + Send + 'static,
 ) -> Result<Response<Body>, ApiError> {
-    let (rights, accepts_gzip) =
-        (caller::rights(master, request), gzip::is_accepted(&request.headers));
+    let (permissions, accepts_gzip) =
+        (caller::permissions(master, request), gzip::is_accepted(&request.headers));
     let request = PacedRequest::start(&master.documents);
-    let rendered = documents::render(master, rights, subject, accepts_gzip, build).await?;
+    let rendered = documents::render(master, permissions, subject, accepts_gzip, build).await?;
     let remaining = rendered.chunks.iter().map(Bytes::len).sum();
     let body = ChunkedBody {
         chunks: rendered.chunks,

@@ -7,26 +7,28 @@ use crate::quorum::leadership::LeaderStatus;
 use crate::service::leader_info::public;
 use crate::service::master::Master;
 
-/// The term in which this master leads; otherwise where to go, or to wait.
+/// Returns the term in which this master leads, or else a redirect or 503.
 pub(crate) fn leading(master: &Master, uri: &Uri) -> Result<u64, ApiError> {
-    match master.stand.now() {
+    match master.leadership.now() {
         LeaderStatus::Leading(term) => Ok(term),
         LeaderStatus::Following(address) => {
             let path = uri.path_and_query().map_or("", |path| path.as_str());
-            Err(ApiError::Elsewhere(format!("//{}{path}", public(master, address))))
+            Err(ApiError::Redirect(format!("//{}{path}", public(master, address))))
         }
         other => Err(unavailable(other)),
     }
 }
 
-/// Whether reads are answered here. A journal that has stopped (a full disk) takes no decisions,
-/// but where there is no other master nobody else takes any either, and what was decided can be read.
+/// Checks whether this master may serve reads. A single master whose journal has stopped (a full disk) may: no other
+/// master can commit, so its state is current.
 pub(crate) async fn readable(master: &Master, uri: &Uri) -> Result<(), ApiError> {
     let is_alone = || master.journal.status().members.len() <= 1;
     match leading(master, uri) {
         Ok(_) => confirm(master).await,
-        Err(_) if matches!(master.stand.now(), LeaderStatus::Stopped(_)) && is_alone() => Ok(()),
-        Err(refusal) => Err(refusal),
+        Err(_) if matches!(master.leadership.now(), LeaderStatus::Stopped(_)) && is_alone() => {
+            Ok(())
+        }
+        Err(error) => Err(error),
     }
 }
 
@@ -35,17 +37,17 @@ pub(crate) async fn confirm(master: &Master) -> Result<(), ApiError> {
     master.journal.read_barrier().await.map_err(|_| unavailable(LeaderStatus::Electing))
 }
 
-/// Where the leader is for clients, as `host:port`.
+/// Returns the leader's public `host:port`.
 pub(crate) fn leader(master: &Master) -> Result<String, ApiError> {
-    match master.stand.now() {
+    match master.leadership.now() {
         LeaderStatus::Leading(_) => Ok(master.config.public_address()),
         LeaderStatus::Following(address) => Ok(public(master, address)),
         other => Err(unavailable(other)),
     }
 }
 
-fn unavailable(standing: LeaderStatus) -> ApiError {
-    ApiError::Unavailable(match standing {
+fn unavailable(leader_status: LeaderStatus) -> ApiError {
+    ApiError::Unavailable(match leader_status {
         LeaderStatus::Recovering => "Master has not finished recovery".to_owned(),
         LeaderStatus::Stopped(reason) => format!("This master cannot commit changes: {reason}"),
         LeaderStatus::Leading(_) | LeaderStatus::Following(_) | LeaderStatus::Electing => {

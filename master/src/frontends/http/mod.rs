@@ -22,8 +22,8 @@ use protocol_server::http::request_log::RequestLog;
 
 use body::{ApiError, BodyError, collect};
 pub(crate) use body::{Body, boxed};
+use caller::Authenticated;
 pub(crate) use caller::Peer;
-use caller::Proven;
 use route::Route;
 
 use crate::frontends::classic;
@@ -39,8 +39,8 @@ use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
 use crate::service::master::Master;
 
-/// Answers one HTTP request.
-pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> Response<Body> {
+/// Handles one HTTP request.
+pub(crate) async fn handle(master: Arc<Master>, request: Request<Incoming>) -> Response<Body> {
     let log = RequestLog::start(&request, request.extensions().get::<Peer>().map(|peer| peer.0));
     let (mut parts, incoming) = request.into_parts();
     protocol_server::http::keep_last_headers(&mut parts.headers);
@@ -54,25 +54,28 @@ pub(crate) async fn answer(master: Arc<Master>, request: Request<Incoming>) -> R
         }
     };
     master.counters.count("http_requests");
-    let _answering = master.counters.requests.enter();
-    let mut answered =
+    let _in_flight = master.counters.requests.enter();
+    let mut response =
         dispatch(&master, &mut parts, body).await.unwrap_or_else(ApiError::into_response);
-    read::mark_now(&master, &mut answered);
-    cross_site::restrict_reads(&parts, answered.headers_mut());
-    let mut answered = compress::compress(&master, &parts.headers, answered).await;
+    read::mark_now(&master, &mut response);
+    cross_site::restrict_reads(&parts, response.headers_mut());
+    let mut response = compress::compress(&master, &parts.headers, response).await;
     if is_head {
-        behead(&mut answered);
+        strip_body(&mut response);
     }
-    log.finish(answered.status(), parts.extensions.get::<Proven>().map(|proven| &*proven.0));
-    answered
+    log.finish(
+        response.status(),
+        parts.extensions.get::<Authenticated>().map(|authenticated| &*authenticated.0),
+    );
+    response
 }
 
-/// Leaves the head of an answer, which says how long the body would be.
-fn behead(answer: &mut Response<Body>) {
-    if let Some(length) = answer.body().size_hint().exact() {
-        answer.headers_mut().insert(CONTENT_LENGTH, length.into());
+/// Replaces the body of a response to HEAD with its length.
+fn strip_body(handle: &mut Response<Body>) {
+    if let Some(length) = handle.body().size_hint().exact() {
+        handle.headers_mut().insert(CONTENT_LENGTH, length.into());
     }
-    *answer.body_mut() = body::empty();
+    *handle.body_mut() = body::empty();
 }
 
 async fn dispatch(
@@ -91,24 +94,24 @@ async fn dispatch(
     if let Some(realm) = route.realm(&parts.method)
         && let Some(principal) = master.access.authenticate(realm, &parts.headers).await?
     {
-        parts.extensions.insert(Proven(principal));
+        parts.extensions.insert(Authenticated(principal));
     }
     let parts = &*parts;
     cross_site::check(parts)?;
     match route {
-        Route::Scheduler => scheduler::answer(master, parts, body).await,
-        // schedulers call most often: they do not pay for the room that others need
-        Route::Operator => Box::pin(operator::answer(master, parts, body)).await,
-        Route::Held => Box::pin(held::answer(master, parts, &body)).await,
-        Route::KillTask => Box::pin(kill_task::answer(master, parts, &body)).await,
-        Route::Explain => explain::answer(master, parts).await,
-        Route::Prometheus => prometheus::answer(master, parts).await,
-        Route::Ready => Box::pin(ready::answer(master)).await,
-        Route::Backup => Box::pin(backup::answer(master, parts)).await,
-        Route::Events => events::answer(master, parts).await,
-        Route::Ui => Ok(Box::pin(ui::answer(master, parts, body)).await),
-        Route::Files(endpoint) => files::answer(master, endpoint, parts).await,
-        Route::Classic(endpoint) => Box::pin(classic::answer(master, endpoint, parts, &body)).await,
+        Route::Scheduler => scheduler::handle(master, parts, body).await,
+        // Boxed, so that the frequent scheduler calls do not pay for the size of these futures.
+        Route::Operator => Box::pin(operator::handle(master, parts, body)).await,
+        Route::Held => Box::pin(held::handle(master, parts, &body)).await,
+        Route::KillTask => Box::pin(kill_task::handle(master, parts, &body)).await,
+        Route::Explain => explain::handle(master, parts).await,
+        Route::Prometheus => prometheus::handle(master, parts).await,
+        Route::Ready => Box::pin(ready::handle(master)).await,
+        Route::Backup => Box::pin(backup::handle(master, parts)).await,
+        Route::Events => events::handle(master, parts).await,
+        Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
+        Route::Files(endpoint) => files::handle(master, endpoint, parts).await,
+        Route::Classic(endpoint) => Box::pin(classic::handle(master, endpoint, parts, &body)).await,
     }
 }
 
@@ -117,7 +120,7 @@ impl From<BodyError> for ApiError {
         match error {
             BodyError::TooLarge => Self::TooLarge,
             BodyError::TooSlow => Self::TooSlow,
-            BodyError::Broken(what) => Self::BadRequest(what),
+            BodyError::Broken(cause) => Self::BadRequest(cause),
         }
     }
 }

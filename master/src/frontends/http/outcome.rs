@@ -12,14 +12,14 @@ use crate::service::master::Master;
 use crate::service::operator::outcome::{OperationRef, Outcome, name, read_name};
 use crate::views::json::to_vec;
 
-/// In a request: how long to wait for the outcome.
+/// Request header: how long to wait for the outcome.
 const WAIT: HeaderName = HeaderName::from_static("mesolith-wait");
-/// In an answer: by which name the outcome can be asked for later.
+/// Response header: the operation's name for a later `/outcome` request.
 const OPERATION: HeaderName = HeaderName::from_static("mesolith-operation");
-/// In an answer: the outcome by then.
+/// Response header: the outcome so far.
 pub(crate) const OUTCOME: HeaderName = HeaderName::from_static("mesolith-outcome");
 
-/// The longest wait.
+/// Maximum value of `Mesolith-Wait`.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Parses the `Mesolith-Wait` header.
@@ -56,8 +56,8 @@ pub(crate) async fn accepted(
     response
 }
 
-/// `GET /outcome?operation=NAME&wait=30secs`.
-pub(crate) async fn answer(master: &Master, query: &str) -> Result<Response<Body>, ApiError> {
+/// Handles `GET /outcome?operation=NAME&wait=30secs`.
+pub(crate) async fn handle(master: &Master, query: &str) -> Result<Response<Body>, ApiError> {
     let text = parameter(query, "operation").filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| {
         ApiError::BadRequest(
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_are_durations_and_end() {
+    fn wait_times_are_bounded_durations() {
         for (text, expected) in [
             ("30secs", Some(Duration::from_secs(30))),
             ("10mins", Some(WAIT_MAX)),

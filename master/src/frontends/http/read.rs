@@ -16,40 +16,39 @@ use crate::service::master::Master;
 use crate::service::render::StateSnapshot;
 pub(crate) use crate::service::render::{text, view};
 
-/// In a request: the entry that the answer is to know of, at whichever master.
+/// Request header: the entry that the response must reflect. Any master may serve it.
 const MIN_INDEX: HeaderName = HeaderName::from_static("mesolith-min-index");
-/// In an answer: the last entry that it knows of.
+/// Response header: the last entry that the response reflects.
 const INDEX: HeaderName = HeaderName::from_static("mesolith-index");
 
-/// How long an entry is waited for, unless the request says so.
+/// The default time to wait for an entry.
 const WAIT: Duration = Duration::from_secs(10);
 
 impl StateSnapshot {
     /// Sets the `Mesolith-Index` header of a response.
-    pub(crate) fn mark(&self, mut answer: Response<Body>) -> Response<Body> {
-        mark(&mut answer, self.index());
-        answer
+    pub(crate) fn mark(&self, mut response: Response<Body>) -> Response<Body> {
+        mark(&mut response, self.index());
+        response
     }
 }
 
-/// Says up to where all is in an answer that does not say so itself.
-pub(crate) fn mark_now(master: &Master, answer: &mut Response<Body>) {
-    if !answer.headers().contains_key(INDEX) {
-        mark(answer, StateSnapshot::now(master).index());
+/// Sets `Mesolith-Index` to the current index, unless the response has the header.
+pub(crate) fn mark_now(master: &Master, response: &mut Response<Body>) {
+    if !response.headers().contains_key(INDEX) {
+        mark(response, StateSnapshot::now(master).index());
     }
 }
 
 /// Sets the `Mesolith-Index` header.
-pub(super) fn mark(answer: &mut Response<Body>, index: u64) {
-    answer.headers_mut().insert(INDEX, HeaderValue::from(index));
+pub(super) fn mark(response: &mut Response<Body>, index: u64) {
+    response.headers_mut().insert(INDEX, HeaderValue::from(index));
 }
 
-/// The state that a read is answered from: the leader's, or that of this master if the request names
-/// an index.
+/// Returns the state to serve a read from: the leader's, or this master's if the request has `Mesolith-Min-Index`.
 ///
 /// # Errors
-/// Another master leads; or this one has not come as far as the request wants, in time.
-pub(crate) async fn seen(master: &Master, parts: &Parts) -> Result<StateSnapshot, ApiError> {
+/// Another master leads, or this master did not reach the index in time.
+pub(crate) async fn snapshot(master: &Master, parts: &Parts) -> Result<StateSnapshot, ApiError> {
     let Some(min) = min_index(&parts.headers)? else {
         leader::readable(master, &parts.uri).await?;
         return Ok(StateSnapshot::now(master));
@@ -57,10 +56,10 @@ pub(crate) async fn seen(master: &Master, parts: &Parts) -> Result<StateSnapshot
     reach(master, &parts.headers, min).await
 }
 
-/// What this master sees once it has come to `min`, which is waited for as long as the request says.
+/// Waits until this master has applied entry `min`, for at most the request's `Mesolith-Wait`.
 ///
 /// # Errors
-/// It has not, in time.
+/// The wait timed out.
 pub(crate) async fn reach(
     master: &Master,
     headers: &HeaderMap,

@@ -23,7 +23,7 @@ pub(crate) enum Route {
     Classic(Endpoint),
 }
 
-/// What is shown of files.
+/// A `/files/*` endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Files {
     Browse,
@@ -62,7 +62,7 @@ pub(crate) enum Endpoint {
     Outcome,
 }
 
-/// Known paths, without the `/master` that may stand before each.
+/// The routed paths, without the optional `/master` prefix.
 const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
@@ -106,7 +106,7 @@ const ROUTES: &[(&str, Route)] = &[
 ];
 
 impl Route {
-    /// The handler of a path, if it has one.
+    /// Returns the handler of a path.
     pub(crate) fn find(path: &str) -> Option<Self> {
         let decoded = decode(path);
         let path = decoded.strip_prefix('/')?;
@@ -121,13 +121,13 @@ impl Route {
             let rest = path.strip_prefix(prefix);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         })?;
-        // a redirect to a redirect would never end
+        // A path below `/redirect` would cause a redirect loop.
         let below_redirect =
             *route == Self::Classic(Endpoint::Redirect) && path.trim_end_matches('/') != *prefix;
         (!below_redirect).then_some(*route)
     }
 
-    /// Who asks there, and may have to prove who he is; none where everybody may ask (semantics 295).
+    /// Returns the route's authentication realm, or `None` if the route is public.
     pub(crate) fn realm(self, method: &Method) -> Option<Realm> {
         Some(match self {
             Self::Scheduler => Realm::Scheduler,
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_lead_to_the_longest_prefix() {
+    fn paths_are_routed_by_the_longest_prefix() {
         check("/api/v1/scheduler", Some(Route::Scheduler));
         check("/master/api/v1/scheduler", Some(Route::Scheduler));
         check("/api/v1", Some(Route::Operator));

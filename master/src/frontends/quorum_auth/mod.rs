@@ -38,7 +38,7 @@ impl QuorumAuth {
     pub(crate) fn new(
         config: &Config,
         access: &Access,
-        place: watch::Receiver<JoinState>,
+        join_state: watch::Receiver<JoinState>,
     ) -> (Self, ConnectOptions) {
         let mut options = access.security.connect_options();
         let policy = match &options.credential {
@@ -53,7 +53,7 @@ impl QuorumAuth {
                     Some(_) => config.zookeeper.discovered.clone(),
                     None => Reloadable::new(config.masters.clone()),
                 };
-                let peers = PeerVerifier::new(access.clone(), initial, place);
+                let peers = PeerVerifier::new(access.clone(), initial, join_state);
                 options.credential = Some(peers.credential.clone());
                 Self::Callback(Arc::new(peers))
             }
@@ -98,7 +98,7 @@ impl QuorumAuth {
         }
         let principal = access.credentials().find(header).ok_or_else(required)?.into();
         access
-            .rights(Some(&principal))
+            .permissions(Some(&principal))
             .check(Action::ChangeQuorum, None)
             .map_err(Status::permission_denied)
     }

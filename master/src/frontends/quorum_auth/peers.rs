@@ -55,7 +55,7 @@ pub(crate) struct PeerVerifier {
     token: String,
     /// The initial masters, used until the journal names the members.
     configured: Reloadable<Vec<String>>,
-    place: watch::Receiver<JoinState>,
+    join_state: watch::Receiver<JoinState>,
     verified: watch::Sender<VerifiedPeers>,
     probe_now: Notify,
 }
@@ -64,12 +64,12 @@ impl PeerVerifier {
     pub(super) fn new(
         access: Access,
         configured: Reloadable<Vec<String>>,
-        place: watch::Receiver<JoinState>,
+        join_state: watch::Receiver<JoinState>,
     ) -> Self {
         let token = Hash::from_bytes(rand::random()).to_string();
         let credential = Credential::new(PRINCIPAL, "");
         let (verified, probe_now) = Default::default();
-        let peers = Self { access, credential, token, configured, place, verified, probe_now };
+        let peers = Self { access, credential, token, configured, join_state, verified, probe_now };
         peers.refresh_credential();
         peers
     }
@@ -171,7 +171,7 @@ impl PeerVerifier {
     }
 
     fn members(&self) -> Vec<String> {
-        let JoinState::Open(journal) = &*self.place.borrow() else { return Vec::new() };
+        let JoinState::Open(journal) = &*self.join_state.borrow() else { return Vec::new() };
         journal.status().members.into_iter().map(|member| member.address).collect()
     }
 

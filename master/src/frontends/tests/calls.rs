@@ -13,7 +13,7 @@ fn scalar(name: &str, value: f64, role: &str) -> Value {
         "reservations": [{"type": "STATIC", "role": role}]})
 }
 
-/// Refined for a role below.
+/// Returns a resource with a reservation that is refined to a child role.
 fn reserved(name: &str, value: f64) -> Value {
     let mut resource = scalar(name, value, "a");
     let refinement = json!({"type": "DYNAMIC", "role": "a/x"});
@@ -21,7 +21,7 @@ fn reserved(name: &str, value: f64) -> Value {
     resource
 }
 
-/// A persistent volume on space that is statically reserved.
+/// Returns a persistent volume on statically reserved disk.
 fn volume(megabytes: f64) -> Value {
     let mut volume = scalar("disk", megabytes, "a");
     volume["disk"] = json!({"persistence": {"id": "v"},
@@ -38,7 +38,7 @@ fn info() -> Value {
             {"quantities": [{"quantities": {"cpus": {"value": 0.5}}}]}}}})
 }
 
-/// With what goes beside an info in SUBSCRIBE and `UPDATE_FRAMEWORK`.
+/// Returns the fields that SUBSCRIBE and `UPDATE_FRAMEWORK` share.
 fn description() -> Value {
     json!({"framework_info": info(), "suppressed_roles": ["a/y"],
         "offer_constraints": {"role_constraints": {"a/x": {"groups": [{"attribute_constraints": [
@@ -111,7 +111,7 @@ fn of_framework(r#type: &str, part: &Value) -> Value {
     json!({"type": r#type, "framework_id": id(FRAMEWORK), r#type.to_lowercase(): part})
 }
 
-/// Of the scheduler API, by the first framework of the world, which holds this offer.
+/// Returns scheduler calls from the first framework, which holds `offer`.
 pub(super) fn scheduler(offer: &str) -> Vec<Value> {
     let uuid = "7hfX7eLnTiCJIcyvkhQCqg==";
     let task = json!({"task_id": id("a"), "agent_id": id("c-S0")});
@@ -150,7 +150,7 @@ pub(super) fn scheduler(offer: &str) -> Vec<Value> {
     .to_vec()
 }
 
-/// Of the operator API.
+/// Returns operator calls.
 pub(super) fn operator() -> Vec<Value> {
     let on_agent = |mut part: Value| {
         part["agent_id"] = id("c-S0");

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::mutate::fields;
 
-/// The call with each of its ids replaced by each that is another's, of the same kind. The bystander has
-/// these offers.
+/// Returns copies of the call, each with one id replaced by a foreign id of the same kind. `offers` are the
+/// bystander's.
 pub(super) fn variants(call: &Value, offers: &[String]) -> Vec<Value> {
     let mut variants = Vec::new();
     for path in fields(call) {
@@ -20,9 +20,9 @@ pub(super) fn variants(call: &Value, offers: &[String]) -> Vec<Value> {
     variants
 }
 
-/// What others have of the kind that a field names.
+/// Returns foreign ids of the kind that a field holds.
 fn others(holder: &str, offers: &[String]) -> Vec<String> {
-    // an element of a list is of the kind that the list says
+    // A list element has the kind of its list.
     let name = holder.trim_end_matches(|it: char| it.is_ascii_digit() || it == '/');
     let kind = name.rsplit('/').next().unwrap_or_default().trim_end_matches('s');
     let named = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();

@@ -14,18 +14,18 @@ use statemachine::{
     AgentId, Command, Effect, FrameworkId, OfferId, State, agent, framework, offer,
 };
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::operator::{self, agents, maintenance, quota, weights};
 use crate::service::scheduler::command::command;
 use crate::service::scheduler::subscribe::{read_subscribe, read_update};
 use crate::wire::validate;
 
-/// The framework that calls, and the one that must not notice.
+/// The calling framework, and the one that must be unaffected.
 const CALLER: FrameworkId = FrameworkId(0);
 const BYSTANDER: FrameworkId = FrameworkId(1);
 
-/// Two agents and one that is deactivated, and two frameworks that each hold offers of both, and on the
-/// first run a task and have a reservation by an operation. Task and operation have the role for an id.
+/// Creates two active agents, one deactivated agent and two frameworks. Each framework holds offers of both active
+/// agents, and has a task and a reservation on the first. The ids of the task and the operation are the role name.
 fn world() -> World {
     let mut world = World::new();
     for _ in 0..2 {
@@ -48,15 +48,15 @@ fn world() -> World {
     world
 }
 
-/// A framework's offer of the first agent.
+/// Returns a framework's offer of the first agent.
 fn offer_of_first(world: &World, framework: FrameworkId) -> OfferId {
     let mut offers = world.state.offers.values();
     let of = offers.find(|it| it.framework == framework && it.agent == AgentId(0));
     of.expect("an offer").id
 }
 
-/// All that is a framework's own.
-fn belongings(state: &State, framework: FrameworkId) -> impl PartialEq + use<> {
+/// Returns a framework's record, tasks, offers and reservations.
+fn owned_state(state: &State, framework: FrameworkId) -> impl PartialEq + use<> {
     let tasks: Vec<_> = state.tasks_of(framework).cloned().collect();
     let offers = state.offers.values().filter(|offer| offer.framework == framework);
     let offers: Vec<_> = offers.cloned().collect();
@@ -67,26 +67,26 @@ fn belongings(state: &State, framework: FrameworkId) -> impl PartialEq + use<> {
     (state.frameworks.get(&framework).cloned(), tasks, offers, reserved)
 }
 
-/// What the scheduler API makes of a call, once its stream is known.
+/// Converts a scheduler call as the service does after checking the stream id.
 fn scheduler_command(world: &mut World, mut call: scheduler::Call) -> Option<Command> {
     use scheduler::call::Type;
     let r#type = validate::scheduler_call(&call).ok()?;
     let wire_id = call.framework_id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
     if let (Type::Subscribe, Some(subscribe)) = (r#type, call.subscribe.take()) {
-        // whoever brings the bystander's id takes it over, as anybody may
+        // A SUBSCRIBE with the bystander's id is a legitimate failover.
         let command = read_subscribe(&subscribe, world.session()).ok()?;
         return (wire_id != "c-0001").then(|| command.into());
     }
     if wire_id != "c-0000" {
-        return None; // it does not know the stream's id
+        return None; // The caller lacks that framework's stream id.
     }
     if let (Type::UpdateFramework, Some(update)) = (r#type, call.update_framework.take()) {
         return Some(read_update(CALLER, &update).ok()?.into());
     }
-    command(&world.state, (CALLER, Rights::ALL), r#type, call).ok()?
+    command(&world.state, (CALLER, Permissions::ALL), r#type, call).ok()?
 }
 
-/// What the operator API makes of a call that changes something.
+/// Converts a mutating operator call as the service does.
 fn operator_command(state: &State, call: master::Call) -> Option<Command> {
     use master::call::Type;
     let r#type = operator::check(&call).ok()?;
@@ -120,32 +120,32 @@ fn operator_command(state: &State, call: master::Call) -> Option<Command> {
     })
 }
 
-/// A scheduler's call, as the bytes of its JSON: taken or refused, it is nobody else's business.
-/// [`World::ask`] looks after the state: what is refused changes nothing, what is done keeps every
-/// invariant and folds alike on a replica.
+/// Checks that a scheduler call in JSON affects no other framework, and returns whether it was accepted. [`World::ask`]
+/// checks that a rejected call changes nothing, and that an accepted one keeps all invariants and applies identically
+/// on a replica.
 fn check_scheduler(text: &str) -> bool {
     let mut world = world();
     let Ok(call) = json::from_slice::<scheduler::Call>(text.as_bytes()) else { return false };
     let Some(command) = scheduler_command(&mut world, call) else { return false };
-    let before = belongings(&world.state, BYSTANDER);
-    let taken = world.ask(command).is_ok();
-    assert!(before == belongings(&world.state, BYSTANDER), "the bystander suffers: {text}");
+    let before = owned_state(&world.state, BYSTANDER);
+    let accepted = world.ask(command).is_ok();
+    assert!(before == owned_state(&world.state, BYSTANDER), "the bystander was changed: {text}");
     let disturbs = |effect: &Effect| matches!(effect, Effect::Framework { to: BYSTANDER, .. });
-    assert!(!world.sent().iter().any(disturbs), "the bystander hears of it: {text}");
+    assert!(!world.sent().iter().any(disturbs), "the bystander received an event: {text}");
     world.pass_ms(600_000);
     world.allocate();
-    taken
+    accepted
 }
 
-/// An operator's call: whom it concerns is the operator's business.
+/// Checks the invariants after an operator call, which may affect any framework.
 fn check_operator(text: &str) -> bool {
     let mut world = world();
     let Ok(call) = json::from_slice::<master::Call>(text.as_bytes()) else { return false };
     let Some(command) = operator_command(&world.state, call) else { return false };
-    let taken = world.ask(command).is_ok();
+    let accepted = world.ask(command).is_ok();
     world.allocate();
     world.pass_ms(600_000);
-    taken
+    accepted
 }
 
 fn scheduler_calls() -> Vec<serde_json::Value> {
@@ -155,7 +155,7 @@ fn scheduler_calls() -> Vec<serde_json::Value> {
 }
 
 #[test]
-fn the_calls_are_good_before_they_are_spoilt() {
+fn the_unmutated_calls_are_accepted() {
     for call in scheduler_calls() {
         assert!(check_scheduler(&call.to_string()), "{call}");
     }
@@ -164,29 +164,28 @@ fn the_calls_are_good_before_they_are_spoilt() {
     }
 }
 
-/// Each id in each call names what is another's, or of another kind than the call goes for.
+/// Each id in each call is replaced with an id that the caller does not own.
 #[test]
-fn what_is_anothers_is_out_of_reach() {
+fn foreign_ids_do_not_affect_their_owner() {
     let world = world();
     let offers = world.state.offers.values().filter(|offer| offer.framework == BYSTANDER);
     let offers: Vec<_> = offers.map(|offer| world.state.offer_text(offer.id)).collect();
     assert!(!offers.is_empty());
     for call in scheduler_calls() {
-        for spoilt in foreign::variants(&call, &offers) {
-            check_scheduler(&spoilt.to_string());
+        for mutated in foreign::variants(&call, &offers) {
+            check_scheduler(&mutated.to_string());
         }
     }
 }
 
 proptest! {
-    /// gaps 45
     #[test]
-    fn schedulers_disturb_nobody(call in mutate::any_of(scheduler_calls())) {
+    fn mutated_scheduler_calls_affect_no_other_framework(call in mutate::any_of(scheduler_calls())) {
         check_scheduler(&call.to_string());
     }
 
     #[test]
-    fn operators_break_nothing(call in mutate::any_of(calls::operator())) {
+    fn mutated_operator_calls_keep_the_invariants(call in mutate::any_of(calls::operator())) {
         check_operator(&call.to_string());
     }
 }

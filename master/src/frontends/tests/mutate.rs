@@ -4,16 +4,16 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use serde_json::{Value, json};
 
-/// What is done to a field.
+/// A change to one field.
 #[derive(Clone, Debug)]
-enum Harm {
+enum Mutation {
     Drop,
     Repeat,
     Negate,
     Replace(Value),
 }
 
-/// What a field may hold instead: nothing, too much, something else, or what is another's.
+/// Returns replacement values: empty, extreme, of another type, or foreign ids.
 fn replacements() -> Vec<Value> {
     let names = [
         "",
@@ -86,30 +86,30 @@ fn replacements() -> Vec<Value> {
     texts.chain(numbers).chain(shapes).chain([long]).collect()
 }
 
-fn any_harm() -> impl Strategy<Value = Harm> {
+fn any_mutation() -> impl Strategy<Value = Mutation> {
     prop_oneof![
-        2 => Just(Harm::Drop),
-        1 => Just(Harm::Repeat),
-        1 => Just(Harm::Negate),
-        6 => select(replacements()).prop_map(Harm::Replace),
+        2 => Just(Mutation::Drop),
+        1 => Just(Mutation::Repeat),
+        1 => Just(Mutation::Negate),
+        6 => select(replacements()).prop_map(Mutation::Replace),
     ]
 }
 
-/// One of these calls with up to three fields spoilt.
+/// Generates one of these calls with up to three mutated fields.
 pub(super) fn any_of(calls: Vec<Value>) -> impl Strategy<Value = Value> {
-    let harms = prop::collection::vec((any::<Index>(), any_harm()), 1..4);
-    (select(calls), harms).prop_map(|(mut call, harms)| {
-        for (field, harm) in harms {
+    let mutations = prop::collection::vec((any::<Index>(), any_mutation()), 1..4);
+    (select(calls), mutations).prop_map(|(mut call, mutations)| {
+        for (field, mutation) in mutations {
             let paths = fields(&call);
             if !paths.is_empty() {
-                inflict(&mut call, &paths[field.index(paths.len())], harm);
+                apply(&mut call, &paths[field.index(paths.len())], mutation);
             }
         }
         call
     })
 }
 
-/// Pointers to all fields and elements.
+/// Returns JSON pointers to all fields and elements.
 pub(super) fn fields(call: &Value) -> Vec<String> {
     let mut paths = Vec::new();
     collect(call, "", &mut paths);
@@ -117,41 +117,41 @@ pub(super) fn fields(call: &Value) -> Vec<String> {
 }
 
 fn collect(value: &Value, path: &str, paths: &mut Vec<String>) {
-    let mut go_on = |key: &str, inner: &Value| {
+    let mut visit = |key: &str, inner: &Value| {
         let path = format!("{path}/{}", key.replace('~', "~0").replace('/', "~1"));
         collect(inner, &path, paths);
         paths.push(path);
     };
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(key, inner)| go_on(key, inner)),
+        Value::Object(fields) => fields.iter().for_each(|(key, inner)| visit(key, inner)),
         Value::Array(items) => {
-            items.iter().enumerate().for_each(|(at, inner)| go_on(&at.to_string(), inner));
+            items.iter().enumerate().for_each(|(at, inner)| visit(&at.to_string(), inner));
         }
         _ => {}
     }
 }
 
-fn inflict(call: &mut Value, path: &str, harm: Harm) {
+fn apply(call: &mut Value, path: &str, mutation: Mutation) {
     let (parent, key) = path.rsplit_once('/').expect("a pointer");
     let key = key.replace("~1", "/").replace("~0", "~");
-    match (harm, call.pointer_mut(parent).expect("its parent")) {
-        (Harm::Drop, Value::Object(fields)) => drop(fields.remove(&key)),
-        (Harm::Drop, Value::Array(items)) => drop(items.remove(key.parse().expect("a place"))),
-        (Harm::Repeat, Value::Array(items)) => {
-            let again = items[key.parse::<usize>().expect("a place")].clone();
-            items.push(again);
+    match (mutation, call.pointer_mut(parent).expect("its parent")) {
+        (Mutation::Drop, Value::Object(fields)) => drop(fields.remove(&key)),
+        (Mutation::Drop, Value::Array(items)) => drop(items.remove(key.parse().expect("an index"))),
+        (Mutation::Repeat, Value::Array(items)) => {
+            let copy = items[key.parse::<usize>().expect("an index")].clone();
+            items.push(copy);
         }
-        (Harm::Repeat, parent) => {
+        (Mutation::Repeat, parent) => {
             let field = parent.get_mut(&key).expect("the field");
             *field = json!([field, field]);
         }
-        (Harm::Negate, _) => {
+        (Mutation::Negate, _) => {
             let field = call.pointer_mut(path).expect("the field");
             if let Some(number) = field.as_f64() {
                 *field = json!(-number);
             }
         }
-        (Harm::Replace(value), _) => *call.pointer_mut(path).expect("the field") = value,
-        (Harm::Drop, _) => {}
+        (Mutation::Replace(value), _) => *call.pointer_mut(path).expect("the field") = value,
+        (Mutation::Drop, _) => {}
     }
 }

@@ -16,7 +16,7 @@ use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 use crate::service::operator::tasks;
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     master: &Arc<Master>,
     parts: &Parts,
     request: &Request,
@@ -25,11 +25,11 @@ pub(super) async fn answer(
     if parts.headers.get(CONTENT_TYPE).is_none_or(|it| it != JSON) {
         return Err(ApiError::BadRequest(format!("Expecting 'Content-Type' of {JSON}")));
     }
-    if let LeaderStatus::Following(leader) = master.stand.now() {
+    if let LeaderStatus::Following(leader) = master.leadership.now() {
         return proxy::to_leader(master, &leader, parts, body).await;
     }
     if request.endpoint == "call" {
-        return Box::pin(v1::operator::answer(master, parts, body)).await;
+        return Box::pin(v1::operator::handle(master, parts, body)).await;
     }
     let change = change::read(master, parts, parts.uri.query().unwrap_or_default().as_bytes())?;
     tasks::kill(

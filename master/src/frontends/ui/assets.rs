@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{Method, Response};
 use protocol_server::http::gzip;
 
-use crate::frontends::http::body::{ApiError, Body, redirect, whole};
+use crate::frontends::http::body::{ApiError, Body, buffered, redirect};
 
 const ASSETS: [(&str, &str, &[u8]); 5] = [
     ("/", "text/html; charset=utf-8", include_bytes!("../../../ui/dist/index.html.gz")),
@@ -25,7 +25,7 @@ const ASSET_BYTES_MAX: usize = 4 << 20;
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; base-uri 'none'; \
     form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; connect-src 'self'";
 
-pub(super) fn answer(parts: &Parts) -> Result<Response<Body>, ApiError> {
+pub(super) fn handle(parts: &Parts) -> Result<Response<Body>, ApiError> {
     if ["/ui", "/ui/", "/master/"].contains(&parts.uri.path()) {
         return Ok(redirect("/"));
     }
@@ -36,9 +36,12 @@ pub(super) fn answer(parts: &Parts) -> Result<Response<Body>, ApiError> {
     }
     if !gzip::is_accepted(&parts.headers) {
         let content = gzip::decompress(content, ASSET_BYTES_MAX);
-        return Ok(whole(media_type, content.map_err(|it| ApiError::Unavailable(it.to_string()))?));
+        return Ok(buffered(
+            media_type,
+            content.map_err(|it| ApiError::Unavailable(it.to_string()))?,
+        ));
     }
-    let mut response = whole(media_type, content);
+    let mut response = buffered(media_type, content);
     response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     Ok(response)
 }

@@ -16,7 +16,7 @@ use crate::service::master::Master;
 
 const NOT_RECORDED: &str = "reasons are available only for a framework's current state";
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     master: &Master,
     parts: &Parts,
     request: Arc<Request>,
@@ -24,7 +24,7 @@ pub(super) async fn answer(
     // The query engine rejects a client with a filtered view.
     let allocator = master.modules.allocator.clone().filter(|_| request.viewer.redactor.is_none());
     let Some(allocator) = allocator else {
-        return reads::answer(&master.queries, parts, request).await;
+        return reads::handle(&master.queries, parts, request).await;
     };
     let is_current = request.get("at").is_none_or(|at| at == "now");
     let is_known = |id: &&str| master.committed.load().state.framework_by_wire_id(id).is_some();
@@ -32,7 +32,7 @@ pub(super) async fn answer(
     let reasons = match framework {
         Some(framework) if is_current => {
             // Only the leader's module receives the cluster state.
-            if let LeaderStatus::Following(leader) = master.stand.now() {
+            if let LeaderStatus::Following(leader) = master.leadership.now() {
                 return proxy::to_leader(master, &leader, parts, Bytes::new()).await;
             }
             allocator.reasons(framework).await
@@ -40,5 +40,5 @@ pub(super) async fn answer(
         _ => Some(vec![Reason { text: NOT_RECORDED.to_owned(), ..Reason::default() }]),
     };
     let annotate = move |it: &mut Explanation| allocator.annotate(it, reasons.as_deref());
-    reads::answer_annotated(&master.queries, parts, request, annotate).await
+    reads::handle_annotated(&master.queries, parts, request, annotate).await
 }

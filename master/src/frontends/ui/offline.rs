@@ -57,7 +57,7 @@ pub fn serve_journal(
             let service = service_fn(move |request: Request<Incoming>| {
                 let (queries, parts) = (queries.clone(), request.into_parts().0);
                 async move {
-                    Ok::<_, Infallible>(assets::secure(answer(&queries, &parts, end).await, &[]))
+                    Ok::<_, Infallible>(assets::secure(handle(&queries, &parts, end).await, &[]))
                 }
             });
             tokio::spawn(
@@ -69,7 +69,7 @@ pub fn serve_journal(
     })
 }
 
-async fn answer(
+async fn handle(
     queries: &Arc<Queries>,
     parts: &Parts,
     end: Time,
@@ -81,7 +81,7 @@ async fn answer(
         return Err(ApiError::Forbidden("Open this page by IP address or as localhost".into()));
     }
     let Some(mut request) = reads::request(parts, Viewer::default()) else {
-        return assets::answer(parts);
+        return assets::handle(parts);
     };
     if request.endpoint == "status" {
         let status = json!({"version": env!("CARGO_PKG_VERSION"), "masters": [], "read_only": true, "now": end});
@@ -91,5 +91,5 @@ async fn answer(
     if let Some(request) = Arc::get_mut(&mut request).filter(|it| it.endpoint == "why-not") {
         request.parameters.push(("at".into(), history::moment_text(end)));
     }
-    reads::answer(queries, parts, request).await
+    reads::handle(queries, parts, request).await
 }

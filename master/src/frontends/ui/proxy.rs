@@ -14,7 +14,7 @@ use protocol::tls::Trust;
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
-use crate::frontends::http::body::{ApiError, Body, boxed, whole};
+use crate::frontends::http::body::{ApiError, Body, boxed, buffered};
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -121,8 +121,10 @@ pub(super) fn relay(
     headers: &[&'static str],
 ) -> Response<Body> {
     let (parts, body) = upstream.into_parts();
-    let mut response =
-        whole(if parts.status.is_success() { media_type } else { "text/plain; charset=utf-8" }, "");
+    let mut response = buffered(
+        if parts.status.is_success() { media_type } else { "text/plain; charset=utf-8" },
+        "",
+    );
     *response.status_mut() = parts.status;
     // `map_frame` hides the length. A body of known length would be buffered for compression.
     *response.body_mut() = boxed(http_body_util::BodyExt::map_frame(body, |frame| frame));

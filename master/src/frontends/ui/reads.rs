@@ -22,16 +22,16 @@ pub(super) fn request(parts: &Parts, viewer: Viewer) -> Option<Arc<Request>> {
     Some(Arc::new(Request { endpoint, parameters, viewer }))
 }
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     queries: &Arc<Queries>,
     parts: &Parts,
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
-    answer_annotated(queries, parts, request, |_| {}).await
+    handle_annotated(queries, parts, request, |_| {}).await
 }
 
-/// Like [`answer`], and applies `annotate` to the result of `why-not`.
-pub(super) async fn answer_annotated(
+/// Like [`handle`], and applies `annotate` to the result of `why-not`.
+pub(super) async fn handle_annotated(
     queries: &Arc<Queries>,
     parts: &Parts,
     request: Arc<Request>,

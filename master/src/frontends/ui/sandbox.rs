@@ -18,7 +18,7 @@ use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::caller;
 use crate::service::master::Master;
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     master: &Master,
     parts: &Parts,
     request: Arc<Request>,
@@ -78,7 +78,7 @@ async fn authorize(
     parts: &Parts,
     request: &Arc<Request>,
 ) -> Result<(Option<AgentId>, Vec<String>), ApiError> {
-    let rights = caller::rights(master, parts);
+    let permissions = caller::permissions(master, parts);
     let path = request.get("path").unwrap_or_default();
     if path.split('/').any(|it| it == "..") {
         return Err(ApiError::BadRequest("invalid parameter 'path': it contains '..'".into()));
@@ -87,19 +87,23 @@ async fn authorize(
     if let Some(agent) = request.get("agent_id").filter(|_| is_files) {
         let action =
             if path == "/slave/log" { Action::AccessMesosLogs } else { Action::AccessSandboxes };
-        rights
+        permissions
             .check_all()
-            .and_then(|()| rights.0.check_all(action))
+            .and_then(|()| permissions.0.check_all(action))
             .map_err(ApiError::Forbidden)?;
         return Ok((master.committed.load().state.find_agent(agent), vec![pair("path", path)]));
     }
     let sandbox =
         master.queries.run(request.clone(), Engine::sandbox).await.ok_or_else(reads::busy)??;
     let query = if is_files {
-        rights.check(Action::AccessSandboxes, Some(&sandbox.user)).map_err(ApiError::Forbidden)?;
+        permissions
+            .check(Action::AccessSandboxes, Some(&sandbox.user))
+            .map_err(ApiError::Forbidden)?;
         vec![pair("path", &format!("{}/{path}", sandbox.path))]
     } else {
-        rights.check(Action::GetEndpoints, Some("/containers")).map_err(ApiError::Forbidden)?;
+        permissions
+            .check(Action::GetEndpoints, Some("/containers"))
+            .map_err(ApiError::Forbidden)?;
         vec![
             pair("framework_id", request.required("framework_id")?),
             pair("executor_id", &sandbox.executor),

@@ -21,7 +21,7 @@ pub(super) fn own(master: &Master, parts: &Parts) -> Response<Body> {
         "version": env!("CARGO_PKG_VERSION"),
         "leader": leader::leader(master).ok(),
         "masters": master.addresses(),
-        "principal": caller::proven(parts),
+        "principal": caller::authenticated(parts),
         "read_only": false,
         "now": clock::wall(),
     });

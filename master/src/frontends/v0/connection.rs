@@ -132,7 +132,7 @@ impl Connection {
     pub(super) async fn leader_term(&self) -> Result<u64, Reject> {
         let (master, deadline) = (&self.frontend.master, Instant::now() + RECOVERY_TIMEOUT);
         let reason = loop {
-            match master.stand.now() {
+            match master.leadership.now() {
                 LeaderStatus::Leading(term) => return Ok(term),
                 LeaderStatus::Recovering if Instant::now() < deadline => sleep(RECOVERY_POLL).await,
                 LeaderStatus::Following(leader) => {

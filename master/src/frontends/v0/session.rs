@@ -312,7 +312,7 @@ impl Forwarder<'_> {
         let master = &self.frontend.master;
         if self.events.is_none()
             || self.session.is_ending.load(Ordering::Acquire)
-            || master.stand.now() != LeaderStatus::Leading(self.session.term)
+            || master.leadership.now() != LeaderStatus::Leading(self.session.term)
         {
             return None;
         }

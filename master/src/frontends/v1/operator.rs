@@ -11,8 +11,8 @@ use protocol::v1::master::call::Type;
 
 use super::scheduler::{accepted, read_call};
 use super::{resume, stream};
-use crate::auth::Rights;
-use crate::frontends::http::body::{ApiError, Body, status, whole};
+use crate::auth::Permissions;
+use crate::frontends::http::body::{ApiError, Body, buffered, status};
 use crate::frontends::http::change::{self, tagged};
 use crate::frontends::http::{caller, document, leader, outcome, read};
 use crate::service::master::Master;
@@ -22,34 +22,34 @@ use crate::service::operator::{
 use crate::views::encoded::ResponseEncoder;
 
 /// Handles one call.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     master: &Arc<Master>,
     parts: &Parts,
     body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
     let after = resume::after(&parts.headers)?;
     if after.is_none() {
-        read::seen(master, parts).await?;
+        read::snapshot(master, parts).await?;
     }
     let call: Call = read_call(parts, &body)?;
-    let r#type = operator::check(&call).map_err(|fault| {
-        ApiError::BadRequest(format!("Failed to validate master::Call: {fault}"))
+    let r#type = operator::check(&call).map_err(|error| {
+        ApiError::BadRequest(format!("Failed to validate master::Call: {error}"))
     })?;
     let content_type = accepted(&parts.headers)?;
-    let rights = caller::rights(master, parts);
+    let permissions = caller::permissions(master, parts);
     if let Some(after) = after {
-        let wish = (after, content_type, rights);
+        let options = (after, content_type, permissions);
         return match r#type {
-            Type::Subscribe => resume::answer(master, &parts.headers, wish).await,
+            Type::Subscribe => resume::handle(master, &parts.headers, options).await,
             _ => Err(ApiError::BadRequest(
                 "'Mesolith-After' is only valid with SUBSCRIBE".to_owned(),
             )),
         };
     }
     let change = || change::read(master, parts, &body);
-    let encode = |response| whole(content_type.as_str(), content_type.encode(&response));
+    let encode = |response| buffered(content_type.as_str(), content_type.encode(&response));
     match r#type {
-        Type::Subscribe => return subscribe(master, parts, content_type, rights).await,
+        Type::Subscribe => return subscribe(master, parts, content_type, permissions).await,
         Type::Teardown => {
             let id = call.teardown.unwrap_or_default().framework_id.value;
             operator::teardown(master, &change()?, &id).await?;
@@ -78,16 +78,16 @@ pub(crate) async fn answer(
             agents::execute(master, &change()?, call).await?;
         }
         Type::SetLoggingLevel => {
-            operator::set_logging_level(&rights, call.set_logging_level.unwrap_or_default())?;
+            operator::set_logging_level(&permissions, call.set_logging_level.unwrap_or_default())?;
         }
-        Type::ListFiles => return Ok(encode(log_file::list(master, &rights, call).await?)),
-        Type::ReadFile => return Ok(encode(log_file::read(master, &rights, call).await?)),
+        Type::ListFiles => return Ok(encode(log_file::list(master, &permissions, call).await?)),
+        Type::ReadFile => return Ok(encode(log_file::read(master, &permissions, call).await?)),
         Type::GetState
         | Type::GetTasks
         | Type::GetAgents
         | Type::GetFrameworks
         | Type::GetExecutors => return cluster_view(master, parts, r#type, content_type).await,
-        _ => return query(master, rights, r#type, content_type).await,
+        _ => return query(master, permissions, r#type, content_type).await,
     }
     Ok(status(StatusCode::OK))
 }
@@ -115,12 +115,12 @@ async fn cluster_view(
 
 async fn query(
     master: &Arc<Master>,
-    rights: Rights,
+    permissions: Permissions,
     r#type: Type,
     content_type: ContentType,
 ) -> Result<Response<Body>, ApiError> {
-    let (snapshot, body) = operator::query(master, rights, r#type, content_type).await?;
-    let response = snapshot.mark(whole(content_type.as_str(), body));
+    let (snapshot, body) = operator::query(master, permissions, r#type, content_type).await?;
+    let response = snapshot.mark(buffered(content_type.as_str(), body));
     Ok(match r#type {
         Type::GetMaintenanceSchedule => tagged(response, &snapshot.state().schedule_tag()),
         Type::GetQuota => tagged(response, &snapshot.state().quotas_tag()),
@@ -132,11 +132,11 @@ async fn subscribe(
     master: &Arc<Master>,
     parts: &Parts,
     content_type: ContentType,
-    rights: Rights,
+    permissions: Permissions,
 ) -> Result<Response<Body>, ApiError> {
     let term = leader::leading(master, &parts.uri)?;
     let Subscription { events, subscribed, heartbeat } =
-        operator::subscribe(master, term, content_type, rights).await?;
+        operator::subscribe(master, term, content_type, permissions).await?;
     let first = [subscribed, heartbeat.clone()];
     Ok(stream::response(master, events, content_type, (first, heartbeat)))
 }

@@ -22,7 +22,7 @@ use statemachine::{Batch, Effect, apply};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::frontends::extensions::events;
 use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::read;
@@ -31,16 +31,16 @@ use crate::service::effects::HEARTBEAT_SECONDS;
 use crate::service::master::Master;
 use crate::views::operator;
 
-/// In a request: the position after which the stream goes on.
+/// Request header: the position after which the stream resumes.
 const AFTER: HeaderName = HeaderName::from_static("mesolith-after");
-/// Records that wait for one client; the rest stays in the journal's files.
+/// Maximum number of records buffered for one client.
 const RECORDS_MAX: usize = 256;
 
-/// A place in the stream of all that operators hear.
+/// A position in the operator event stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     index: u64,
-    /// So many events of this entry; none for all of them.
+    /// The number of this entry's events that precede the position. `None` means all.
     events: Option<u32>,
 }
 
@@ -62,68 +62,68 @@ impl fmt::Display for Position {
     }
 }
 
-/// Added to an event; v1 has no field of this name or number, and its clients pass over it.
+/// Appended to an event. v1 has no field with this name or number, so its clients skip it.
 #[derive(Clone, PartialEq, Message)]
 struct Positioned {
     #[prost(string, tag = "1000")]
     position: String,
 }
 
-/// The position that a request names.
+/// Parses the `Mesolith-After` header.
 pub(crate) fn after(headers: &HeaderMap) -> Result<Option<Position>, ApiError> {
     let Some(value) = headers.get(AFTER) else { return Ok(None) };
     let position = value.to_str().ok().and_then(|text| text.parse().ok());
     position.map(Some).ok_or_else(|| {
-        let what = "is not a valid 'Mesolith-After' position, such as 57 or 57.3";
-        ApiError::BadRequest(format!("{value:?} {what}"))
+        let problem = "is not a valid 'Mesolith-After' position, such as 57 or 57.3";
+        ApiError::BadRequest(format!("{value:?} {problem}"))
     })
 }
 
 /// Opens the stream.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     master: &Arc<Master>,
     headers: &HeaderMap,
-    (after, content_type, rights): (Position, ContentType, Rights),
+    (after, content_type, permissions): (Position, ContentType, Permissions),
 ) -> Result<Response<Body>, ApiError> {
     let permit = events::permit(master)?;
     read::reach(master, headers, after.index).await?;
     let past = past(master, after).await?;
-    // whoever asks for the beginning learns where that is
+    // A request for position 0 receives the oldest retained position.
     let is_later = past.index > after.index;
     let after = if is_later { Position { index: past.index, events: None } } else { after };
-    let teller = LineRenderer { past, after, content_type, rights };
+    let renderer = RecordRenderer { past, after, content_type, permissions };
     let (sender, receiver) = mpsc::channel(RECORDS_MAX);
     let listener = Listener { master: master.clone(), sender, _permit: permit };
-    tokio::spawn(listener.run(teller));
+    tokio::spawn(listener.run(renderer));
     Ok(events::response(receiver, content_type.as_str()))
 }
 
-/// The state that the next entry is folded into: for position 0 the oldest that is kept.
+/// Returns the state that the next entry applies to. For position 0, that is the oldest retained state.
 async fn past(master: &Arc<Master>, after: Position) -> Result<Past, ApiError> {
     let index = after.index - u64::from(after.events.is_some() && after.index > 0);
     let newest = master.committed.load();
     if newest.index <= index {
         return Ok(Past { index, state: newest.state.clone() });
     }
-    let fold = |master: Arc<Master>, since| {
-        let fold = move || {
+    let replay = |master: Arc<Master>, since| {
+        let replay = move || {
             let journal = master.past(since, index)?;
             let is_first = after.index == 0;
             if is_first { Ok(journal.oldest()?) } else { journal.past(Moment::Index(index)) }
         };
-        tokio::task::spawn_blocking(fold)
+        tokio::task::spawn_blocking(replay)
     };
-    let (mut folded, mut mended) = (fold(master.clone(), index).await, BTreeSet::new());
-    while let Ok(Err(PastError::Journal(error))) = &folded
-        && master.mend(error, &mut mended).await
+    let (mut replayed, mut repaired) = (replay(master.clone(), index).await, BTreeSet::new());
+    while let Ok(Err(PastError::Journal(error))) = &replayed
+        && master.repair(error, &mut repaired).await
     {
-        folded = fold(master.clone(), index).await;
+        replayed = replay(master.clone(), index).await;
     }
-    // who asks for the beginning takes what there is
-    if after.index == 0 && matches!(folded, Ok(Err(PastError::Journal(_)))) {
-        folded = fold(master.clone(), newest.index).await;
+    // Position 0 means the oldest readable state.
+    if after.index == 0 && matches!(replayed, Ok(Err(PastError::Journal(_)))) {
+        replayed = replay(master.clone(), newest.index).await;
     }
-    match folded {
+    match replayed {
         Ok(Ok(past)) => Ok(past),
         Ok(Err(error @ PastError::Outside { .. })) => Err(ApiError::Unknown(error.to_string())),
         Ok(Err(error)) => Err(ApiError::Unavailable(error.to_string())),
@@ -131,22 +131,22 @@ async fn past(master: &Arc<Master>, after: Position) -> Result<Past, ApiError> {
     }
 }
 
-/// The client is not there any more, or what it asks for is not.
+/// The client has disconnected, or the requested entries are unavailable.
 struct Ended;
 
-/// Tells what operators hear of one entry after another.
-struct LineRenderer {
-    /// Up to where all is told.
+/// Renders the operator events of consecutive entries.
+struct RecordRenderer {
+    /// The state after the last rendered entry.
     past: Past,
-    /// What the client knows.
+    /// The position that the client resumes from.
     after: Position,
     content_type: ContentType,
-    rights: Rights,
+    permissions: Permissions,
 }
 
-impl LineRenderer {
-    /// Folds an entry; what it says that the client does not know, a record each.
-    fn tell(&mut self, index: u64, batch: &Batch) -> Vec<Bytes> {
+impl RecordRenderer {
+    /// Applies an entry, and returns a record for each event after the client's position.
+    fn render(&mut self, index: u64, batch: &Batch) -> Vec<Bytes> {
         let mut effects = Vec::new();
         let mut messages = Vec::new();
         for event in batch.records.iter().flat_map(|record| &record.events) {
@@ -158,24 +158,25 @@ impl LineRenderer {
         }
         self.past.index = index;
         let state = &self.past.state;
-        let said = messages.iter().filter_map(|it| Some((it, operator::event(state, it)?)));
-        let known = if self.after.index == index { self.after.events } else { None };
-        let numbered = (1..).zip(said).skip(known.unwrap_or(0) as usize);
+        let events_of_entry =
+            messages.iter().filter_map(|it| Some((it, operator::event(state, it)?)));
+        let skipped = if self.after.index == index { self.after.events } else { None };
+        let numbered = (1..).zip(events_of_entry).skip(skipped.unwrap_or(0) as usize);
         let position = |events| Position { index, events: Some(events) };
-        // each has the same position for everybody
-        let heard = numbered.filter_map(|(number, (message, event))| {
-            Some((number, self.rights.heard(state, message, event)?))
+        // Events are numbered before filtering, so that positions are the same for all principals.
+        let visible = numbered.filter_map(|(number, (message, event))| {
+            Some((number, self.permissions.filter_event(state, message, event)?))
         });
-        heard.map(|(number, event)| self.record(&event, position(number))).collect()
+        visible.map(|(number, event)| self.record(&event, position(number))).collect()
     }
 
-    /// Says up to where all has been told.
+    /// Returns a heartbeat with the current position.
     fn heartbeat(&self) -> Bytes {
         let position = Position { index: self.past.index, events: None };
         self.record(&operator::of_type(event::Type::Heartbeat), position)
     }
 
-    /// What every stream begins with. The state is not in it: the client knows that of its position.
+    /// Returns the first record of a stream. It has no state: the client already has the state at its position.
     fn subscribed(&self) -> Bytes {
         let heartbeat_interval_seconds = Some(HEARTBEAT_SECONDS);
         let subscribed = event::Subscribed { get_state: None, heartbeat_interval_seconds };
@@ -186,7 +187,7 @@ impl LineRenderer {
     fn record(&self, event: &Event, position: Position) -> Bytes {
         let mut bytes = self.content_type.encode(event);
         match self.content_type {
-            // an event is an object that has a type at least
+            // An event is never an empty object, because it has a type.
             ContentType::Json => {
                 bytes.splice(..1, format!(r#"{{"position":"{position}","#).into_bytes());
             }
@@ -197,8 +198,8 @@ impl LineRenderer {
         recordio::encode(&bytes)
     }
 
-    /// Tells what the journal's files have up to an entry, or as far as they can be read.
-    fn tell_past(
+    /// Sends the events in the journal files up to entry `to`, or as far as they are readable.
+    fn send_history(
         &mut self,
         master: &Master,
         to: u64,
@@ -207,9 +208,9 @@ impl LineRenderer {
         let next = self.past.index + 1;
         for decided in master.past(next, to)?.batches(next..=to) {
             let (place, batch) = decided?;
-            for record in self.tell(place.index, &batch) {
+            for record in self.render(place.index, &batch) {
                 if sender.blocking_send(record).is_err() {
-                    // whoever goes on finds that out, too
+                    // The caller notices the closed channel too.
                     return Ok(());
                 }
             }
@@ -219,7 +220,7 @@ impl LineRenderer {
     }
 }
 
-/// What tells one client.
+/// Streams events to one client.
 struct Listener {
     master: Arc<Master>,
     sender: mpsc::Sender<Bytes>,
@@ -227,29 +228,29 @@ struct Listener {
 }
 
 impl Listener {
-    async fn run(self, mut teller: LineRenderer) {
-        if self.sender.send(teller.subscribed()).await.is_err() {
+    async fn run(self, mut renderer: RecordRenderer) {
+        if self.sender.send(renderer.subscribed()).await.is_err() {
             return;
         }
-        // ends when the client does, and again and again when that is too slow
-        while let Ok(told) = self.listen(teller).await {
-            teller = told;
+        // Restarts whenever the client falls behind, and ends when it disconnects.
+        while let Ok(rendered) = self.listen(renderer).await {
+            renderer = rendered;
         }
     }
 
-    /// Tells all from there until entries come too fast.
-    async fn listen(&self, mut teller: LineRenderer) -> Result<LineRenderer, Ended> {
-        // before it is known what is applied, so that nothing lies between
+    /// Sends all further events until the client falls behind.
+    async fn listen(&self, mut renderer: RecordRenderer) -> Result<RecordRenderer, Ended> {
+        // Subscribe before reading the applied index, so that no entry is missed.
         let mut applied = self.master.committed.listen();
         let newest = self.master.committed.load().index;
-        let mut mended = BTreeSet::new();
-        while newest > teller.past.index && !self.sender.is_closed() {
+        let mut repaired = BTreeSet::new();
+        while newest > renderer.past.index && !self.sender.is_closed() {
             let (master, sender) = (self.master.clone(), self.sender.clone());
-            let tell = move || (teller.tell_past(&master, newest, &sender), teller);
-            let told;
-            (told, teller) = tokio::task::spawn_blocking(tell).await.map_err(|_| Ended)?;
-            let Err(error) = told else { continue };
-            if !self.master.mend(&error, &mut mended).await {
+            let render = move || (renderer.send_history(&master, newest, &sender), renderer);
+            let rendered;
+            (rendered, renderer) = tokio::task::spawn_blocking(render).await.map_err(|_| Ended)?;
+            let Err(error) = rendered else { continue };
+            if !self.master.repair(&error, &mut repaired).await {
                 tracing::warn!(%error, to = newest, "cannot read journal history for an operator subscription");
                 return Err(Ended);
             }
@@ -258,19 +259,19 @@ impl Listener {
         loop {
             tokio::select! {
                 entry = applied.recv() => match entry {
-                    Ok(Applied::Entry(entry)) if entry.index <= teller.past.index => {}
+                    Ok(Applied::Entry(entry)) if entry.index <= renderer.past.index => {}
                     Ok(Applied::Entry(entry)) => {
-                        // it was decoded when it was applied
+                        // Cannot fail: the entry was decoded when it was applied.
                         let batch = Batch::decode(&entry.payload).map_err(|_| Ended)?;
-                        for record in teller.tell(entry.index, &batch) {
+                        for record in renderer.render(entry.index, &batch) {
                             self.send(record).await?;
                         }
                     }
-                    Err(RecvError::Lagged(_)) => return Ok(teller),
-                    // entries are missing here: the client goes on at another master
+                    Err(RecvError::Lagged(_)) => return Ok(renderer),
+                    // A snapshot has skipped entries here, so the client must resume at another master.
                     Ok(Applied::Snapshot) | Err(RecvError::Closed) => return Err(Ended),
                 },
-                _ = heartbeat.tick() => self.send(teller.heartbeat()).await?,
+                _ = heartbeat.tick() => self.send(renderer.heartbeat()).await?,
             }
         }
     }
@@ -288,13 +289,13 @@ mod tests {
 
     use super::*;
 
-    fn teller(after: &str, content_type: ContentType) -> LineRenderer {
+    fn renderer(after: &str, content_type: ContentType) -> RecordRenderer {
         let after = after.parse().expect("a position");
-        LineRenderer {
+        RecordRenderer {
             past: Past { index: 0, state: statemachine::State::default() },
             after,
             content_type,
-            rights: Rights::ALL.clone(),
+            permissions: Permissions::ALL.clone(),
         }
     }
 
@@ -306,8 +307,8 @@ mod tests {
         records.into_iter().map(unframe).collect()
     }
 
-    /// All events of a small world as one entry with index 7.
-    fn told(after: &str, content_type: ContentType) -> Vec<Vec<u8>> {
+    /// Renders all events of a small cluster as one entry with index 7.
+    fn rendered(after: &str, content_type: ContentType) -> Vec<Vec<u8>> {
         let mut world = World::new();
         let framework = world.framework(&["*"]);
         world.agent("cpus:4;mem:512");
@@ -316,7 +317,7 @@ mod tests {
         let record =
             Record { cause: "Test".into(), principal: None, origin: None, events: world.events };
         let batch = Batch { at: world.now, records: vec![record] };
-        unframed(teller(after, content_type).tell(7, &batch))
+        unframed(renderer(after, content_type).render(7, &batch))
     }
 
     #[test]
@@ -330,10 +331,9 @@ mod tests {
         }
     }
 
-    /// gaps 21
     #[test]
-    fn what_the_client_knows_is_not_told_again() {
-        let all = told("0", ContentType::Json);
+    fn events_before_the_position_are_not_resent() {
+        let all = rendered("0", ContentType::Json);
         let named = |record: &Vec<u8>| {
             let event: Value = serde_json::from_slice(record).expect("JSON");
             (event["position"].clone(), event["type"].clone())
@@ -346,22 +346,22 @@ mod tests {
         ];
         let expected = expected.map(|(position, r#type)| (json!(position), json!(r#type)));
         assert_eq!(all.iter().map(named).collect::<Vec<_>>(), expected);
-        assert_eq!(told("7.0", ContentType::Json), all);
-        assert_eq!(told("7.3", ContentType::Json), all[3..]);
-        assert_eq!(told("7.9", ContentType::Json), all[4..]);
+        assert_eq!(rendered("7.0", ContentType::Json), all);
+        assert_eq!(rendered("7.3", ContentType::Json), all[3..]);
+        assert_eq!(rendered("7.9", ContentType::Json), all[4..]);
     }
 
-    /// A position is all that is added.
+    /// A record is a v1 event plus its position.
     #[test]
-    fn clients_of_v1_read_every_record() {
-        for record in told("0", ContentType::Json) {
+    fn v1_clients_can_decode_every_record() {
+        for record in rendered("0", ContentType::Json) {
             let event: Event = ContentType::Json.decode(&record).expect("an event of v1");
-            let mut shown: Value = serde_json::from_slice(&record).expect("JSON");
-            shown.as_object_mut().and_then(|it| it.remove("position")).expect("a position");
+            let mut parsed: Value = serde_json::from_slice(&record).expect("JSON");
+            parsed.as_object_mut().and_then(|it| it.remove("position")).expect("a position");
             let plain = ContentType::Json.encode(&event);
-            assert_eq!(serde_json::from_slice::<Value>(&plain).ok(), Some(shown));
+            assert_eq!(serde_json::from_slice::<Value>(&plain).ok(), Some(parsed));
         }
-        for record in told("0", ContentType::Protobuf) {
+        for record in rendered("0", ContentType::Protobuf) {
             let event: Event = ContentType::Protobuf.decode(&record).expect("an event of v1");
             let added = Positioned::decode(&record[..]).expect("a position");
             let plain = ContentType::Protobuf.encode(&event);

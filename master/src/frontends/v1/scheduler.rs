@@ -23,13 +23,13 @@ use crate::sessions::streams::Encoding;
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 
 /// Handles one call. The checks run in the same order as in Mesos.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     master: &Arc<Master>,
     parts: &Parts,
     body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
     let term = leader::leading(master, &parts.uri)?;
-    let client = Client { term, principal: caller::proven(parts), pid: None };
+    let client = Client { term, principal: caller::authenticated(parts), pid: None };
     let call = scheduler::validate(master, client, read_call(parts, &body)?, body.len())?;
     let code = match call.r#type() {
         // Boxed because this future is large and SUBSCRIBE is rare.
@@ -74,7 +74,7 @@ impl From<CallError> for ApiError {
             CallError::Unsupported(_) => Self::NotImplemented(text),
             CallError::RateLimited { retry_after, .. } => Self::TooMany(retry_after, text),
             CallError::Rejected(rejection) => rejection.into(),
-            CallError::LeadershipLost => Self::Undecided,
+            CallError::LeadershipLost => Self::OutcomeUnknown,
         }
     }
 }
@@ -95,14 +95,14 @@ where
     let content_type = content_type.ok_or(ApiError::UnsupportedMediaType)?;
     content_type.decode(body).map_err(|error| {
         ApiError::BadRequest(match error {
-            DecodeError::Json(protocol::json::JsonError::Parse(what)) => {
-                format!("Failed to parse body into JSON: {what}")
+            DecodeError::Json(protocol::json::JsonError::Parse(cause)) => {
+                format!("Failed to parse body into JSON: {cause}")
             }
-            DecodeError::Json(protocol::json::JsonError::Convert(what)) => {
-                format!("Failed to convert JSON into Call protobuf: {what}")
+            DecodeError::Json(protocol::json::JsonError::Convert(cause)) => {
+                format!("Failed to convert JSON into Call protobuf: {cause}")
             }
-            DecodeError::Protobuf(what) => {
-                format!("Failed to parse body into Call protobuf: {what}")
+            DecodeError::Protobuf(cause) => {
+                format!("Failed to parse body into Call protobuf: {cause}")
             }
         })
     })

@@ -23,18 +23,18 @@ use crate::sessions::streams::Opened;
 /// A stream of records to one client.
 #[derive(Debug)]
 struct Records {
-    /// Who counts the heartbeats of schedulers.
+    /// Counts the heartbeats to schedulers.
     master: Option<Arc<Master>>,
-    /// What comes before all else.
+    /// Records that precede all events.
     first: VecDeque<Bytes>,
     opened: Opened<Bytes>,
     heartbeat: Bytes,
     interval: Interval,
-    /// Nothing beats before the first record.
+    /// No heartbeat is sent before the first record.
     has_begun: bool,
 }
 
-/// The answer that carries the stream.
+/// Returns the response that carries the stream.
 pub(crate) fn response(
     master: &Arc<Master>,
     opened: Opened<Bytes>,
@@ -52,7 +52,7 @@ pub(crate) fn response(
 }
 
 impl Records {
-    /// `first` comes at once, the heartbeat after each period.
+    /// Creates a stream that sends `first` immediately, and a heartbeat after each period.
     fn new(
         opened: Opened<Bytes>,
         first: VecDeque<Bytes>,
@@ -102,23 +102,23 @@ mod tests {
     use http_body_util::BodyExt;
 
     use super::*;
-    use crate::auth::Rights;
+    use crate::auth::Permissions;
     use crate::leader::inbox;
     use crate::sessions::streams::Streams;
 
-    /// semantics 56, 297: first what there is to say, then a heartbeat in each period, which is 15 s.
+    /// The initial records come first, then a heartbeat every 15 s.
     #[tokio::test]
-    async fn a_stream_shows_again_and_again_that_it_lives() {
+    async fn a_stream_sends_periodic_heartbeats() {
         assert!((HEARTBEAT_SECONDS - 15.0).abs() < f64::EPSILON);
         let (inbox, _requests) = inbox();
         let streams = Streams::new(inbox);
-        let opened = streams.open_operator(1, ContentType::Json, Rights::default(), 9);
+        let opened = streams.open_operator(1, ContentType::Json, Permissions::default(), 9);
         let (first, beat) = (Bytes::from_static(b"first"), Bytes::from_static(b"beat"));
         let period = Duration::from_millis(5);
         let began = Instant::now();
         let mut records = Records::new(opened, [first.clone()].into(), (beat.clone(), period));
         for (number, expected) in [first, beat.clone(), beat.clone(), beat].iter().enumerate() {
-            let frame = records.frame().await.expect("it goes on").expect("no error");
+            let frame = records.frame().await.expect("another frame").expect("no error");
             assert_eq!(frame.into_data().ok().as_ref(), Some(expected));
             assert!(began.elapsed() >= period * number as u32, "not early");
         }

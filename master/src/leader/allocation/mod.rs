@@ -6,97 +6,96 @@ use std::collections::BTreeSet;
 use statemachine::allocator::Allocate;
 use statemachine::{AgentId, Event, State, Time};
 
+use self::coalescing::Coalescer;
 pub(super) use self::delegation::Delegation;
-use self::pieces::Pieces;
 
+mod coalescing;
 mod delegation;
-mod pieces;
 
-/// How many refused agents are offered to others before the interval is over. The rest waits for it: frameworks that refuse
-/// all they get would keep the masters busy otherwise.
-const PASSED_ON_MAX: usize = 100;
+/// Maximum number of declined agents per interval that are reoffered immediately. Without a limit, frameworks that
+/// decline every offer would keep the masters busy.
+const REOFFERS_MAX: usize = 100;
 
-/// What the next allocation is to look at, and when it need not wait for the interval.
+/// The scope of the next allocation, and whether it may run before the interval ends.
 #[derive(Debug)]
 pub(super) struct Demand {
-    wanted: Wanted,
-    /// How many refused agents may yet be passed on.
-    passes: usize,
-    pieces: Pieces,
+    scope: Scope,
+    /// How many more declined agents may be reoffered in this interval.
+    reoffers_left: usize,
+    coalescing: Coalescer,
 }
 
 impl Demand {
-    /// Of a new leader, who looks at everything, and does so again after each interval.
+    /// Creates the demand of a new leader, which allocates all agents now and after each interval.
     pub(super) fn new(interval_ms: u64) -> Self {
-        let pieces = Pieces::new(interval_ms);
-        Self { wanted: Wanted::All, passes: PASSED_ON_MAX, pieces }
+        let coalescing = Coalescer::new(interval_ms);
+        Self { scope: Scope::All, reoffers_left: REOFFERS_MAX, coalescing }
     }
 
-    /// What the events of one decision ask for; `state` has them folded in already.
+    /// Adds the demand caused by the events of one decision, which are already applied to `state`.
     pub(super) fn add(&mut self, state: &State, events: &[Event]) {
         for event in events {
-            let wanted = asked(state, event).filter(|agent| !self.pieces.add_up(state, agent));
-            self.wanted.merge(wanted);
+            let scope = triggered_scope(state, event)
+                .filter(|agent| !self.coalescing.is_coalescing(state, agent));
+            self.scope.merge(scope);
         }
         for event in events {
-            if let Event::OffersFiltered(refused) = event
-                && self.passes > 0
-                && !self.wanted.covers(refused.agent)
-                && !self.pieces.add_up(state, refused.agent)
+            if let Event::OffersFiltered(declined) = event
+                && self.reoffers_left > 0
+                && !self.scope.covers(declined.agent)
+                && !self.coalescing.is_coalescing(state, declined.agent)
             {
-                self.passes -= 1;
-                self.wanted.merge(Wanted::of(refused.agent));
+                self.reoffers_left -= 1;
+                self.scope.merge(Scope::of(declined.agent));
             }
         }
     }
 
-    /// Whether something waits to be looked at.
-    pub(super) fn is_there(&self) -> bool {
-        self.wanted != Wanted::Nothing
+    /// Checks whether an allocation is pending.
+    pub(super) fn is_pending(&self) -> bool {
+        self.scope != Scope::Nothing
     }
 
-    /// The interval is over, or the last cycle ended before its time.
+    /// Requests a full cycle, because the interval has ended or the last cycle was cut short.
     pub(super) fn add_all(&mut self) {
-        self.wanted = Wanted::All;
+        self.scope = Scope::All;
     }
 
-    /// The command that does it; none for no allocation at all.
+    /// Returns the command for the pending allocation, if any.
     pub(super) fn take(&mut self, now: Time) -> Option<Allocate> {
-        let mut allocate = std::mem::take(&mut self.wanted).into_command()?;
+        let mut allocate = std::mem::take(&mut self.scope).into_command()?;
         if allocate.agents.is_none() {
-            self.passes = PASSED_ON_MAX;
-            allocate.busy = self.pieces.busy(now);
+            self.reoffers_left = REOFFERS_MAX;
+            allocate.busy = self.coalescing.busy(now);
         }
         Some(allocate)
     }
 
-    /// What the allocator itself did is no reason to run it again.
+    /// Clears the demand: the allocator's own events must not trigger another cycle.
     pub(super) fn settle(&mut self) {
-        self.wanted = Wanted::Nothing;
+        self.scope = Scope::Nothing;
     }
 }
 
-/// What the next allocation is to look at.
+/// The agents that the next allocation considers.
 #[derive(Debug, Default, PartialEq, Eq)]
-enum Wanted {
-    /// Nothing: no allocation before the interval is over.
+enum Scope {
+    /// No allocation before the interval ends.
     #[default]
     Nothing,
-    /// These agents.
     Agents(BTreeSet<AgentId>),
-    /// All of them.
     All,
 }
 
-impl Wanted {
+impl Scope {
     fn of(agent: AgentId) -> Self {
         Self::Agents(BTreeSet::from([agent]))
     }
 
-    /// The same of agents for which this holds.
-    fn filter(mut self, mut holds: impl FnMut(AgentId) -> bool) -> Self {
+    /// Keeps the agents that satisfy the predicate.
+    fn filter(mut self, mut predicate: impl FnMut(AgentId) -> bool) -> Self {
         if let Self::Agents(agents) = &mut self {
-            agents.retain(|agent| holds(*agent));
+            agents.retain(|agent| predicate(*agent));
         }
         if self == Self::Agents(BTreeSet::new()) { Self::Nothing } else { self }
     }
@@ -126,10 +125,10 @@ impl Wanted {
     }
 }
 
-/// What one event asks for. Offers given back without a filter wait for the interval: who gives them
-/// back would get them again at once.
-fn asked(state: &State, event: &Event) -> Wanted {
-    let of = Wanted::of;
+/// Returns the scope that one event triggers. Offers declined without a filter wait for the interval, because the same
+/// framework would receive them again immediately.
+fn triggered_scope(state: &State, event: &Event) -> Scope {
+    let of = Scope::of;
     match event {
         Event::FrameworkSubscribed(_)
         | Event::FrameworkResubscribed(_)
@@ -140,7 +139,7 @@ fn asked(state: &State, event: &Event) -> Wanted {
         | Event::QuotasUpdated(_)
         | Event::RolesRevived(_)
         | Event::MaintenanceScheduled(_)
-        | Event::MachinesUpped(_) => Wanted::All,
+        | Event::MachinesUpped(_) => Scope::All,
         Event::AgentRegistered(event) => of(event.id),
         Event::AgentReregistered(event) => of(event.id),
         Event::AgentReactivated(event) => of(event.id),
@@ -151,9 +150,9 @@ fn asked(state: &State, event: &Event) -> Wanted {
         Event::ExecutorEnded(event) => of(event.key.agent),
         Event::FrameworkStopped(event) => of(event.agent),
         Event::TaskUpdated(event) if event.latest.is_terminal() => {
-            state.tasks.get(&event.key).map_or(Wanted::Nothing, |task| of(task.agent))
+            state.tasks.get(&event.key).map_or(Scope::Nothing, |task| of(task.agent))
         }
-        _ => Wanted::Nothing,
+        _ => Scope::Nothing,
     }
 }
 
@@ -173,14 +172,14 @@ mod tests {
     const AGENT: AgentId = AgentId(0);
     const FRAMEWORK: FrameworkId = FrameworkId(0);
 
-    /// What a step of the world asks for.
-    fn check(world: &mut World, step: impl FnOnce(&mut World), expected: &Wanted) {
+    /// Checks the scope that a step triggers.
+    fn check(world: &mut World, step: impl FnOnce(&mut World), expected: &Scope) {
         let before = world.events.len();
         step(world);
         let mut demand = Demand::new(1000);
         demand.settle();
         demand.add(&world.state, &world.events[before..]);
-        assert_eq!(demand.wanted, *expected, "{:?}", &world.events[before..]);
+        assert_eq!(demand.scope, *expected, "{:?}", &world.events[before..]);
     }
 
     fn decline(refuse_seconds: f64) -> impl Fn(&mut World) {
@@ -190,7 +189,7 @@ mod tests {
         }
     }
 
-    fn come_back(world: &mut World) {
+    fn reregister(world: &mut World) {
         let hello = world.hello(Some(AGENT), "cpus:4;mem:4096");
         world.must(hello);
     }
@@ -201,12 +200,11 @@ mod tests {
         world.must(UpdateSchedule { windows: vec![Window { machines, unavailability }] });
     }
 
-    /// semantics 109, 170; bettered by gaps 59: what becomes free by itself is offered at once,
-    /// too.
+    /// Unlike in Mesos, the resources of a terminated task are offered immediately too.
     #[test]
-    fn whoever_brings_or_wants_resources_is_served_at_once() {
-        let (nothing, all) = (Wanted::Nothing, Wanted::All);
-        let of = Wanted::Agents([AGENT].into());
+    fn new_resources_and_new_demand_trigger_an_allocation() {
+        let (nothing, all) = (Scope::Nothing, Scope::All);
+        let of = Scope::Agents([AGENT].into());
         let mut world = World::new();
         let world = &mut world;
         check(world, |world| _ = world.agent("cpus:4;mem:4096"), &of);
@@ -225,39 +223,38 @@ mod tests {
         let session = world.state.frameworks[&FRAMEWORK].session().expect("connected");
         check(world, |world| _ = world.must(Disconnect { framework, session }), &all);
         check(world, |world| world.disconnect(AGENT), &nothing);
-        check(world, come_back, &of);
+        check(world, reregister, &of);
         check(world, schedule, &all);
         check(world, |world| _ = world.must(Deactivate { agent: AGENT }), &nothing);
     }
 
-    /// gaps 59: what one framework refuses is another's at once, as long as that is not all that the masters do.
+    /// A declined agent is offered to other frameworks immediately, up to a limit per interval.
     #[test]
-    fn what_is_refused_is_passed_on() {
+    fn declined_resources_are_reoffered_up_to_a_limit() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         world.framework(&["a"]);
         world.allocate();
         let before = world.events.len();
         decline(5.0)(&mut world);
-        let refused = world.events.split_off(before);
+        let declined = world.events.split_off(before);
         let mut demand = Demand::new(1000);
         demand.settle();
-        for _ in 0..PASSED_ON_MAX {
-            demand.add(&world.state, &refused);
-            demand.add(&world.state, &refused); // counts once
+        for _ in 0..REOFFERS_MAX {
+            demand.add(&world.state, &declined);
+            demand.add(&world.state, &declined); // counts once
             assert_eq!(demand.take(Time(0)), Some(Allocate::of(vec![AGENT])));
         }
-        demand.add(&world.state, &refused);
+        demand.add(&world.state, &declined);
         assert_eq!(demand.take(Time(0)), None);
         demand.add_all();
         assert_eq!(demand.take(Time(0)), Some(Allocate::default()));
-        demand.add(&world.state, &refused);
+        demand.add(&world.state, &declined);
         assert_eq!(demand.take(Time(0)), Some(Allocate::of(vec![AGENT])));
     }
 
-    /// gaps 51
     #[test]
-    fn what_lingered_is_offered_at_once() {
+    fn lingering_resources_are_offered_when_released() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         world.framework(&["a"]);
@@ -265,22 +262,21 @@ mod tests {
         world.must(Teardown { framework: FRAMEWORK });
         let session = world.state.agents[&AGENT].session().expect("connected");
         let stopped = Stopped { agent: AGENT, session, framework: "c-0000".into() };
-        let of = Wanted::Agents([AGENT].into());
+        let of = Scope::Agents([AGENT].into());
         check(&mut world, |world| _ = world.must(stopped), &of);
     }
 
-    /// semantics 171
     #[test]
-    fn all_swallows_some_and_some_add_up() {
-        let some = |agents: &[u32]| Wanted::Agents(agents.iter().copied().map(AgentId).collect());
-        let mut wanted = Wanted::default();
-        assert_eq!(std::mem::take(&mut wanted).into_command(), None);
-        wanted.merge(some(&[2]));
-        wanted.merge(some(&[1, 2]));
-        wanted.merge(Wanted::Nothing);
-        assert_eq!(wanted, some(&[1, 2]));
-        wanted.merge(Wanted::All);
-        wanted.merge(some(&[3]));
-        assert_eq!(wanted.into_command(), Some(Allocate::default()));
+    fn scopes_merge_as_a_union() {
+        let some = |agents: &[u32]| Scope::Agents(agents.iter().copied().map(AgentId).collect());
+        let mut scope = Scope::default();
+        assert_eq!(std::mem::take(&mut scope).into_command(), None);
+        scope.merge(some(&[2]));
+        scope.merge(some(&[1, 2]));
+        scope.merge(Scope::Nothing);
+        assert_eq!(scope, some(&[1, 2]));
+        scope.merge(Scope::All);
+        scope.merge(some(&[3]));
+        assert_eq!(scope.into_command(), Some(Allocate::default()));
     }
 }

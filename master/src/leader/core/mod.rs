@@ -24,58 +24,57 @@ use super::notices;
 use crate::config::Whitelist;
 use crate::telemetry::counters::Meter;
 
-/// Batches that may wait for their commit at a time. When so many do, the next one grows instead.
+/// Maximum number of uncommitted batches. While the window is full, the next batch grows instead.
 pub const WINDOW_BATCHES: usize = 8;
-/// How large a batch becomes before it takes no more commands.
+/// The size at which a batch takes no more commands.
 const BATCH_BYTES: usize = 2 << 20;
-/// How much may come of one command, so that it always fits into the batch that it ends.
+/// Maximum size of one command's events, so that they always fit into the batch.
 const RECORD_BYTES_MAX: usize = 20 << 20;
 const _: () = assert!(BATCH_BYTES + RECORD_BYTES_MAX < journal::MAX_PROPOSAL_BYTES - (1 << 20));
-/// Bytes that may wait for their commit at a time, but for the last batch: members that are busy with more are late with
-/// their heartbeats.
+/// Maximum size of the uncommitted batches, apart from the last. More would delay the members' heartbeats.
 const WINDOW_BYTES: usize = 4 << 20;
-/// How long a cycle waits after one that was cut short and made no offer.
+/// The delay after a cycle that was cut short and made no offer.
 const UNFINISHED_PAUSE_MS: u64 = 250;
-/// How often those who have not acknowledged the end of an operation are looked for.
-const RETELL_INTERVAL_MS: u64 = 10_000;
+/// The interval at which unacknowledged operation status updates are resent.
+const RESEND_INTERVAL_MS: u64 = 10_000;
 
-/// Who asks. It is written down whether or not it is proven; decisions depend on it only if it is.
+/// The sender of a command. It is always recorded, but decisions depend on it only if it is authenticated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// On whose behalf.
+    /// The sender's principal.
     pub principal: Option<Principal>,
-    /// Whether it has been proven to be his.
+    /// Whether the principal is authenticated.
     pub is_proven: bool,
     /// The address that an operator's request came from.
     pub origin: Option<Arc<str>>,
 }
 
-/// Something to decide, and whom to tell.
+/// A command with its sender and reply address.
 #[derive(Debug)]
 pub struct Input<T> {
-    /// What is asked.
+    /// The command to decide.
     pub command: Command,
-    /// Who asks it.
+    /// The sender.
     pub caller: Caller,
-    /// Handed back with the answer.
+    /// Returned with the reply.
     pub ticket: T,
 }
 
-/// One command, decided.
+/// The result of one command.
 #[derive(Debug)]
 pub struct Decided<T> {
-    /// Who asked; none for what the leader asked of itself.
+    /// The input's ticket. `None` for the leader's own commands.
     pub ticket: Option<T>,
-    /// The answer.
+    /// The reply or the rejection.
     pub outcome: Result<Reply, Rejection>,
-    /// What to send.
+    /// The messages to send.
     pub effects: Vec<Effect>,
 }
 
-/// Decisions that may leave the master, in order.
+/// Decisions whose replies and effects may be sent, in order.
 #[derive(Debug)]
 pub struct Release<T> {
-    /// The state that they left behind: descriptions that messages need are looked up here.
+    /// The state after these decisions, from which the messages are rendered.
     pub state: State,
     /// The decisions.
     pub decided: Vec<Decided<T>>,
@@ -90,26 +89,26 @@ pub struct Proposal {
     pub payload: Bytes,
 }
 
-/// A leader between two batches. To lose leadership is to drop it.
+/// A leader's state between two batches. It is dropped when leadership is lost.
 #[derive(Debug)]
 pub struct Core<T> {
     state: State,
     settings: Arc<Settings>,
     proposed: u64,
     committed: u64,
-    /// What may leave after which batch, and how large that is.
+    /// Pending releases, each with the batch that it waits for and its size.
     parked: VecDeque<(u64, usize, Release<T>)>,
     demand: Demand,
     /// Set if an allocator module runs the cycles.
     pub(super) delegation: Option<Delegation>,
     next_allocation: Time,
-    /// When operations were told again last; none by this leader yet.
-    retold: Option<Time>,
+    /// When operation status updates were last resent. `None` before this leader's first batch.
+    last_resend: Option<Time>,
     meter: Arc<Meter>,
 }
 
 impl<T> Core<T> {
-    /// A leader that goes on from what is committed.
+    /// Creates a leader that continues from the committed state.
     pub fn new(committed: State, settings: Arc<Settings>) -> Self {
         Self {
             state: committed,
@@ -120,12 +119,12 @@ impl<T> Core<T> {
             parked: VecDeque::new(),
             delegation: None,
             next_allocation: Time(0),
-            retold: None,
+            last_resend: None,
             meter: Arc::default(),
         }
     }
 
-    /// The same, telling `meter` how long allocations take. No decision depends on that.
+    /// Records allocation times in `meter`. No decision depends on them.
     pub(crate) fn measured(self, meter: Arc<Meter>) -> Self {
         Self { meter, ..self }
     }
@@ -138,7 +137,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// The working state, ahead of the journal.
+    /// Returns the working state, which is ahead of the journal.
     pub fn state(&self) -> &State {
         &self.state
     }
@@ -148,25 +147,25 @@ impl<T> Core<T> {
         self.proposed - self.committed
     }
 
-    /// Whether no further batch may be proposed for now.
+    /// Checks whether the window of uncommitted batches is full.
     pub fn is_full(&self) -> bool {
         let bytes = self.parked.iter().map(|(_, bytes, _)| bytes).sum::<usize>();
         self.proposed - self.committed >= WINDOW_BATCHES as u64 || bytes >= WINDOW_BYTES
     }
 
-    /// Whether a turn without inputs has something to do.
+    /// Checks whether an iteration without inputs has work to do.
     pub fn is_due(&self, now: Time) -> bool {
         self.next_allocation <= now
-            || self.demand.is_there()
+            || self.demand.is_pending()
             || self.delegation.as_ref().is_some_and(|it| it.response.is_some())
             || self.is_tick_due(now)
-            || self.is_retelling_due(now)
+            || self.is_resend_due(now)
     }
 
-    /// Decides `inputs` in order, then what time has brought about, then one allocation if
-    /// something asks for it. Once the batch is full the turn ends: what it has not taken of `inputs` is
-    /// for the next, and all else is still due. The batch is to be proposed now; releases come from
-    /// [`committed`](Self::committed) and, for decisions that nothing stands behind, from here.
+    /// Runs one loop iteration: decides `inputs` in order, then expired deadlines, then one allocation if it is due.
+    /// The iteration ends early when the batch is full; the remaining inputs and work stay pending. The caller must
+    /// propose the batch now. Releases come from [`committed`](Self::committed), or from here if the decisions depend
+    /// on no uncommitted batch.
     pub fn turn(
         &mut self,
         clock: Time,
@@ -174,7 +173,7 @@ impl<T> Core<T> {
         inputs: impl IntoIterator<Item = Input<T>>,
     ) -> (Option<Proposal>, Option<Release<T>>) {
         let now = clock.max(self.state.cluster.now);
-        let mut turn = Turn::new(now, seed, self.state.clone());
+        let mut turn = Iteration::new(now, seed, self.state.clone());
         let mut inputs = inputs.into_iter();
         while !turn.is_full()
             && let Some(input) = inputs.next()
@@ -184,9 +183,9 @@ impl<T> Core<T> {
         if !turn.is_full() && self.is_tick_due(now) {
             self.decide(&mut turn, &Tick.into(), Caller::default(), None);
         }
-        let since = *self.retold.get_or_insert(now);
-        if !turn.is_full() && self.is_retelling_due(now) {
-            self.retold = Some(now);
+        let since = *self.last_resend.get_or_insert(now);
+        if !turn.is_full() && self.is_resend_due(now) {
+            self.last_resend = Some(now);
             self.decide(&mut turn, &Retell { since }.into(), Caller::default(), None);
         }
         if !turn.is_full() {
@@ -195,7 +194,7 @@ impl<T> Core<T> {
         self.close(turn)
     }
 
-    /// The journal has committed this batch, and so all before it.
+    /// Records that this batch and all earlier ones are committed, and returns their releases.
     pub fn committed(&mut self, sequence: u64) -> Vec<Release<T>> {
         self.committed = self.committed.max(sequence);
         let ready = self.parked.partition_point(|(after, ..)| *after <= self.committed);
@@ -206,11 +205,11 @@ impl<T> Core<T> {
         self.state.deadlines.get_min().is_some_and(|(at, _)| *at <= now)
     }
 
-    fn is_retelling_due(&self, now: Time) -> bool {
-        self.retold.is_some_and(|at| now.since_ms(at) >= RETELL_INTERVAL_MS)
+    fn is_resend_due(&self, now: Time) -> bool {
+        self.last_resend.is_some_and(|at| now.since_ms(at) >= RESEND_INTERVAL_MS)
     }
 
-    fn allocate(&mut self, turn: &mut Turn<T>) {
+    fn allocate(&mut self, turn: &mut Iteration<T>) {
         if let Some(command) = self.delegation.as_mut().and_then(Delegation::finish) {
             self.run_cycle(turn, &command);
         }
@@ -232,7 +231,7 @@ impl<T> Core<T> {
         }
     }
 
-    fn run_cycle(&mut self, turn: &mut Turn<T>, command: &Command) {
+    fn run_cycle(&mut self, turn: &mut Iteration<T>, command: &Command) {
         let (began, records) = (Instant::now(), turn.records.len());
         self.decide(turn, command, Caller::default(), None);
         self.meter.allocation_runs.fetch_add(1, Ordering::Relaxed);
@@ -245,13 +244,19 @@ impl<T> Core<T> {
             if turn.records.len() > records {
                 self.demand.add_all();
             } else {
-                // it was long and came to nothing, and so may the next
+                // The cycle was long and made no offer, and an immediate retry would likely do the same.
                 self.next_allocation = turn.now.after_ms(UNFINISHED_PAUSE_MS);
             }
         }
     }
 
-    fn decide(&mut self, turn: &mut Turn<T>, command: &Command, caller: Caller, ticket: Option<T>) {
+    fn decide(
+        &mut self,
+        turn: &mut Iteration<T>,
+        command: &Command,
+        caller: Caller,
+        ticket: Option<T>,
+    ) {
         let context = Context {
             now: turn.now,
             seed: turn.seed.wrapping_add(turn.decided.len() as u64),
@@ -263,7 +268,7 @@ impl<T> Core<T> {
             let cause = command.cause().to_owned();
             let Caller { principal, origin, .. } = caller;
             let record = Record { cause, principal, origin, events: decision.events };
-            self.keep(turn, record).map(|()| (decision.reply, decision.effects))
+            self.append(turn, record).map(|()| (decision.reply, decision.effects))
         });
         let events = turn.records.get(recorded).map_or(&[][..], |record| &record.events);
         self.meter.operations.record(command, events, &self.state);
@@ -274,13 +279,13 @@ impl<T> Core<T> {
         turn.decided.push(Decided { ticket, outcome, effects });
     }
 
-    /// Puts what came of a command into the batch. If that is more than the journal takes, it is undone.
-    fn keep(&mut self, turn: &mut Turn<T>, record: Record) -> Result<(), Rejection> {
+    /// Adds a command's events to the batch, or undoes them if they exceed the record size limit.
+    fn append(&mut self, turn: &mut Iteration<T>, record: Record) -> Result<(), Rejection> {
         if record.events.is_empty() {
             return Ok(());
         }
-        let written = record.write();
-        let bytes = written.bytes();
+        let encoded = record.write();
+        let bytes = encoded.bytes();
         if bytes > RECORD_BYTES_MAX {
             tracing::error!(
                 command = record.cause,
@@ -288,26 +293,26 @@ impl<T> Core<T> {
                 "command rejected: its events exceed the journal's record size limit"
             );
             self.state = turn.state();
-            let fault = format!(
+            let reason = format!(
                 "the call would write {bytes} bytes to the journal, and the limit is \
                  {RECORD_BYTES_MAX}; split it into smaller calls"
             );
-            return Err(Rejection::Invalid(fault.into()));
+            return Err(Rejection::Invalid(reason.into()));
         }
         self.demand.add(&self.state, &record.events);
         notices::log(&self.state, &record.events);
         turn.bytes += bytes;
         turn.records.push(record);
-        turn.written.push(written);
+        turn.encoded.push(encoded);
         Ok(())
     }
 
-    fn close(&mut self, turn: Turn<T>) -> (Option<Proposal>, Option<Release<T>>) {
+    fn close(&mut self, turn: Iteration<T>) -> (Option<Proposal>, Option<Release<T>>) {
         self.meter.operations.record_removals(&turn.before, &self.state);
         let release = Release { state: self.state.clone(), decided: turn.decided };
-        let proposal = (!turn.written.is_empty()).then(|| {
+        let proposal = (!turn.encoded.is_empty()).then(|| {
             self.proposed += 1;
-            let payload = Batch::join(turn.now, &turn.written).into();
+            let payload = Batch::join(turn.now, &turn.encoded).into();
             Proposal { sequence: self.proposed, payload }
         });
         let has_nothing =
@@ -323,32 +328,32 @@ impl<T> Core<T> {
     }
 }
 
-/// What one turn gathers.
-struct Turn<T> {
+/// The work of one loop iteration.
+struct Iteration<T> {
     now: Time,
     seed: u64,
-    /// For the meter alone.
+    /// Used only for metrics.
     began: Instant,
-    /// The state that it began with.
+    /// The state at the start of the iteration.
     before: State,
     records: Vec<Record>,
-    /// The records as they go into the journal, and how much that is.
-    written: Vec<Written>,
+    /// The encoded records, and their total size.
+    encoded: Vec<Written>,
     bytes: usize,
     decided: Vec<Decided<T>>,
 }
 
-impl<T> Turn<T> {
+impl<T> Iteration<T> {
     fn new(now: Time, seed: u64, before: State) -> Self {
-        let (records, written, decided) = (Vec::new(), Vec::new(), Vec::new());
-        Self { now, seed, began: Instant::now(), before, records, written, bytes: 0, decided }
+        let (records, encoded, decided) = (Vec::new(), Vec::new(), Vec::new());
+        Self { now, seed, began: Instant::now(), before, records, encoded, bytes: 0, decided }
     }
 
     fn is_full(&self) -> bool {
         self.bytes >= BATCH_BYTES
     }
 
-    /// The state that follows from its records.
+    /// Returns the state after the records so far.
     fn state(&mut self) -> State {
         let batch = Batch { at: self.now, records: std::mem::take(&mut self.records) };
         let mut state = self.before.clone();

@@ -6,12 +6,12 @@ use proptest::prelude::*;
 use statemachine::cluster::Lead;
 use statemachine::{AgentId, Capabilities, Session, agent};
 
-/// A leader of cluster `c` that has just been elected.
+/// Returns a newly elected leader of cluster `c`.
 fn leader() -> Core<u32> {
     let mut core = Core::new(State::default(), Arc::new(Settings::default()));
     let (proposal, release) = core.turn(Time(1000), 1, [input(0, lead())]);
     assert_eq!(proposal.expect("an election").sequence, 1);
-    assert!(release.is_none(), "nothing leaves before the commit");
+    assert!(release.is_none(), "nothing is released before the commit");
     core
 }
 
@@ -23,7 +23,7 @@ fn register(session: u64) -> Command {
     describe(session, 0)
 }
 
-/// An agent that says so many bytes of itself.
+/// Registers an agent whose description has a payload of this size.
 fn describe(session: u64, bytes: usize) -> Command {
     agent::Register {
         agent: None,
@@ -51,8 +51,8 @@ fn describe(session: u64, bytes: usize) -> Command {
     .into()
 }
 
-/// An end of a stream that nobody knows: refused, so nothing stands behind the answer.
-fn nonsense() -> Command {
+/// Returns a command that is rejected, so that its reply depends on no event.
+fn rejected_command() -> Command {
     agent::Disconnect { agent: AgentId(99), session: Session(0), cause: agent::Cause::Closed }
         .into()
 }
@@ -65,19 +65,18 @@ fn tickets(releases: &[Release<u32>]) -> Vec<u32> {
     releases.iter().flat_map(|release| &release.decided).filter_map(|it| it.ticket).collect()
 }
 
-/// semantics 219, 246
 #[test]
-fn answers_leave_in_order_once_all_before_them_is_committed() {
+fn replies_are_released_in_order_after_earlier_batches_commit() {
     let mut core = leader();
     let (proposal, release) =
-        core.turn(Time(1001), 1, [input(1, register(1)), input(2, nonsense())]);
+        core.turn(Time(1001), 1, [input(1, register(1)), input(2, rejected_command())]);
     assert!(proposal.is_some() && release.is_none());
-    let (proposal, release) = core.turn(Time(1002), 1, [input(3, nonsense())]);
-    assert!(proposal.is_none(), "nothing happened");
-    assert!(release.is_none(), "but it was decided on what is not committed yet");
+    let (proposal, release) = core.turn(Time(1002), 1, [input(3, rejected_command())]);
+    assert!(proposal.is_none(), "a rejection has no events");
+    assert!(release.is_none(), "the decision depends on an uncommitted batch");
     assert_eq!(tickets(&core.committed(1)), [0]);
     assert_eq!(tickets(&core.committed(2)), [1, 2, 3]);
-    let (proposal, release) = core.turn(Time(1003), 1, [input(4, nonsense())]);
+    let (proposal, release) = core.turn(Time(1003), 1, [input(4, rejected_command())]);
     assert!(proposal.is_none());
     assert_eq!(tickets(&[release.expect("nothing to wait for")]), [4]);
 }
@@ -105,7 +104,7 @@ fn the_window_is_bounded() {
 }
 
 #[test]
-fn what_the_journal_does_not_take_is_refused_and_undone() {
+fn an_oversized_record_is_rejected_and_undone() {
     let (mut core, mut other) = (leader(), leader());
     let large = describe(2, RECORD_BYTES_MAX);
     let (proposal, _) =
@@ -115,8 +114,8 @@ fn what_the_journal_does_not_take_is_refused_and_undone() {
     assert_eq!(core.state().digest(), other.state().digest());
     let releases = core.committed(2);
     let decided = releases.iter().flat_map(|release| &release.decided);
-    let answers = decided.filter_map(|it| Some((it.ticket?, it.outcome.is_ok())));
-    assert_eq!(answers.collect::<Vec<_>>(), [(0, true), (1, true), (2, false), (3, true)]);
+    let replies = decided.filter_map(|it| Some((it.ticket?, it.outcome.is_ok())));
+    assert_eq!(replies.collect::<Vec<_>>(), [(0, true), (1, true), (2, false), (3, true)]);
 }
 
 #[test]
@@ -137,12 +136,12 @@ fn a_full_batch_takes_no_more() {
 fn time_never_runs_behind_the_last_batch() {
     let mut core = leader();
     let (proposal, _) = core.turn(Time(5), 1, [input(1, register(1))]);
-    let batch = Batch::decode(&proposal.expect("a batch").payload).expect("our own");
+    let batch = Batch::decode(&proposal.expect("a batch").payload).expect("a valid batch");
     assert_eq!(batch.at, Time(1000));
 }
 
 #[test]
-fn due_deadlines_fire_without_being_asked() {
+fn due_deadlines_fire_without_input() {
     let mut core = leader();
     core.turn(Time(2000), 1, [input(1, register(1))]);
     let gone =
@@ -156,42 +155,40 @@ fn due_deadlines_fire_without_being_asked() {
 }
 
 #[test]
-fn what_is_proposed_folds_into_the_same_state() {
+fn applying_the_proposals_reproduces_the_working_state() {
     let mut core = leader();
     let mut replica = State::default();
-    let mut fold = |proposal: Option<Proposal>| {
-        let batch = Batch::decode(&proposal.expect("a batch").payload).expect("our own");
+    let mut apply_proposal = |proposal: Option<Proposal>| {
+        let batch = Batch::decode(&proposal.expect("a batch").payload).expect("a valid batch");
         batch.apply(&mut replica);
         replica.digest()
     };
     let mut fresh = Core::new(State::default(), Arc::new(Settings::default()));
-    fold(fresh.turn(Time(1000), 1, [input(0, lead())]).0);
+    apply_proposal(fresh.turn(Time(1000), 1, [input(0, lead())]).0);
     let (proposal, _) = core.turn(Time(1001), 1, [input(1, register(1)), input(2, register(2))]);
-    assert_eq!(fold(proposal), core.state().digest());
+    assert_eq!(apply_proposal(proposal), core.state().digest());
 }
 
 proptest! {
-    /// semantics 246
-    ///
-    /// Whatever is asked and committed when: each answer leaves once, in order, and none before
-    /// all that was decided until then is committed.
+    /// For any order of commands and commits, each reply is released once, in order, and only after all earlier
+    /// decisions are committed.
     #[test]
-    fn every_answer_leaves_once_and_in_order(
+    fn every_reply_is_released_once_and_in_order(
         steps in vec((any::<bool>(), vec(any::<bool>(), 0..4)), 0..60),
     ) {
         let mut core = leader();
-        let (mut asked, mut proposed, mut committed) = (1, 1, 0);
-        let mut answered = Vec::new();
+        let (mut submitted, mut proposed, mut committed) = (1, 1, 0);
+        let mut replied = Vec::new();
         for (commits, commands) in steps {
             if commits || core.is_full() {
                 committed = proposed.min(committed + 1);
-                answered.extend(tickets(&core.committed(committed)));
+                replied.extend(tickets(&core.committed(committed)));
                 continue;
             }
-            let first = asked;
-            asked += commands.len() as u32;
+            let first = submitted;
+            submitted += commands.len() as u32;
             let inputs = (first..).zip(commands).map(|(ticket, changes)| {
-                input(ticket, if changes { register(u64::from(ticket)) } else { nonsense() })
+                input(ticket, if changes { register(u64::from(ticket)) } else { rejected_command() })
             });
             let (proposal, release) = core.turn(Time(2000), 1, inputs);
             if let Some(proposal) = proposal {
@@ -201,10 +198,10 @@ proptest! {
             }
             if let Some(release) = release {
                 prop_assert_eq!(committed, proposed);
-                answered.extend(tickets(&[release]));
+                replied.extend(tickets(&[release]));
             }
         }
-        answered.extend(tickets(&core.committed(proposed)));
-        prop_assert_eq!(answered, (0..asked).collect::<Vec<_>>());
+        replied.extend(tickets(&core.committed(proposed)));
+        prop_assert_eq!(replied, (0..submitted).collect::<Vec<_>>());
     }
 }

@@ -25,7 +25,7 @@ fn add_resources(metrics: &mut Metrics, state: &State) {
     let mut held = Resources::default();
     for agent in state.agents.values().filter(|agent| agent.unreachable_since.is_none()) {
         total.add_all(&without_ports(&agent.total));
-        // a shared volume is there once, however many use it or are offered it
+        // A shared volume counts once, however many tasks and offers hold it.
         used.add_all(&without_ports(&agent.used).distinct());
         let mut both = without_ports(&agent.used);
         both.add_all(&without_ports(&agent.offered));
@@ -76,7 +76,7 @@ fn add_agents(metrics: &mut Metrics, state: &State) {
         ("slave_unreachable_scheduled", counts.scheduled),
         ("slave_unreachable_completed", counts.unreachable),
         ("slave_unreachable_canceled", counts.canceled),
-        // the same by the names that they had when agents were shut down for it
+        // The same counters under their names from when Mesos shut unreachable agents down.
         ("slave_shutdowns_scheduled", counts.scheduled),
         ("slave_shutdowns_completed", counts.unreachable),
         ("slave_shutdowns_canceled", counts.canceled),
@@ -136,7 +136,7 @@ fn add_tasks(metrics: &mut Metrics, state: &State) {
     }
 }
 
-/// `TASK_RUNNING` as `running`.
+/// Returns the metric name of a state: `running` for `TASK_RUNNING`.
 pub(super) fn short(state: TaskState) -> &'static str {
     match state {
         TaskState::Starting => "starting",
@@ -178,12 +178,12 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_counted_and_go_on_with_another_leader() {
+    fn terminal_task_counters_survive_failover() {
         let mut world = World::new();
         let agents = [world.agent("cpus:4;mem:4096"), world.agent("cpus:4;mem:4096")];
         let framework = world.framework(&["*"]);
         let agent = world.launch(framework, "t", "cpus:1;mem:64");
-        world.update(framework, "t", TaskState::Running, 1).expect("taken");
+        world.update(framework, "t", TaskState::Running, 1).expect("accepted");
         check(&world, &[("master/tasks_running", 1.0), ("master/cpus_percent", 0.125)]);
         world.must(MarkGone { agent });
         let gone = [

@@ -12,7 +12,7 @@ use crate::telemetry::counters::Counters;
 use crate::views::count_by_state;
 use crate::wire::convert::framework;
 
-/// Adds all frameworks that are not over.
+/// Adds the metrics of all frameworks that are not completed.
 pub(super) fn add(metrics: &mut Metrics, state: &State, counters: &Counters) {
     for framework in state.frameworks.values() {
         let name = encode(&framework::write(framework).name);
@@ -53,7 +53,7 @@ fn add_state(state: &State, framework: &Framework, add: &mut impl FnMut(Kind, &s
     }
 }
 
-/// A name as a part of a path, encoded as libprocess does.
+/// Percent-encodes a name as one path segment, as libprocess does.
 fn encode(name: &str) -> String {
     let mut encoded = String::with_capacity(name.len());
     for byte in name.bytes() {
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_become_one_part_of_a_path() {
+    fn names_are_encoded_as_one_path_segment() {
         for (name, expected) in [
             ("marathon-1.5_x", "marathon-1.5_x"),
             ("a b/c", "a%20b%2Fc"),

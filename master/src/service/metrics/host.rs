@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// Bytes of all files in a directory and below; what cannot be read counts as nothing.
+/// Returns the total size of the files in a directory tree. Unreadable entries count as 0.
 pub(super) fn directory_bytes(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let size = |entry: std::fs::DirEntry| match entry.metadata() {

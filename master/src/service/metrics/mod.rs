@@ -8,16 +8,16 @@ mod roles;
 
 use protocol_server::metrics::Metrics;
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 
 use crate::config::clock;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
-/// All metrics now. What there is in the cluster only the leader says, so that the masters' numbers can be
-/// added up; counters do not go back when another leads. Who may not see all is told nothing of single frameworks and
-/// roles, and the sums all the same.
-pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
+/// Collects all metrics. Only the leader reports cluster gauges, so that values can be summed across masters; counters
+/// do not decrease on failover. A principal with a filtered view receives the totals, but no per-framework or per-role
+/// metrics.
+pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     let state = &master.committed.load().state;
     let mut metrics = Metrics::default();
     cluster::add(&mut metrics, state);
@@ -26,7 +26,7 @@ pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
     if master.config.publish_per_framework_metrics {
         frameworks::add(&mut metrics, state, &master.counters);
     }
-    let leads = matches!(master.stand.now(), LeaderStatus::Leading(_));
+    let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
     if !leads {
         metrics.clear_gauges();
     }
@@ -41,7 +41,7 @@ pub(crate) fn snapshot(master: &Master, rights: &Rights) -> Metrics {
     protocol_server::metrics::host::add(&mut metrics);
     master.access.security.add_metrics(&mut metrics);
     master.modules.add_metrics(&mut metrics);
-    if !rights.sees_all() {
+    if !permissions.can_view_all() {
         metrics.keep_unlabelled();
     }
     metrics

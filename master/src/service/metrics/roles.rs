@@ -6,7 +6,7 @@ use protocol_server::metrics::{Kind, Labelled, Metrics};
 use statemachine::resources::{Name, Quantities};
 use statemachine::{Role, Settings, State};
 
-/// Adds all roles that somebody is in, that hold something or that have a quota.
+/// Adds the metrics of all roles that have a subscriber, an allocation or a quota.
 pub(super) fn add(metrics: &mut Metrics, state: &State, settings: &Settings) {
     let held = held(state);
     let filters = state.book.filters.by_role(state.cluster.now);
@@ -28,22 +28,22 @@ pub(super) fn add(metrics: &mut Metrics, state: &State, settings: &Settings) {
                 ("consumed", consumed),
                 ("offered_or_allocated", held.get(role).map(|held| held.get(name))),
             ];
-            for (what, amount) in amounts {
+            for (kind, amount) in amounts {
                 let Some(amount) = amount else { continue };
-                let after = format!("resources/{name}/{what}");
+                let after = format!("resources/{name}/{kind}");
                 gauge(metrics, ("quota/roles", role, &after), amount.to_f64());
             }
         }
     }
 }
 
-fn gauge(metrics: &mut Metrics, (what, role, after): (&str, &Role, &str), value: f64) {
-    let before = format!("allocator/mesos/{what}");
+fn gauge(metrics: &mut Metrics, (kind, role, after): (&str, &Role, &str), value: f64) {
+    let before = format!("allocator/mesos/{kind}");
     let labels = [("role", &**role)];
     metrics.labelled(Kind::Gauge, Labelled { before: &before, labels: &labels, after }, value);
 }
 
-/// What each role holds with all below it, used or offered.
+/// Returns the used and offered resources of each role, including its descendants.
 fn held(state: &State) -> BTreeMap<Role, Quantities> {
     let mut held: BTreeMap<Role, Quantities> = BTreeMap::new();
     for (role, holding) in state.book.held.by_role() {
@@ -60,7 +60,7 @@ fn held(state: &State) -> BTreeMap<Role, Quantities> {
     held
 }
 
-/// The largest part that these are of what there is; of what counts for nobody's share, no part.
+/// Returns the dominant share, ignoring resources that are excluded from fair sharing.
 fn share(state: &State, settings: &Settings, held: &Quantities) -> f64 {
     let mut total = state.book.total.clone();
     settings.unshared.iter().for_each(|name| total.clear(name));

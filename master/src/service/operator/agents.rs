@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn grace_periods_are_not_negative_and_not_endless() {
+    fn grace_periods_must_be_in_range() {
         check(0, 0, Some(0));
         check(600, 5, Some(600_000_000_005));
         check(-1, 0, None);
@@ -99,9 +99,9 @@ mod tests {
         check(9_223_372_036, 999_999_999, None);
     }
 
-    /// A call that brings the parts of other types as well does what its own says.
+    /// The call's type selects the command, even if the fields of other types are set.
     #[test]
-    fn the_type_of_a_call_says_what_it_is() {
+    fn the_call_type_selects_the_command() {
         let agent = AgentId(7);
         let all = ["mark_agent_gone", "drain_agent", "deactivate_agent", "reactivate_agent"];
         let expected: [Command; 4] = [

@@ -4,7 +4,7 @@ use protocol::access::Action;
 use statemachine::{Command, Guarded, Rejection, Reply, Tag};
 
 use super::OperatorError;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::leader::Caller;
 use crate::service::master::Master;
 
@@ -14,7 +14,7 @@ pub(crate) struct Change {
     /// The term in which this master leads.
     pub(crate) term: u64,
     pub(crate) caller: Caller,
-    pub(crate) rights: Rights,
+    pub(crate) permissions: Permissions,
     /// A retry with the same key is applied only once.
     pub(crate) idempotency_key: Option<Tag>,
     /// The version that the replaced object must have.
@@ -24,7 +24,7 @@ pub(crate) struct Change {
 impl Change {
     /// Authorizes `action` on `object`.
     pub(super) fn check(&self, action: Action, object: Option<&str>) -> Result<(), OperatorError> {
-        self.rights.check(action, object).map_err(OperatorError::Forbidden)
+        self.permissions.check(action, object).map_err(OperatorError::Forbidden)
     }
 
     /// Submits a command and waits for its commit. The inner error is the state machine's.
@@ -42,7 +42,7 @@ impl Change {
         if call.is_some() || seen.is_some() {
             command = Guarded { call, seen, command: Box::new(command) }.into();
         }
-        let result = master.ask(self.term, command, 0, self.caller.clone()).await;
+        let result = master.execute(self.term, command, 0, self.caller.clone()).await;
         result.map_err(|_| OperatorError::LeadershipLost)
     }
 }

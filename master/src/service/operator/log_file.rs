@@ -8,7 +8,7 @@ use protocol::v1::master::response::{ListFiles, ReadFile, Type};
 use protocol::v1::master::{Call, Response};
 
 use super::OperatorError;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::master::Master;
 
 /// The log's name for clients.
@@ -17,7 +17,7 @@ pub(crate) const LOG: &str = "/master/log";
 impl From<FileError> for OperatorError {
     fn from(error: FileError) -> Self {
         match error {
-            FileError::Forbidden(why) => Self::Forbidden(why),
+            FileError::Forbidden(reason) => Self::Forbidden(reason),
             FileError::NotFound => Self::NotFound(String::new()),
             FileError::Directory => Self::Invalid(error.to_string()),
             FileError::Io(_) => Self::Unavailable(error.to_string()),
@@ -25,9 +25,9 @@ impl From<FileError> for OperatorError {
     }
 }
 
-/// The file that a client's path names.
+/// Resolves a virtual path to the log file.
 pub(crate) fn resolve(master: &Master, path: &str) -> Result<PathBuf, OperatorError> {
-    let log = master.config.shown_log().filter(|_| path == LOG);
+    let log = master.config.served_log().filter(|_| path == LOG);
     Ok(log.ok_or(FileError::NotFound)?)
 }
 
@@ -42,13 +42,13 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Handles `LIST_FILES`.
 pub(crate) async fn list(
     master: &Master,
-    rights: &Rights,
+    permissions: &Permissions,
     call: Call,
 ) -> Result<Response, OperatorError> {
-    rights.check(Action::AccessMesosLogs, None).map_err(OperatorError::Forbidden)?;
+    permissions.check(Action::AccessMesosLogs, None).map_err(OperatorError::Forbidden)?;
     let path = call.list_files.unwrap_or_default().path;
-    let real = resolve(master, &path)?;
-    let file_infos = blocking(move || files::list(&real, &path, files::numbers)).await?;
+    let resolved = resolve(master, &path)?;
+    let file_infos = blocking(move || files::list(&resolved, &path, files::numbers)).await?;
     let list_files = Some(ListFiles { file_infos });
     Ok(Response { r#type: Some(Type::ListFiles.into()), list_files, ..Response::default() })
 }
@@ -56,13 +56,13 @@ pub(crate) async fn list(
 /// Handles `READ_FILE`.
 pub(crate) async fn read(
     master: &Master,
-    rights: &Rights,
+    permissions: &Permissions,
     call: Call,
 ) -> Result<Response, OperatorError> {
-    rights.check(Action::AccessMesosLogs, None).map_err(OperatorError::Forbidden)?;
-    let asked = call.read_file.unwrap_or_default();
-    let real = resolve(master, &asked.path)?;
-    let part = blocking(move || files::read(&real, asked.offset, asked.length)).await?;
+    permissions.check(Action::AccessMesosLogs, None).map_err(OperatorError::Forbidden)?;
+    let request = call.read_file.unwrap_or_default();
+    let resolved = resolve(master, &request.path)?;
+    let part = blocking(move || files::read(&resolved, request.offset, request.length)).await?;
     let read_file = Some(ReadFile { size: part.size, data: part.data });
     Ok(Response { r#type: Some(Type::ReadFile.into()), read_file, ..Response::default() })
 }

@@ -8,7 +8,7 @@ use statemachine::maintenance::{StartMaintenance, StopMaintenance, UpdateSchedul
 use statemachine::{Command, State};
 
 use super::{Change, OperatorError};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::master::Master;
 use crate::wire::convert::maintenance as convert;
 
@@ -31,15 +31,15 @@ pub(crate) fn command(call: Call) -> Command {
 }
 
 /// Returns the schedule, or an empty one if the principal may not view it.
-pub(crate) fn schedule(state: &State, rights: &Rights) -> Schedule {
-    let is_seen = rights.may(Action::GetMaintenanceSchedules, None);
-    if is_seen { convert::schedule(state) } else { Schedule::default() }
+pub(crate) fn schedule(state: &State, permissions: &Permissions) -> Schedule {
+    let can_view = permissions.may(Action::GetMaintenanceSchedules, None);
+    if can_view { convert::schedule(state) } else { Schedule::default() }
 }
 
 /// Returns the draining and down machines, or none if the principal may not view them.
-pub(crate) fn machines_status(state: &State, rights: &Rights) -> ClusterStatus {
-    let is_seen = rights.may(Action::GetMaintenanceStatuses, None);
-    if is_seen { convert::status(&rights.redacted(state)) } else { ClusterStatus::default() }
+pub(crate) fn machines_status(state: &State, permissions: &Permissions) -> ClusterStatus {
+    let can_view = permissions.may(Action::GetMaintenanceStatuses, None);
+    if can_view { convert::status(&permissions.redacted(state)) } else { ClusterStatus::default() }
 }
 
 /// Authorizes and commits a maintenance command.

@@ -19,7 +19,7 @@ use protocol::v1::master::call::SetLoggingLevel;
 use statemachine::{Rejection, framework};
 
 use super::master::Master;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 
 pub(crate) use change::Change;
 pub(crate) use query::query;
@@ -48,10 +48,10 @@ impl From<Rejection> for OperatorError {
 
 /// Changes this master's log verbosity temporarily.
 pub(crate) fn set_logging_level(
-    rights: &Rights,
+    permissions: &Permissions,
     call: SetLoggingLevel,
 ) -> Result<(), OperatorError> {
-    rights.check(Action::SetLogLevel, None).map_err(OperatorError::Forbidden)?;
+    permissions.check(Action::SetLogLevel, None).map_err(OperatorError::Forbidden)?;
     protocol_server::logging::set_level(call.level, call.duration.nanoseconds)
         .map_err(OperatorError::Invalid)
 }

@@ -60,7 +60,7 @@ impl Outcome {
         let deadline = Instant::now() + wait;
         loop {
             let outcome = Self::of(master, target);
-            let leads = matches!(master.stand.now(), LeaderStatus::Leading(_));
+            let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
             if outcome != Self::Pending || !leads || Instant::now() >= deadline {
                 return outcome;
             }
@@ -69,7 +69,7 @@ impl Outcome {
     }
 }
 
-/// The agent's id and the number of the directive, as in `7c0e…-S0/42`.
+/// Formats an operation's name from the agent id and the directive number, as in `7c0e…-S0/42`.
 pub(crate) fn name(master: &Master, target: OperationRef) -> String {
     let agent = master.committed.state().agent_text(target.agent);
     format!("{agent}/{}", target.directive)

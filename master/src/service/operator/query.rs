@@ -17,7 +17,7 @@ use statemachine::State;
 use statemachine::resources::{Name, Scalar};
 
 use super::{OperatorError, maintenance, quota, weights};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::master::Master;
 use crate::service::render::{self, StateSnapshot};
 use crate::service::{leader_info, metrics};
@@ -27,26 +27,32 @@ use crate::wire::convert::seconds;
 /// Authorizes a read-only call, and returns its encoded response with the state that it shows.
 pub(crate) async fn query(
     master: &Arc<Master>,
-    rights: Rights,
+    permissions: Permissions,
     r#type: Type,
     encoding: ContentType,
 ) -> Result<(StateSnapshot, Bytes), OperatorError> {
     if r#type == Type::GetFlags {
-        rights.check(Action::ViewFlags, None).map_err(OperatorError::Forbidden)?;
+        permissions.check(Action::ViewFlags, None).map_err(OperatorError::Forbidden)?;
     }
     let name = r#type.as_str_name();
     let subject = format!("{name} as {}", encoding.as_str());
-    let encode = move |master: &Master, state: &State, rights: &Rights| {
-        respond(master, state, rights, r#type).map(|response| encoding.encode(&response).into())
+    let encode = move |master: &Master, state: &State, permissions: &Permissions| {
+        respond(master, state, permissions, r#type)
+            .map(|response| encoding.encode(&response).into())
     };
-    let (snapshot, body) = render::view(master, rights, &subject, encode).await?;
+    let (snapshot, body) = render::view(master, permissions, &subject, encode).await?;
     let unsupported =
         || OperatorError::Unsupported(format!("{name} is not supported by this version"));
     Ok((snapshot, body.ok_or_else(unsupported)?))
 }
 
 /// Builds the response, or returns `None` for an unsupported call.
-fn respond(master: &Master, state: &State, rights: &Rights, r#type: Type) -> Option<Response> {
+fn respond(
+    master: &Master,
+    state: &State,
+    permissions: &Permissions,
+    r#type: Type,
+) -> Option<Response> {
     Some(match r#type {
         Type::GetHealth => Response {
             get_health: Some(GetHealth { healthy: true }),
@@ -66,7 +72,7 @@ fn respond(master: &Master, state: &State, rights: &Rights, r#type: Type) -> Opt
         Type::GetMetrics => {
             let metric =
                 |(name, value): (&str, f64)| Metric { name: name.to_owned(), value: Some(value) };
-            let metrics = metrics::snapshot(master, rights).values().map(metric).collect();
+            let metrics = metrics::snapshot(master, permissions).values().map(metric).collect();
             let get_metrics = Some(GetMetrics { metrics });
             Response { get_metrics, ..of_type(response::Type::GetMetrics) }
         }
@@ -78,40 +84,41 @@ fn respond(master: &Master, state: &State, rights: &Rights, r#type: Type) -> Opt
             };
             Response { get_master: Some(get_master), ..of_type(response::Type::GetMaster) }
         }
-        _ => return cluster_view(state, rights, r#type),
+        _ => return cluster_view(state, permissions, r#type),
     })
 }
 
 /// Builds the responses that depend only on the replicated state.
-fn cluster_view(state: &State, rights: &Rights, r#type: Type) -> Option<Response> {
+fn cluster_view(state: &State, permissions: &Permissions, r#type: Type) -> Option<Response> {
     Some(match r#type {
         Type::GetMaintenanceSchedule => {
-            let schedule = maintenance::schedule(state, rights);
+            let schedule = maintenance::schedule(state, permissions);
             let get_maintenance_schedule = Some(GetMaintenanceSchedule { schedule });
             let of_type = of_type(response::Type::GetMaintenanceSchedule);
             Response { get_maintenance_schedule, ..of_type }
         }
         Type::GetMaintenanceStatus => {
-            let status = maintenance::machines_status(state, rights);
+            let status = maintenance::machines_status(state, permissions);
             let get_maintenance_status = Some(GetMaintenanceStatus { status });
             let of_type = of_type(response::Type::GetMaintenanceStatus);
             Response { get_maintenance_status, ..of_type }
         }
         Type::GetWeights => {
-            let get_weights = Some(GetWeights { weight_infos: weights::list(state, rights) });
+            let get_weights = Some(GetWeights { weight_infos: weights::list(state, permissions) });
             Response { get_weights, ..of_type(response::Type::GetWeights) }
         }
         Type::GetQuota => {
-            let get_quota = Some(GetQuota { status: quota::status_of(state, rights) });
+            let get_quota = Some(GetQuota { status: quota::status_of(state, permissions) });
             Response { get_quota, ..of_type(response::Type::GetQuota) }
         }
         Type::GetOperations => {
             let get_operations = Some(views::response::operations(state));
             Response { get_operations, ..of_type(response::Type::GetOperations) }
         }
-        Type::GetRoles => {
-            Response { get_roles: Some(roles(state, rights)), ..of_type(response::Type::GetRoles) }
-        }
+        Type::GetRoles => Response {
+            get_roles: Some(roles(state, permissions)),
+            ..of_type(response::Type::GetRoles)
+        },
         _ => return None,
     })
 }
@@ -122,7 +129,7 @@ fn flags(master: &Master) -> GetFlags {
 }
 
 /// Lists roles with their four standard scalar resources, as Mesos does.
-fn roles(state: &State, rights: &Rights) -> GetRoles {
+fn roles(state: &State, permissions: &Permissions) -> GetRoles {
     let usual = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus];
     let scalar =
         |(name, amount): (Name, Scalar)| Resource::scalar(&name.to_string(), amount.to_f64());
@@ -138,7 +145,7 @@ fn roles(state: &State, rights: &Rights) -> GetRoles {
             resources: held.map(scalar).collect(),
         }
     };
-    GetRoles { roles: views::roles::roles(state, rights).into_iter().map(write).collect() }
+    GetRoles { roles: views::roles::roles(state, permissions).into_iter().map(write).collect() }
 }
 
 fn of_type(r#type: response::Type) -> Response {

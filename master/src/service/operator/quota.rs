@@ -13,17 +13,17 @@ use statemachine::resources::{Name, Scalar};
 use statemachine::{Rejection, Role, State};
 
 use super::{Change, OperatorError};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::master::Master;
 
 /// Maximum amount of a resource that is not measured in MB.
 const AMOUNT_MAX: f64 = 1e12;
 
-/// The quotas that operators have set: `infos` with the guarantees, for older clients.
-pub(crate) fn status_of(state: &State, rights: &Rights) -> QuotaStatus {
+/// Returns the configured quotas. `infos` repeats the guarantees for older clients.
+pub(crate) fn status_of(state: &State, permissions: &Permissions) -> QuotaStatus {
     let quotas = || {
         let all = state.quotas.iter();
-        all.filter(|(role, _)| rights.may(Action::GetQuotas, Some(role)))
+        all.filter(|(role, _)| permissions.may(Action::GetQuotas, Some(role)))
     };
     let guarantees = |quota: &Quota| quota.guarantees.iter().map(write_resource).collect();
     let infos = quotas().map(|(role, quota)| QuotaInfo {
@@ -53,7 +53,7 @@ pub(crate) async fn execute(
     }
     let command =
         command(&call.update_quota.unwrap_or_default()).map_err(OperatorError::Invalid)?;
-    match ask(master, change, command).await? {
+    match submit(master, change, command).await? {
         Err(Rejection::Conflict(text)) => Err(OperatorError::Invalid(text.to_string())),
         result => result.map_err(OperatorError::from),
     }
@@ -70,7 +70,7 @@ pub(crate) fn command(update: &UpdateQuota) -> Result<SetQuotas, String> {
     Ok(SetQuotas { quotas, force: update.force.unwrap_or(false), before: Before::Any })
 }
 
-async fn ask(
+async fn submit(
     master: &Master,
     change: &Change,
     command: SetQuotas,
@@ -89,7 +89,8 @@ pub(crate) async fn set(
 ) -> Result<(), OperatorError> {
     let quota = read_request(request).map_err(OperatorError::Invalid)?;
     let force = request.force.unwrap_or(false);
-    ask(master, change, SetQuotas { quotas: vec![quota], force, before: Before::None }).await??;
+    submit(master, change, SetQuotas { quotas: vec![quota], force, before: Before::None })
+        .await??;
     Ok(())
 }
 
@@ -100,7 +101,7 @@ pub(crate) async fn remove(
 ) -> Result<(), OperatorError> {
     let role = read_role(role).map_err(OperatorError::Invalid)?;
     let quotas = vec![(role, Quota::default())];
-    ask(master, change, SetQuotas { quotas, force: true, before: Before::Some }).await??;
+    submit(master, change, SetQuotas { quotas, force: true, before: Before::Some }).await??;
     Ok(())
 }
 
@@ -122,13 +123,13 @@ fn write_resource((name, amount): (&Name, &Scalar)) -> Resource {
 
 fn read_config(config: &QuotaConfig) -> Result<(Role, Quota), String> {
     let role = read_role(&config.role)?;
-    let fault = |fault: String| format!("Invalid QuotaConfig for role '{role}': {fault}");
+    let invalid = |invalid: String| format!("Invalid QuotaConfig for role '{role}': {invalid}");
     let read = |amounts: &BTreeMap<String, value::Scalar>| -> Result<Amounts, String> {
         amounts.iter().map(|(name, amount)| read_amount(name, amount.value)).collect()
     };
-    let mut guarantees = read(&config.guarantees).map_err(fault)?;
+    let mut guarantees = read(&config.guarantees).map_err(invalid)?;
     guarantees.retain(|_, amount| *amount > Scalar(0));
-    let limits = read(&config.limits).map_err(fault)?;
+    let limits = read(&config.limits).map_err(invalid)?;
     Ok((role, Quota { guarantees, limits }))
 }
 
@@ -137,7 +138,8 @@ fn read_request(request: &QuotaRequest) -> Result<(Role, Quota), String> {
     let mut guarantees = Amounts::new();
     for resource in &request.guarantee {
         let name = &resource.name;
-        let fault = |what: &str| format!("Invalid guarantee of {name} for role '{role}': {what}");
+        let invalid =
+            |problem: &str| format!("Invalid guarantee of {name} for role '{role}': {problem}");
         let mut resource = resource.clone();
         resource::upgrade(&mut resource);
         let is_plain = resource.reservations.is_empty()
@@ -147,10 +149,11 @@ fn read_request(request: &QuotaRequest) -> Result<(Role, Quota), String> {
             && resource.shared.is_none();
         let scalar = resource.scalar.as_ref().filter(|_| is_plain);
         let scalar =
-            scalar.ok_or_else(|| fault("only plain scalar resources can be guaranteed"))?;
-        let (name, amount) = read_amount(name, scalar.value).map_err(|what| fault(&what))?;
+            scalar.ok_or_else(|| invalid("only plain scalar resources can be guaranteed"))?;
+        let (name, amount) =
+            read_amount(name, scalar.value).map_err(|problem| invalid(&problem))?;
         if guarantees.insert(name, amount).is_some() {
-            return Err(fault("duplicate resource name"));
+            return Err(invalid("duplicate resource name"));
         }
     }
     if guarantees.is_empty() {
@@ -170,10 +173,10 @@ fn read_role(name: &str) -> Result<Role, String> {
     Ok(name.into())
 }
 
-/// semantics 186
+/// Validates one quota amount.
 fn read_amount(name: &str, value: f64) -> Result<(Name, Scalar), String> {
     let name = Name::from(name);
-    let most = match name {
+    let max = match name {
         Name::Mem | Name::Disk => Scalar::MAX.to_f64(),
         Name::Ports => {
             return Err("quota applies only to scalar resources, not to ports".to_owned());
@@ -183,8 +186,8 @@ fn read_amount(name: &str, value: f64) -> Result<(Name, Scalar), String> {
     if name.as_str().is_empty() {
         return Err("empty resource name".to_owned());
     }
-    if !(0.0..=most).contains(&value) {
-        return Err(format!("{name}:{value} must be between 0 and {most}"));
+    if !(0.0..=max).contains(&value) {
+        return Err(format!("{name}:{value} must be between 0 and {max}"));
     }
     Ok((name, Scalar::from_f64(value)))
 }
@@ -205,13 +208,13 @@ mod tests {
     }
 
     #[test]
-    fn a_guarantee_names_nobody_else() {
-        let check = |more: &str, is_fine: bool| {
+    fn a_guarantee_must_be_unreserved_and_unallocated() {
+        let check = |more: &str, is_valid: bool| {
             let cpus = format!(r#"{{"name":"cpus","type":"SCALAR","scalar":{{"value":1}}{more}}}"#);
             let request = format!(r#"{{"role":"a","guarantee":[{cpus}]}}"#);
             let request = protocol::json::from_slice(request.as_bytes()).expect("a request");
             let found = read_request(&request);
-            assert_eq!(found.is_ok(), is_fine, "{more}: {found:?}");
+            assert_eq!(found.is_ok(), is_valid, "{more}: {found:?}");
         };
         check("", true);
         check(r#","role":"*""#, true);
@@ -221,7 +224,6 @@ mod tests {
         check(r#","allocation_info":{"role":"a"}"#, false);
     }
 
-    /// semantics 186
     #[test]
     fn quotas_have_bounds() {
         check("a", &[("cpus", 1.5), ("mem", 0.0)], Some(&[("cpus", 1500), ("mem", 0)]));

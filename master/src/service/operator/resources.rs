@@ -62,7 +62,7 @@ pub(crate) async fn apply(
     agent: &str,
     request: Request,
 ) -> Result<Option<OperationRef>, OperatorError> {
-    change.rights.check_conversion(&request).map_err(OperatorError::Forbidden)?;
+    change.permissions.check_conversion(&request).map_err(OperatorError::Forbidden)?;
     let agent = master.committed.state().parse_agent(agent);
     Ok(match change.submit(master, Operate { agent, request }).await?? {
         Reply::Converted(agent, directive) => Some(OperationRef { agent, directive }),

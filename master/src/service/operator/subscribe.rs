@@ -7,7 +7,7 @@ use statemachine::cluster::Tick;
 use tokio::sync::oneshot;
 
 use super::OperatorError;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::leader::{Caller, ReplyTo};
 use crate::service::effects::{HEARTBEAT_SECONDS, record};
 use crate::service::master::Master;
@@ -29,10 +29,10 @@ pub(crate) async fn subscribe(
     master: &Master,
     term: u64,
     content_type: ContentType,
-    rights: Rights,
+    permissions: Permissions,
 ) -> Result<Subscription, OperatorError> {
     let max = master.config.max_operator_event_stream_subscribers as usize;
-    let opened = master.streams.open_operator(term, content_type, rights.clone(), max);
+    let opened = master.streams.open_operator(term, content_type, permissions.clone(), max);
     let (sender, receiver) = oneshot::channel();
     let ticket = ReplyTo::Operator(opened.session, sender);
     let submitted = master.inbox.submit(term, (Tick.into(), 0), Caller::default(), ticket).await;
@@ -41,10 +41,10 @@ pub(crate) async fn subscribe(
     let heartbeat = record(content_type, &operator::of_type(event::Type::Heartbeat));
     // Subscribers that start at the same event share one rendering.
     let (number, name) = (state.cluster.events.0, content_type.as_str());
-    let subject = format!("SUBSCRIBE at {number} as {name}{}", rights.whose());
+    let subject = format!("SUBSCRIBE at {number} as {name}{}", permissions.whose());
     let documents = master.documents.clone();
     let begin = move || {
-        let (state, renderer) = (&rights.redacted(&state), &documents.renderer(&rights));
+        let (state, renderer) = (&permissions.redacted(&state), &documents.renderer(&permissions));
         let event = ResponseEncoder { state, renderer, encoding: content_type }
             .subscribed(HEARTBEAT_SECONDS);
         // Some clients require each RecordIO record to be one HTTP chunk.

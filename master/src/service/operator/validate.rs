@@ -44,9 +44,8 @@ pub(crate) fn check(call: &Call) -> Result<Type, String> {
 mod tests {
     use super::*;
 
-    /// semantics 308
     #[test]
-    fn a_call_needs_the_part_that_its_type_names() {
+    fn a_call_requires_the_field_of_its_type() {
         let bare = |r#type: Type| Call { r#type: Some(r#type as i32), ..Call::default() };
         let reads = [
             Type::Unknown,
@@ -71,10 +70,10 @@ mod tests {
         let numbers = (0..64).filter_map(|number| Type::try_from(number).ok());
         for r#type in numbers {
             let name = r#type.as_str_name();
-            let fault = check(&bare(r#type)).err();
+            let error = check(&bare(r#type)).err();
             let part = format!("Expecting '{}' to be present", name.to_lowercase());
             let expected = (!reads.contains(&r#type)).then_some(part);
-            assert_eq!(fault, expected, "{name}");
+            assert_eq!(error, expected, "{name}");
         }
         assert_eq!(check(&Call::default()), Err("Expecting 'type' to be present".to_owned()));
     }

@@ -7,17 +7,17 @@ use statemachine::cluster::Weigh;
 use statemachine::{Role, State};
 
 use super::{Change, OperatorError};
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::service::master::Master;
 
-/// The weights that operators have set, of roles that may be viewed.
-pub(crate) fn list(state: &State, rights: &Rights) -> Vec<WeightInfo> {
+/// Returns the configured weights of the roles that the principal may view.
+pub(crate) fn list(state: &State, permissions: &Permissions) -> Vec<WeightInfo> {
     let write = |(role, weight): (&Role, &u64)| WeightInfo {
         weight: *weight as f64 / 1000.0,
         role: Some(role.to_string()),
     };
     let weights = state.weights.iter();
-    weights.filter(|(role, _)| rights.may(Action::ViewRoles, Some(role))).map(write).collect()
+    weights.filter(|(role, _)| permissions.may(Action::ViewRoles, Some(role))).map(write).collect()
 }
 
 /// Sets weights.
@@ -34,7 +34,7 @@ pub(crate) async fn update(
     Ok(())
 }
 
-/// What is asked for, or what is wrong with it.
+/// Validates weights and converts them to a command.
 pub(crate) fn command(infos: &[WeightInfo]) -> Result<Weigh, String> {
     Ok(Weigh { weights: infos.iter().map(read_info).collect::<Result<_, _>>()? })
 }
@@ -49,7 +49,7 @@ fn read_info(info: &WeightInfo) -> Result<(Role, u64), String> {
             info.weight
         ));
     }
-    // what rounds to nothing counts as the least there is
+    // A weight that rounds to zero becomes the minimum.
     Ok((name.into(), (thousandths as u64).max(1)))
 }
 
@@ -63,9 +63,8 @@ mod tests {
         assert_eq!(read_info(&info).ok(), expected, "{role} {weight}");
     }
 
-    /// semantics 189
     #[test]
-    fn weights_are_above_nothing() {
+    fn weights_must_be_positive() {
         check(" a/b ", 2.5, Some(("a/b", 2500)));
         check("a", 0.0001, Some(("a", 1)));
         check("a", 0.0, None);

@@ -6,14 +6,14 @@ use protocol::v1::scheduler::call::Type;
 use statemachine::{Command, FrameworkId, State, framework, maintenance, offer, operation, task};
 
 use super::CallError;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::wire::convert;
 use crate::wire::validate::ValidationContext;
 
 /// Converts a call. Returns `None` for a call that is accepted and has no effect, as in Mesos.
 pub(crate) fn command(
     state: &State,
-    (framework, rights): (FrameworkId, &Rights),
+    (framework, permissions): (FrameworkId, &Permissions),
     r#type: Type,
     call: Call,
 ) -> Result<Option<Command>, CallError> {
@@ -28,7 +28,7 @@ pub(crate) fn command(
             let roles = roles(call.suppress.unwrap_or_default().roles);
             framework::Suppress { framework, roles }.into()
         }
-        Type::Accept => accept(state, (framework, rights), call).into(),
+        Type::Accept => accept(state, (framework, permissions), call).into(),
         Type::Decline => decline(state, framework, call).into(),
         Type::Kill | Type::Shutdown | Type::Acknowledge | Type::Reconcile | Type::Message => {
             return Ok(task_command(state, framework, r#type, call));
@@ -53,12 +53,12 @@ pub(crate) fn command(
             operation::Acknowledge { framework, operation, update }.into()
         }
         Type::ReconcileOperations => {
-            let asked = call.reconcile_operations.unwrap_or_default().operations;
-            let question = |it: protocol::v1::scheduler::call::reconcile_operations::Operation| {
+            let requested = call.reconcile_operations.unwrap_or_default().operations;
+            let query = |it: protocol::v1::scheduler::call::reconcile_operations::Operation| {
                 let agent = it.agent_id.and_then(|id| state.parse_agent(&id.value));
                 operation::Question { operation: it.operation_id.value.into(), agent }
             };
-            let operations = asked.into_iter().map(question).collect();
+            let operations = requested.into_iter().map(query).collect();
             operation::Reconcile { framework, operations }.into()
         }
         Type::Subscribe | Type::UpdateFramework | Type::Unknown => {
@@ -68,7 +68,11 @@ pub(crate) fn command(
     Ok(Some(command))
 }
 
-fn accept(state: &State, (framework, rights): (FrameworkId, &Rights), call: Call) -> offer::Accept {
+fn accept(
+    state: &State,
+    (framework, permissions): (FrameworkId, &Permissions),
+    call: Call,
+) -> offer::Accept {
     let mut accept = call.accept.unwrap_or_default();
     let reference = |id: protocol::v1::OfferId| offer::OfferReference {
         id: state.parse_offer(&id.value),
@@ -78,11 +82,11 @@ fn accept(state: &State, (framework, rights): (FrameworkId, &Rights), call: Call
     let first = offers.iter().find_map(|offer| state.offers.get(&offer.id?));
     // A framework that was removed in the meantime gets no operations.
     let known = state.frameworks.get(&framework);
-    let terms =
-        known.map(|known| ValidationContext::of(state, (known, rights), first.map(AsRef::as_ref)));
-    let operations = terms.into_iter().flat_map(|terms| {
+    let context = known
+        .map(|known| ValidationContext::of(state, (known, permissions), first.map(AsRef::as_ref)));
+    let operations = context.into_iter().flat_map(|context| {
         let operations = std::mem::take(&mut accept.operations).into_iter();
-        operations.filter_map(move |operation| convert::operation::read(state, terms, operation))
+        operations.filter_map(move |operation| convert::operation::read(state, context, operation))
     });
     offer::Accept {
         framework,
@@ -150,11 +154,11 @@ fn task_command(
             .into()
         }
         Type::Reconcile => {
-            let question = |it: protocol::v1::scheduler::call::reconcile::Task| task::Question {
+            let query = |it: protocol::v1::scheduler::call::reconcile::Task| task::Question {
                 task: it.task_id.value.into(),
                 agent: it.agent_id.map(|id| state.named_agent(&id.value)),
             };
-            let tasks = call.reconcile?.tasks.into_iter().map(question).collect();
+            let tasks = call.reconcile?.tasks.into_iter().map(query).collect();
             task::Reconcile { framework, tasks }.into()
         }
         Type::Message => {

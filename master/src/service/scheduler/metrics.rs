@@ -24,7 +24,7 @@ pub(super) fn received(counters: &Counters, r#type: Type, call: &Call) {
         Type::ReconcileOperations => "messages_reconcile_operations",
         Type::Message => "messages_framework_to_executor",
         Type::Request => "messages_resource_request",
-        // Mesos has no names for these
+        // Mesos has no counters for these calls.
         Type::Shutdown
         | Type::AcceptInverseOffers
         | Type::DeclineInverseOffers
@@ -95,9 +95,8 @@ mod tests {
         assert_eq!(counted_as(Type::Accept, &call), expected, "{text}");
     }
 
-    /// semantics 82
     #[test]
-    fn what_launches_nothing_is_counted_as_a_decline() {
+    fn an_empty_accept_is_counted_as_a_decline() {
         let empty = r#"{"type":"LAUNCH","launch":{"task_infos":[]}}"#;
         let task = r#"{"name":"n","task_id":{"value":"t"},"agent_id":{"value":"a"}}"#;
         let launch = format!(r#"{{"type":"LAUNCH","launch":{{"task_infos":[{task}]}}}}"#);

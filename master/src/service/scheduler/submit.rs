@@ -85,7 +85,7 @@ async fn enqueue(
     };
     let (reply_to, pending) =
         if matches!(r#type, Type::Acknowledge | Type::AcknowledgeOperationStatus) {
-            (ReplyTo::Nobody, None)
+            (ReplyTo::Discard, None)
         } else {
             let (sender, receiver) = oneshot::channel();
             (ReplyTo::Caller(sender), Some(Pending(receiver)))
@@ -102,15 +102,15 @@ fn to_command(
     client: Client<'_>,
     ValidCall { r#type, mut call, .. }: ValidCall,
 ) -> Result<Option<Command>, CallError> {
-    let rights = master.access.rights(framework.description.principal.as_ref());
+    let permissions = master.access.permissions(framework.description.principal.as_ref());
     if let (Type::UpdateFramework, Some(update)) = (r#type, &mut call.update_framework) {
         client.apply_principal(&mut update.framework_info)?;
         let mut update = read_update(framework.id, update).map_err(CallError::Invalid)?;
-        rights.check_roles(update.description.roles.iter()).map_err(CallError::Forbidden)?;
+        permissions.check_roles(update.description.roles.iter()).map_err(CallError::Forbidden)?;
         record_pid(&mut update.description, client);
         return Ok(Some(update.into()));
     }
-    command(state, (framework.id, &rights), r#type, call)
+    command(state, (framework.id, &permissions), r#type, call)
 }
 
 /// Waits for a rate-limit slot of the framework's principal, and returns whether it had to wait.

@@ -31,8 +31,8 @@ pub(crate) async fn subscribe(
     let opened = master.streams.open_scheduler(client.term, stream_id, encoding);
     let session = opened.session;
     let command = read_subscribe(&subscribe, session).and_then(|mut command| {
-        let rights = master.access.rights(command.description.principal.as_ref());
-        rights.check_roles(command.description.roles.iter())?;
+        let permissions = master.access.permissions(command.description.principal.as_ref());
+        permissions.check_roles(command.description.roles.iter())?;
         record_pid(&mut command.description, client);
         Ok(command)
     });
@@ -47,7 +47,7 @@ pub(crate) async fn subscribe(
         Err(cause) => events::fail(master, session, cause),
     }
     // A stream that was opened after the loss of leadership would never be closed.
-    if master.stand.now() != LeaderStatus::Leading(client.term) {
+    if master.leadership.now() != LeaderStatus::Leading(client.term) {
         return Err(CallError::LeadershipLost);
     }
     Ok(opened)

@@ -22,22 +22,23 @@ use crate::wire::convert::{self, agent, seconds};
 /// Renders `/slaves`, optionally for a single agent.
 pub(crate) fn slaves(state: &State, renderer: &Renderer<'_>, id: Option<&str>) -> Document {
     let id = id.map(|text| state.parse_agent(text).filter(|id| state.agent_text(*id) == text));
-    let wanted = |it: &&Arc<Agent>| id.is_none_or(|id| id == Some(it.id));
+    let is_selected = |it: &&Arc<Agent>| id.is_none_or(|id| id == Some(it.id));
     let name = if id.is_some() { "selected agent" } else { "agents in full" };
     let registered = renderer.list(
         (Format::Classic, name, None),
-        registered_agents(state).filter(wanted),
-        |it, output| json::append(output, &Whole::of(state, it)),
+        registered_agents(state).filter(is_selected),
+        |it, output| json::append(output, &FullAgent::of(state, it)),
     );
-    let recovered = recovered_agents(state).filter(wanted).map(|it| Known::of(state, it));
+    let recovered =
+        recovered_agents(state).filter(is_selected).map(|it| AgentIdentity::of(state, it));
     Document::empty_object()
         .with("slaves", Document::array([registered]))
         .with("recovered_slaves", Document::json(&list(recovered)))
 }
 
-/// What is known of an agent that has not come to this leader.
+/// The fields that an agent has even before it reregisters with this leader.
 #[derive(Serialize)]
-pub(super) struct Known {
+pub(super) struct AgentIdentity {
     id: String,
     hostname: String,
     port: i32,
@@ -46,7 +47,7 @@ pub(super) struct Known {
     domain: Option<DomainInfo>,
 }
 
-impl Known {
+impl AgentIdentity {
     pub(super) fn of(state: &State, it: &Agent) -> Self {
         let info = agent::info(it);
         let (_, port) = agent::host_port(it);
@@ -60,11 +61,11 @@ impl Known {
     }
 }
 
-/// One agent, without the full lists.
+/// An agent without the `*_full` resource lists.
 #[derive(Serialize)]
 pub(super) struct Slave {
     #[serde(flatten)]
-    known: Known,
+    identity: AgentIdentity,
     pid: String,
     registered_time: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,7 +88,7 @@ pub(super) struct Slave {
 impl Slave {
     pub(super) fn of(state: &State, it: &Agent) -> Self {
         Self {
-            known: Known::of(state, it),
+            identity: AgentIdentity::of(state, it),
             pid: agent::pid(it),
             registered_time: seconds(it.registered_at),
             reregistered_time: it.reregistered_at.map(seconds),
@@ -112,14 +113,14 @@ impl Slave {
     }
 }
 
-/// One agent's own few numbers.
+/// Converts a small value to a JSON tree.
 fn small(value: &impl Serialize) -> serde_json::Value {
     serde_json::to_value(value).unwrap_or_default()
 }
 
-/// One agent with the full lists.
+/// An agent with the `*_full` resource lists.
 #[derive(Serialize)]
-struct Whole {
+struct FullAgent {
     #[serde(flatten)]
     slave: Slave,
     reserved_resources_full: BTreeMap<String, Vec<Resource>>,
@@ -128,7 +129,7 @@ struct Whole {
     offered_resources_full: Vec<Resource>,
 }
 
-impl Whole {
+impl FullAgent {
     fn of(state: &State, it: &Agent) -> Self {
         let full = |resources: &Resources, role: Option<&str>| {
             convert::resources::write_for_endpoint(resources, role)

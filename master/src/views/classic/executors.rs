@@ -11,7 +11,6 @@ use statemachine::task::Executor;
 use super::resources::flat;
 use crate::wire::convert::task;
 
-/// One executor.
 #[derive(Serialize)]
 pub(super) struct ExecutorView {
     executor_id: String,

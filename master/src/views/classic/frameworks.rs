@@ -38,7 +38,7 @@ pub(super) fn add_to(
     let executors = FrameworkExecutors::new(state);
     let render = |it: &Framework, ended_at| {
         id.is_none_or(|id| *it.wire_id == *id)
-            .then(|| whole(state, renderer, &executors, it, ended_at))
+            .then(|| render_framework(state, renderer, &executors, it, ended_at))
     };
     let current = state.frameworks.values().filter_map(|it| render(it, None));
     let completed =
@@ -66,7 +66,7 @@ pub(super) struct Brief {
 }
 
 #[derive(Serialize)]
-struct Whole {
+struct FullFramework {
     #[serde(flatten)]
     brief: Brief,
     user: String,
@@ -129,7 +129,7 @@ impl Brief {
     }
 }
 
-fn whole(
+fn render_framework(
     state: &State,
     renderer: &Renderer<'_>,
     executors: &FrameworkExecutors<'_>,
@@ -145,7 +145,7 @@ fn whole(
     let info = framework::write(it);
     let is_multi_role = !info.roles.is_empty() || brief.capabilities.contains(&"MULTI_ROLE");
     let roles: Vec<_> = it.description.roles.iter().map(ToString::to_string).collect();
-    let fields = Whole {
+    let fields = FullFramework {
         brief,
         user: it.description.user.to_string(),
         failover_timeout: info.failover_timeout(),

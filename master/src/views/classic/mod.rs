@@ -20,10 +20,10 @@ use std::cell::Cell;
 
 use serde::ser::{Serialize, Serializer};
 
-/// A list that is made while it is written.
+/// A list whose elements are produced during serialization.
 pub(crate) struct List<I>(Cell<Option<I>>);
 
-/// Makes a list of what `entries` gives.
+/// Wraps an iterator as a serializable list.
 pub(crate) fn list<I: IntoIterator>(entries: I) -> List<I> {
     List(Cell::new(Some(entries)))
 }

@@ -21,10 +21,10 @@ pub(super) fn flat<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Fla
 mod tests {
     use super::*;
 
-    /// What follows a `|` may be taken back.
+    /// Resources after a `|` are revocable.
     fn check(text: &str, expected: &str) {
-        let (kept, revocable) = text.split_once('|').unwrap_or((text, ""));
-        let mut parsed = protocol::resource::parse(kept, "*").expect("resources");
+        let (non_revocable, revocable) = text.split_once('|').unwrap_or((text, ""));
+        let mut parsed = protocol::resource::parse(non_revocable, "*").expect("resources");
         for mut resource in protocol::resource::parse(revocable, "*").expect("resources") {
             resource.revocable = Some(protocol::v1::resource::RevocableInfo {});
             parsed.push(resource);
@@ -35,7 +35,6 @@ mod tests {
         assert_eq!(written, expected);
     }
 
-    /// semantics 288
     #[test]
     fn resources_are_flat() {
         check("", r#"{"cpus":0.0,"mem":0.0,"disk":0.0,"gpus":0.0}"#);

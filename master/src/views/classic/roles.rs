@@ -7,7 +7,7 @@ use statemachine::resources::{Name, Quantities, Scalar};
 use statemachine::{Role, State};
 
 use super::list;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use crate::views::roles::RoleView;
 
 /// Scalar resources by name: clients read these as numbers.
@@ -38,9 +38,9 @@ struct Quota {
     consumed: Numbers,
 }
 
-/// `/roles`.
-pub(crate) fn roles(state: &State, rights: &Rights) -> impl Serialize + use<> {
-    let rows = crate::views::roles::roles(state, rights);
+/// Renders `/roles`.
+pub(crate) fn roles(state: &State, permissions: &Permissions) -> impl Serialize + use<> {
+    let rows = crate::views::roles::roles(state, permissions);
     let rows: Vec<_> = rows.iter().map(|(name, view)| row(state, name, view)).collect();
     Roles { roles: list(rows) }
 }

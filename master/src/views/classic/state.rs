@@ -7,14 +7,14 @@ use protocol::v1::{DomainInfo, MasterInfo};
 use serde::Serialize;
 use statemachine::State;
 
-use super::agents::{self, Known};
+use super::agents::{self, AgentIdentity};
 use super::{frameworks, list};
 use crate::views::cache::Renderer;
 use crate::views::document::Document;
 use crate::views::{recovered_agents, registered_agents};
 use crate::wire::convert::seconds;
 
-/// What the master that answers says of itself.
+/// The fields that describe the responding master.
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
     pub(crate) version: &'static str,
@@ -29,7 +29,7 @@ pub(crate) struct Host {
 }
 
 #[derive(Serialize)]
-struct Whole<'a> {
+struct StateFields<'a> {
     version: &'a str,
     git_sha: &'a str,
     git_branch: &'a str,
@@ -84,10 +84,10 @@ impl<'a> LeaderInfo<'a> {
 /// Renders `/state`.
 pub(crate) fn state(state: &State, renderer: &Renderer<'_>, host: &Host) -> Document {
     let agents = || registered_agents(state);
-    let recovered = recovered_agents(state).map(|it| Known::of(state, it));
+    let recovered = recovered_agents(state).map(|it| AgentIdentity::of(state, it));
     let unreachable = state.agents.values().filter(|it| it.unreachable_since.is_some()).count();
     let flag = |name: &str| host.flags.get(name).map_or("", String::as_str);
-    let whole = Whole {
+    let fields = StateFields {
         version: host.version,
         git_sha: build_info::git_sha(),
         git_branch: "",
@@ -112,7 +112,7 @@ pub(crate) fn state(state: &State, renderer: &Renderer<'_>, host: &Host) -> Docu
         external_log_file: flag("external_log_file"),
         flags: &host.flags,
     };
-    let object = Document::json(&whole)
+    let object = Document::json(&fields)
         .with("slaves", agents::all(state, renderer))
         .with("recovered_slaves", Document::json(&list(recovered)));
     frameworks::add_to(object, state, renderer, None)

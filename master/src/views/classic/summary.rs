@@ -11,7 +11,7 @@ use super::frameworks::Brief;
 use super::list;
 use crate::views::{FrameworkExecutors, registered_agents, total, used_by_framework};
 
-/// States that are counted.
+/// The task states that are counted.
 const COUNTED: [(TaskState, &str); 10] = [
     (TaskState::Staging, "TASK_STAGING"),
     (TaskState::Starting, "TASK_STARTING"),
@@ -25,7 +25,7 @@ const COUNTED: [(TaskState, &str); 10] = [
     (TaskState::Unreachable, "TASK_UNREACHABLE"),
 ];
 
-/// How many tasks are in which state, and with whom they are shared.
+/// Task counts by state, with the agents or frameworks of those tasks.
 #[derive(Default)]
 struct Counts {
     states: [usize; TaskState::ALL.len()],
@@ -70,7 +70,7 @@ struct FrameworkRow<'a> {
     slave_ids: Vec<String>,
 }
 
-/// `/state-summary` of a master with this name, in a cluster with that.
+/// Renders `/state-summary`.
 pub(crate) fn summary(state: &State, hostname: &str, cluster: Option<&str>) -> Vec<u8> {
     let (by_agent, by_framework) = count(state);
     let none = Counts::default();

@@ -14,7 +14,6 @@ use super::list;
 use super::resources::flat;
 use crate::wire::convert::task;
 
-/// One task.
 #[derive(Serialize)]
 pub(super) struct TaskView {
     id: String,
@@ -75,10 +74,10 @@ impl TaskView {
     }
 }
 
-/// What a task may use at most: a number, or `Infinity`, for which JSON has none.
-fn limit((name, most): (String, Scalar)) -> (String, serde_json::Value) {
-    let most = if most.value.is_finite() { most.value.into() } else { "Infinity".into() };
-    (name, most)
+/// Renders a resource limit: a number, or the string `Infinity`, which JSON has no number for.
+fn limit((name, max): (String, Scalar)) -> (String, serde_json::Value) {
+    let max = if max.value.is_finite() { max.value.into() } else { "Infinity".into() };
+    (name, max)
 }
 
 impl StatusView {
@@ -93,18 +92,16 @@ impl StatusView {
     }
 }
 
-/// Which tasks `/tasks` shows.
+/// The query parameters of `/tasks`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Page {
-    /// At most so many.
     pub(crate) limit: usize,
-    /// After so many.
     pub(crate) offset: usize,
-    /// The oldest first.
+    /// Whether the oldest task comes first.
     pub(crate) ascending: bool,
-    /// Only of this framework.
+    /// Selects the tasks of one framework.
     pub(crate) framework_id: Option<String>,
-    /// Only of this id.
+    /// Selects the tasks with one id.
     pub(crate) task_id: Option<String>,
 }
 
@@ -116,15 +113,15 @@ struct Tasks<T: Serialize> {
 /// The time of a task's first status, and its position to break ties.
 type SortKey = (Option<Time>, usize);
 
-/// `/tasks`: all that are known, by the time of their first status.
+/// Renders `/tasks`, ordered by the time of each task's first status.
 pub(crate) fn tasks(state: &State, page: &Page) -> impl Serialize {
-    let wanted = |framework: &&Framework| {
+    let is_selected = |framework: &&Framework| {
         page.framework_id.as_ref().is_none_or(|id| **id == *framework.wire_id)
     };
     let current = state.frameworks.values().map(AsRef::as_ref);
-    let over = state.completed_frameworks.iter().map(|it| it.framework.as_ref());
+    let completed = state.completed_frameworks.iter().map(|it| it.framework.as_ref());
     let mut found: Vec<(&Framework, &Task)> = Vec::new();
-    for framework in current.chain(over).filter(wanted) {
+    for framework in current.chain(completed).filter(is_selected) {
         let all = state.tasks_of(framework.id).chain(&framework.completed);
         let named =
             all.filter(|task| page.task_id.as_ref().is_none_or(|id| **id == *task.key.task));
@@ -139,6 +136,6 @@ pub(crate) fn tasks(state: &State, page: &Page) -> impl Serialize {
         keys.truncate(end);
     }
     keys.sort_unstable_by(order);
-    let shown = keys.into_iter().skip(page.offset).map(move |(_, position)| found[position]);
-    Tasks { tasks: list(shown.map(|(framework, task)| TaskView::of(state, framework, task))) }
+    let selected = keys.into_iter().skip(page.offset).map(move |(_, position)| found[position]);
+    Tasks { tasks: list(selected.map(|(framework, task)| TaskView::of(state, framework, task))) }
 }

@@ -14,44 +14,43 @@ use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState
 use super::{decode_own, inventory, resources};
 use crate::config::Config;
 
-/// Port of an agent's HTTP API unless it says otherwise.
+/// The default port of an agent's HTTP API.
 const AGENT_PORT: i32 = 5051;
 
-/// What is wrong with a Hello.
+/// An invalid registration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HelloError {
-    /// It speaks another version of the protocol.
+    /// The agent uses another protocol version.
     #[error("agent protocol version {0} is not supported; this master uses version {VERSION}")]
     Version(u32),
-    /// It says nothing of the agent.
     #[error("the registration has no AgentInfo")]
     NoInfo,
-    /// It belongs elsewhere.
+    /// The agent belongs to another cluster.
     #[error("the agent belongs to cluster {theirs}, this is cluster {ours}")]
     OtherCluster {
-        /// The agent's.
+        /// The agent's cluster id.
         theirs: String,
-        /// The master's.
+        /// The master's cluster id.
         ours: String,
     },
-    /// Its id is not of this cluster's making.
+    /// The agent id was not issued by this cluster.
     #[error("'{0}' is not an agent id of this cluster")]
     Id(String),
-    /// The masters have no domain to compare it with (semantics 234).
+    /// The agent has a fault domain, and the masters have none to compare it with.
     #[error("the agent has a domain and this master has none")]
     Domain,
-    /// It does not say where it is (semantics 234).
+    /// The agent lacks a required fault domain.
     #[error("the agent has no domain, which --require-agent-domain requires")]
     NoDomain,
     /// The inventory is invalid.
     #[error("invalid inventory: {0}")]
     Inventory(String),
-    /// Its resources break a rule.
+    /// The agent's resources are invalid.
     #[error(transparent)]
     Resources(#[from] ResourceError),
 }
 
-/// Reads a Hello that came over `session`.
+/// Validates and converts the Hello of `session`.
 pub(crate) fn read(
     state: &State,
     config: &Config,
@@ -163,12 +162,12 @@ fn domain(given: &v1::DomainInfo) -> Option<Domain> {
     Some(Domain { region: region.into(), zone: zone.into() })
 }
 
-/// The agent's info, without its id and resources.
+/// Returns the `AgentInfo` without its id and resources.
 pub(crate) fn info(agent: &Agent) -> AgentInfo {
     decode_own(&agent.description.payload)
 }
 
-/// The agent's info, whole.
+/// Returns the complete `AgentInfo`.
 pub(crate) fn write(state: &State, agent: &Agent) -> AgentInfo {
     AgentInfo {
         id: Some(state.agent_text(agent.id).into()),
@@ -177,7 +176,7 @@ pub(crate) fn write(state: &State, agent: &Agent) -> AgentInfo {
     }
 }
 
-/// How far the agent is with being drained; none if it is not asked to.
+/// Returns the drain state of an agent, if it is draining or drained.
 pub(crate) fn drain_info(agent: &Agent) -> Option<v1::DrainInfo> {
     let drain = agent.drain.as_ref()?;
     let state = match drain.state {
@@ -187,7 +186,7 @@ pub(crate) fn drain_info(agent: &Agent) -> Option<v1::DrainInfo> {
     Some(v1::DrainInfo { state: state as i32, config: drain_config(drain) })
 }
 
-/// What an operator wants of a drain.
+/// Returns the parameters of a drain.
 pub(crate) fn drain_config(drain: &Drain) -> v1::DrainConfig {
     let period = |ns: u64| v1::DurationInfo { nanoseconds: i64::try_from(ns).unwrap_or(i64::MAX) };
     v1::DrainConfig {
@@ -196,20 +195,20 @@ pub(crate) fn drain_config(drain: &Drain) -> v1::DrainConfig {
     }
 }
 
-/// Host and port of the agent's HTTP API.
+/// Returns the host and port of the agent's HTTP API.
 pub(crate) fn host_port(agent: &Agent) -> (&str, i32) {
     let address = &agent.description.address;
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     (host, port.parse().unwrap_or(AGENT_PORT))
 }
 
-/// The libprocess address that clients take apart to find the agent.
+/// Returns the agent's libprocess pid, which clients parse to find it.
 pub(crate) fn pid(agent: &Agent) -> String {
     let (host, port) = host_port(agent);
     format!("slave(1)@{}", protocol::address::join(host, port as u16))
 }
 
-/// The capabilities that it said it has, in order of their numbers.
+/// Returns the agent's capabilities in numeric order.
 pub(crate) fn capabilities(agent: &Agent) -> Vec<agent_info::Capability> {
     (0..64)
         .filter(|number| agent.description.capabilities.has(*number))
@@ -237,7 +236,7 @@ mod tests {
         Hello { version: VERSION, info: Some(info), ..Hello::default() }
     }
 
-    /// What a master with these flags says to a Hello.
+    /// Checks the validation result of a Hello under these flags.
     fn check(flags: &[&str], hello: &Hello, expected: &Result<(), HelloError>) {
         let own = ["master", "--work-dir", "d"];
         let config = Flags::try_parse_from(own.iter().chain(flags)).expect("flags").config;
@@ -247,24 +246,24 @@ mod tests {
         assert_eq!(found, *expected, "{flags:?} {hello:?}");
     }
 
-    /// semantics 234; what differs is the version that counts
+    /// Unlike Mesos, the master checks the protocol version and not the agent's release.
     #[test]
-    fn hellos_that_make_no_sense_are_refused() {
-        let (placed, lost) = (hello(Some(DOMAIN)), hello(None));
-        check(&[], &lost, &Ok(()));
-        check(&[], &placed, &Err(HelloError::Domain));
-        check(&["--domain", DOMAIN], &placed, &Ok(()));
-        check(&["--domain", DOMAIN], &lost, &Ok(()));
+    fn invalid_registrations_are_rejected() {
+        let (with_domain, without_domain) = (hello(Some(DOMAIN)), hello(None));
+        check(&[], &without_domain, &Ok(()));
+        check(&[], &with_domain, &Err(HelloError::Domain));
+        check(&["--domain", DOMAIN], &with_domain, &Ok(()));
+        check(&["--domain", DOMAIN], &without_domain, &Ok(()));
         let strict = ["--domain", DOMAIN, "--require_agent_domain=true"];
-        check(&strict, &placed, &Ok(()));
-        check(&strict, &lost, &Err(HelloError::NoDomain));
-        let newer = Hello { version: VERSION + 1, ..lost.clone() };
+        check(&strict, &with_domain, &Ok(()));
+        check(&strict, &without_domain, &Err(HelloError::NoDomain));
+        let newer = Hello { version: VERSION + 1, ..without_domain.clone() };
         check(&[], &newer, &Err(HelloError::Version(VERSION + 1)));
-        check(&[], &Hello { info: None, ..lost.clone() }, &Err(HelloError::NoInfo));
-        let stranger = Hello { agent_id: "x-S1".to_owned(), ..lost.clone() };
-        check(&[], &stranger, &Err(HelloError::Id("x-S1".to_owned())));
+        check(&[], &Hello { info: None, ..without_domain.clone() }, &Err(HelloError::NoInfo));
+        let foreign = Hello { agent_id: "x-S1".to_owned(), ..without_domain.clone() };
+        check(&[], &foreign, &Err(HelloError::Id("x-S1".to_owned())));
         let (theirs, ours) = ("d".to_owned(), "c".to_owned());
-        let other = Hello { cluster_id: theirs.clone(), ..lost };
+        let other = Hello { cluster_id: theirs.clone(), ..without_domain };
         check(&[], &other, &Err(HelloError::OtherCluster { theirs, ours }));
     }
 }

@@ -16,10 +16,10 @@ use statemachine::offer::{
     Constraint, Group, OfferConstraints, PATTERNS_MAX, Pattern, Predicate, Selector,
 };
 
-/// Constraints of all roles of one framework are this many at most. Mesos knows no limit.
+/// Maximum number of constraints over all roles of a framework. Mesos has no limit.
 const CONSTRAINTS_MAX: usize = 10_000;
 
-/// Reads what a framework with these roles wants, or says what is wrong with it.
+/// Validates and converts the offer constraints of a framework with these roles.
 pub(crate) fn read(roles: &[Role], wire: Option<&Wire>) -> Result<OfferConstraints, String> {
     let mut constraints = BTreeMap::new();
     let mut count = 0;
@@ -34,8 +34,8 @@ pub(crate) fn read(roles: &[Role], wire: Option<&Wire>) -> Result<OfferConstrain
         if count > CONSTRAINTS_MAX {
             return Err(format!("Offer constraints exceed the limit of {CONSTRAINTS_MAX}"));
         }
-        let groups = read_role(given).map_err(|fault| {
-            format!("Offer constraints of role '{role}' are not valid: {fault}")
+        let groups = read_role(given).map_err(|cause| {
+            format!("Offer constraints of role '{role}' are not valid: {cause}")
         })?;
         constraints.insert(role, groups);
     }
@@ -93,7 +93,7 @@ fn read_constraint(given: &AttributeConstraint) -> Result<Constraint, String> {
     Ok(Constraint { selector, predicate })
 }
 
-/// As the framework gave them.
+/// Converts offer constraints back to their message.
 pub(crate) fn write(constraints: &OfferConstraints) -> Wire {
     let group = |group: &Group| WireGroup {
         attribute_constraints: group.iter().map(write_constraint).collect(),
@@ -140,22 +140,21 @@ mod tests {
     use super::*;
     use protocol::json;
 
-    /// What comes of these groups for role `a`: nothing wrong, or a fault with these words.
-    fn check(groups: &str, fault: &str) {
+    /// Checks that these groups for role `a` are valid, or that the error contains `cause`.
+    fn check(groups: &str, cause: &str) {
         let text = format!(r#"{{"role_constraints":{{"a":{{"groups":{groups}}}}}}}"#);
         let wire: Wire = json::from_slice(text.as_bytes()).expect("constraints");
         match read(&["a".into()], Some(&wire)) {
             Ok(constraints) => {
-                assert_eq!(fault, "", "{text}");
+                assert_eq!(cause, "", "{text}");
                 assert_eq!(write(&constraints), wire);
             }
-            Err(found) => assert!(!fault.is_empty() && found.contains(fault), "{text}: {found}"),
+            Err(found) => assert!(!cause.is_empty() && found.contains(cause), "{text}: {found}"),
         }
     }
 
-    /// semantics 71
     #[test]
-    fn constraints_are_read_and_written_back() {
+    fn constraints_round_trip() {
         let constraint = |selector: &str, predicate: &str| {
             format!(
                 r#"[{{"attribute_constraints":[{{"selector":{selector},"predicate":{predicate}}}]}}]"#
@@ -193,12 +192,11 @@ mod tests {
         check(r#"[{"attribute_constraints":[]}]"#, "a constraint in each group");
     }
 
-    /// semantics 67
     #[test]
-    fn constraints_are_of_the_frameworks_roles() {
+    fn constraints_must_name_a_subscribed_role() {
         let wire = Wire { role_constraints: [("b".to_owned(), RoleConstraints::default())].into() };
-        let fault = read(&["a".into()], Some(&wire)).expect_err("a stranger");
-        assert!(fault.contains("role 'b', which is not contained"), "{fault}");
+        let cause = read(&["a".into()], Some(&wire)).expect_err("an unknown role");
+        assert!(cause.contains("role 'b', which is not contained"), "{cause}");
         assert_eq!(read(&[], None), Ok(OfferConstraints::default()));
     }
 }

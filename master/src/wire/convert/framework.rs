@@ -12,7 +12,7 @@ use statemachine::{Capabilities, Role, framework_capability};
 
 use super::decode_own;
 
-/// What a framework says of itself, from an info whose shape is checked.
+/// Converts a validated `FrameworkInfo`.
 pub(crate) fn read(info: &FrameworkInfo) -> Description {
     let capabilities = info
         .capabilities
@@ -37,17 +37,17 @@ pub(crate) fn read(info: &FrameworkInfo) -> Description {
     }
 }
 
-/// The roles: a list with `MULTI_ROLE`, one without (semantics 65).
+/// Returns `roles` for a `MULTI_ROLE` framework, and the single `role` otherwise.
 fn roles(info: &FrameworkInfo, capabilities: Capabilities) -> Vec<Role> {
     if capabilities.has(framework_capability::MULTI_ROLE) {
         return info.roles.iter().map(|role| role.as_str().into()).collect();
     }
-    #[expect(deprecated, reason = "frameworks of the old kind have this field alone")]
+    #[expect(deprecated, reason = "legacy frameworks have only this field")]
     let role = info.role.as_deref().unwrap_or("*");
     vec![role.into()]
 }
 
-/// What an offer must have at least, for roles that say so (semantics 178).
+/// Returns the minimum offer sizes of the roles that have an offer filter.
 fn minimums(info: &FrameworkInfo) -> BTreeMap<Role, Vec<Amounts>> {
     let amounts = |quantities: &ResourceQuantities| {
         let amount = |(name, it): (&String, &value::Scalar)| {
@@ -63,11 +63,11 @@ fn minimums(info: &FrameworkInfo) -> BTreeMap<Role, Vec<Amounts>> {
 }
 
 fn milliseconds(seconds: f64) -> u64 {
-    // negative finite values pass, and mean no time at all (semantics 68)
+    // As in Mesos, a negative timeout is valid and means zero.
     (seconds * 1000.0).round() as u64
 }
 
-/// The info as the framework gave it, with the id that it has.
+/// Returns the framework's `FrameworkInfo`, with its id.
 pub(crate) fn write(framework: &Framework) -> FrameworkInfo {
     let description = &framework.description;
     FrameworkInfo {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_and_times_are_read() {
+    fn roles_and_failover_timeouts_are_converted() {
         check(r#"{"user":"u","name":"n"}"#, &["*"], 0);
         check(r#"{"user":"u","name":"n","role":"a","failover_timeout":1.5}"#, &["a"], 1500);
         check(

@@ -5,8 +5,8 @@ use statemachine::task::Task;
 
 use super::decode_own;
 
-/// The policy that an agent is given with a kill; none for the task's own. While the agent is drained no
-/// task gets longer than `max_grace_ns`, and one that says nothing gets just that (semantics 237).
+/// Returns the kill policy to send to the agent, or `None` for the task's own. On a draining agent the grace period is
+/// capped at `max_grace_ns`, which is also its default.
 pub(crate) fn kill_policy(
     task: Option<&Task>,
     given: &[u8],
@@ -37,9 +37,8 @@ mod tests {
         assert_eq!(kill_policy(None, &bytes, max), expected.map(policy), "{given:?} {max:?}");
     }
 
-    /// semantics 237
     #[test]
-    fn the_shorter_grace_period_counts() {
+    fn the_shorter_grace_period_applies() {
         check(None, None, None);
         check(Some(5), None, Some(5));
         check(Some(5), Some(9), Some(5));

@@ -8,12 +8,11 @@ use statemachine::maintenance::{self, InverseOffer, Machine, Mode};
 
 use super::{offer, time_info};
 
-/// Reads machines.
 pub(crate) fn read_machines(ids: &[MachineId]) -> Vec<Machine> {
     ids.iter().map(|id| Machine::new(id.hostname(), id.ip())).collect()
 }
 
-/// Reads a schedule's windows.
+/// Converts the windows of a schedule.
 pub(crate) fn read_schedule(schedule: &Schedule) -> Vec<maintenance::Window> {
     let read = |window: &Window| maintenance::Window {
         machines: read_machines(&window.machine_ids),
@@ -25,7 +24,7 @@ pub(crate) fn read_schedule(schedule: &Schedule) -> Vec<maintenance::Window> {
     schedule.windows.iter().map(read).collect()
 }
 
-/// The schedule.
+/// Returns the maintenance schedule.
 pub(crate) fn schedule(state: &State) -> Schedule {
     let write = |window: &maintenance::Window| Window {
         machine_ids: window.machines.iter().map(machine).collect(),
@@ -34,7 +33,7 @@ pub(crate) fn schedule(state: &State) -> Schedule {
     Schedule { windows: state.maintenance.windows.iter().map(write).collect() }
 }
 
-/// Which machines drain, with what frameworks say to that, and which are down.
+/// Returns the draining machines with their inverse offer statuses, and the down machines.
 pub(crate) fn status(state: &State) -> ClusterStatus {
     let mut status = ClusterStatus::default();
     for (id, (mode, _)) in &state.maintenance.machines {
@@ -42,7 +41,7 @@ pub(crate) fn status(state: &State) -> ClusterStatus {
             Mode::Draining => {
                 status.draining_machines.push(cluster_status::DrainingMachine {
                     id: machine(id),
-                    statuses: answers(state, id),
+                    statuses: responses(state, id),
                 });
             }
             Mode::Down => status.down_machines.push(machine(id)),
@@ -51,8 +50,8 @@ pub(crate) fn status(state: &State) -> ClusterStatus {
     status
 }
 
-/// What frameworks answered about the agents on a machine.
-fn answers(state: &State, machine: &Machine) -> Vec<InverseOfferStatus> {
+/// Returns the frameworks' responses to inverse offers for the agents on a machine.
+fn responses(state: &State, machine: &Machine) -> Vec<InverseOfferStatus> {
     let inverse = state.maintenance.inverse.iter().filter(|((agent, _), _)| {
         state.agents.get(agent).is_some_and(|agent| agent.machine() == *machine)
     });
@@ -73,7 +72,6 @@ fn answers(state: &State, machine: &Machine) -> Vec<InverseOfferStatus> {
     inverse.filter_map(write).collect()
 }
 
-/// When something is out of service.
 pub(crate) fn unavailability(it: maintenance::Unavailability) -> v1::Unavailability {
     v1::Unavailability {
         start: TimeInfo { nanoseconds: it.start_ns },
@@ -81,7 +79,7 @@ pub(crate) fn unavailability(it: maintenance::Unavailability) -> v1::Unavailabil
     }
 }
 
-/// An inverse offer as frameworks and operators see it; none if who it is about is gone.
+/// Converts an inverse offer. Returns `None` if its agent or framework has been removed.
 pub(crate) fn inverse_offer(state: &State, it: &InverseOffer) -> Option<v1::InverseOffer> {
     let agent = state.agents.get(&it.agent)?;
     let framework = state.frameworks.get(&it.framework)?;
@@ -96,6 +94,6 @@ pub(crate) fn inverse_offer(state: &State, it: &InverseOffer) -> Option<v1::Inve
 }
 
 fn machine(machine: &Machine) -> MachineId {
-    let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    MachineId { hostname: known(&machine.hostname), ip: known(&machine.ip) }
+    let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    MachineId { hostname: non_empty(&machine.hostname), ip: non_empty(&machine.ip) }
 }

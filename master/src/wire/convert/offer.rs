@@ -7,7 +7,7 @@ use statemachine::{Capabilities, State, framework_capability};
 
 use super::{agent, maintenance, resources};
 
-/// An offer for a framework with these capabilities; none if its agent is gone.
+/// Converts an offer for a framework with these capabilities. Returns `None` if its agent has been removed.
 pub(crate) fn write(state: &State, offer: &Offer, capabilities: Capabilities) -> Option<v1::Offer> {
     let agent = state.agents.get(&offer.agent)?;
     let framework = state.frameworks.get(&offer.framework)?;
@@ -32,7 +32,7 @@ pub(crate) fn write(state: &State, offer: &Offer, capabilities: Capabilities) ->
     })
 }
 
-/// Where the agent's HTTP API is.
+/// Returns the URL of the agent's HTTP API.
 pub(super) fn url(agent: &Agent) -> v1::Url {
     let (host, port) = agent::host_port(agent);
     v1::Url {

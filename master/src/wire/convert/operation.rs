@@ -16,33 +16,32 @@ use statemachine::task::{Fault, TaskSpec};
 use super::{resources, task};
 use crate::wire::validate::{self, ValidationContext};
 
-/// Reads one operation; none for those that this version does not know, which are left undone
-/// (semantics 84: the next ones go on).
+/// Converts one operation. Returns `None` for an unknown type, which is skipped without affecting later operations.
 pub(crate) fn read(
     state: &State,
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
     operation: WireOperation,
 ) -> Option<Operation> {
-    let offered = Some(terms.role);
+    let offered = Some(context.role);
     let id = operation.id.as_ref().map(|id| id.value.as_str().into());
     let has_id = id.is_some();
     let request = match operation.r#type() {
         Type::Launch => {
             let tasks = operation.launch.unwrap_or_default().task_infos;
-            let tasks = launch(state, terms, tasks, has_id);
+            let tasks = launch(state, context, tasks, has_id);
             return Some(Operation::Launch(tasks));
         }
         Type::LaunchGroup => {
             let group = operation.launch_group.unwrap_or_default();
-            let mut group = task::read_group(state, terms, group);
+            let mut group = task::read_group(state, context, group);
             if has_id {
                 group.fault = Some(with_id("LAUNCH_GROUP"));
             }
             return Some(Operation::LaunchGroup(group));
         }
         Type::Reserve => {
-            let wanted = operation.reserve.unwrap_or_default();
-            reserve(&wanted.source, &wanted.resources, offered)
+            let requested = operation.reserve.unwrap_or_default();
+            reserve(&requested.source, &requested.resources, offered)
         }
         Type::Unreserve => {
             let named = operation.unreserve.unwrap_or_default().resources;
@@ -57,39 +56,39 @@ pub(crate) fn read(
             Request::Destroy(given(&named, offered))
         }
         Type::GrowVolume => {
-            let wanted = operation.grow_volume.unwrap_or_default();
-            grow(&wanted.volume, &wanted.addition, offered)
+            let requested = operation.grow_volume.unwrap_or_default();
+            grow(&requested.volume, &requested.addition, offered)
         }
         Type::ShrinkVolume => {
-            let wanted = operation.shrink_volume.unwrap_or_default();
-            shrink(&wanted.volume, wanted.subtract, offered)
+            let requested = operation.shrink_volume.unwrap_or_default();
+            shrink(&requested.volume, requested.subtract, offered)
         }
         Type::CreateDisk => Request::Unsupported("CREATE_DISK"),
         Type::DestroyDisk => Request::Unsupported("DESTROY_DISK"),
         Type::Unknown => {
-            tracing::info!(wire_id = terms.wire_id, "ignoring an operation of unknown type");
+            tracing::info!(wire_id = context.wire_id, "ignoring an operation of unknown type");
             return None;
         }
     };
-    let checked = terms.rights.check_conversion(&request);
+    let checked = context.permissions.check_conversion(&request);
     let request = match checked {
         Ok(()) => request,
-        Err(why) => Request::Unauthorized(request.name(), why.into()),
+        Err(reason) => Request::Unauthorized(request.name(), reason.into()),
     };
     Some(Operation::Convert(request, id))
 }
 
-/// Tasks of a LAUNCH, which must not have an id.
+/// Converts the tasks of a LAUNCH, which must not have an operation id.
 fn launch(
     state: &State,
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
     tasks: Vec<TaskInfo>,
     has_id: bool,
 ) -> Vec<TaskSpec> {
     tasks
         .into_iter()
         .map(|info| {
-            let mut spec = task::read(state, terms, info);
+            let mut spec = task::read(state, context, info);
             if has_id {
                 spec.fault = Some(with_id("LAUNCH"));
             }
@@ -98,13 +97,13 @@ fn launch(
         .collect()
 }
 
-/// semantics 88
+/// Returns the error for a launch operation that has an id.
 fn with_id(name: &str) -> Fault {
     Fault::Id(format!("The `id` field cannot be set on {name} operations").into())
 }
 
-/// RESERVE; with a source, what is reserved already is reserved for others. `offered` is the role of
-/// the offer here and below; none for an operator.
+/// Converts a RESERVE. With a source, it changes existing reservations. Here and below, `offered` is the offer's role,
+/// or `None` for an operator.
 pub(crate) fn reserve(source: &[Resource], target: &[Resource], offered: Option<&str>) -> Request {
     let target = given(target, offered);
     if source.is_empty() {
@@ -113,17 +112,17 @@ pub(crate) fn reserve(source: &[Resource], target: &[Resource], offered: Option<
     Request::Rereserve(given(source, offered).and_then(|source| Ok((source, target?))))
 }
 
-/// `GROW_VOLUME`.
+/// Converts a `GROW_VOLUME`.
 pub(crate) fn grow(volume: &Resource, addition: &Resource, offered: Option<&str>) -> Request {
     Request::Grow(one(volume, offered).and_then(|volume| Ok((volume, one(addition, offered)?))))
 }
 
-/// `SHRINK_VOLUME`.
+/// Converts a `SHRINK_VOLUME`.
 pub(crate) fn shrink(volume: &Resource, subtract: WireScalar, offered: Option<&str>) -> Request {
     Request::Shrink(one(volume, offered).map(|volume| (volume, Scalar::from_f64(subtract.value))))
 }
 
-/// Resources as the core has them, or why they are not valid.
+/// Converts resources, or returns their validation error.
 pub(crate) fn given(given: &[Resource], offered: Option<&str>) -> Given {
     let read = refuse_read_only(given).and_then(|()| resources::read(given));
     let read = read.map_err(|error| error.to_string());
@@ -137,7 +136,7 @@ fn one(resource: &Resource, offered: Option<&str>) -> Given<statemachine::resour
     first.ok_or_else(|| Arc::from("the resource is empty"))
 }
 
-/// One status, as a scheduler hears it.
+/// Converts an operation status for a scheduler.
 pub(crate) fn write_status(state: &State, update: &OperationUpdate) -> v1::OperationStatus {
     v1::OperationStatus {
         operation_id: Some((*update.operation).into()),
@@ -150,27 +149,27 @@ pub(crate) fn write_status(state: &State, update: &OperationUpdate) -> v1::Opera
     }
 }
 
-/// An operation that is followed, as operators see it.
-pub(crate) fn write(state: &State, followed: &Followed) -> v1::Operation {
-    let framework = state.frameworks.get(&followed.key.framework);
-    let status = write_status(state, &state.operation_status(followed));
+/// Converts a tracked operation for the operator API.
+pub(crate) fn write(state: &State, tracked: &Followed) -> v1::Operation {
+    let framework = state.frameworks.get(&tracked.key.framework);
+    let status = write_status(state, &state.operation_status(tracked));
     v1::Operation {
         framework_id: framework.map(|framework| (*framework.wire_id).into()),
-        agent_id: Some(state.agent_text(followed.agent).into()),
-        info: write_info(followed),
+        agent_id: Some(state.agent_text(tracked.agent).into()),
+        info: write_info(tracked),
         latest_status: status.clone(),
         statuses: vec![status],
-        uuid: v1::Uuid { value: followed.update.0.to_vec() },
+        uuid: v1::Uuid { value: tracked.update.0.to_vec() },
     }
 }
 
-fn write_info(followed: &Followed) -> WireOperation {
+fn write_info(tracked: &Followed) -> WireOperation {
     use offer::operation::{Create, Destroy, GrowVolume, Reserve, ShrinkVolume, Unreserve};
-    let consumed = resources::write(&followed.consumed, None);
-    let converted = resources::write(&followed.converted, None);
+    let consumed = resources::write(&tracked.consumed, None);
+    let converted = resources::write(&tracked.converted, None);
     let mut info =
-        WireOperation { id: Some((*followed.key.operation).into()), ..WireOperation::default() };
-    let r#type = match followed.kind {
+        WireOperation { id: Some((*tracked.key.operation).into()), ..WireOperation::default() };
+    let r#type = match tracked.kind {
         Conversion::Reserve => {
             info.reserve = Some(Reserve { resources: converted, source: Vec::new() });
             Type::Reserve
@@ -203,7 +202,7 @@ fn write_info(followed: &Followed) -> WireOperation {
     info
 }
 
-/// The one that is a persistent volume, or the one that is not.
+/// Finds the resource that is, or is not, a persistent volume.
 fn find(resources: &[Resource], volume: bool) -> Resource {
     let is_volume = |it: &Resource| it.disk.as_ref().is_some_and(|it| it.persistence.is_some());
     resources.iter().find(|it| is_volume(it) == volume).cloned().unwrap_or_default()
@@ -212,20 +211,19 @@ fn find(resources: &[Resource], volume: bool) -> Resource {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::validate::TERMS;
+    use crate::wire::validate::CONTEXT;
     use protocol::json;
 
     const CPU: &str = r#"{"name":"cpus","type":"SCALAR","scalar":{"value":1},"role":"a"}"#;
 
     fn read_text(text: &str) -> Option<Operation> {
         let operation: WireOperation = json::from_slice(text.as_bytes()).expect("an operation");
-        let terms = ValidationContext { role: "a", ..TERMS };
-        read(&State::default(), terms, operation)
+        let context = ValidationContext { role: "a", ..CONTEXT };
+        read(&State::default(), context, operation)
     }
 
-    /// semantics 88
     #[test]
-    fn an_id_is_for_what_converts() {
+    fn only_resource_conversions_may_have_an_id() {
         let task = r#"{"name":"n","task_id":{"value":"t"},"agent_id":{"value":"a"}}"#;
         let executor = r#"{"executor_id":{"value":"e"}}"#;
         let id = r#""id":{"value":"x"}"#;
@@ -255,9 +253,8 @@ mod tests {
         assert!(matches!(read, Operation::Convert(Request::Reserve(Ok(_)), Some(_))), "{read:?}");
     }
 
-    /// semantics 84, 87
     #[test]
-    fn what_cannot_be_read_travels_along() {
+    fn validation_errors_are_passed_to_the_state_machine() {
         let bad = CPU.replace(":1}", ":-1}");
         let foreign = CPU.replace("\"role\":\"a\"", r#""allocation_info":{"role":"b"}"#);
         for (resource, fault) in [(&bad, "value < 0"), (&foreign, "is allocated to role 'b'")] {

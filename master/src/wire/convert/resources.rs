@@ -15,7 +15,7 @@ use statemachine::resources::{
 };
 use statemachine::{Capabilities, framework_capability};
 
-/// Reads valid resources of any format; what they are allocated to is left aside.
+/// Validates and converts resources in either reservation format. Ignores their allocation info.
 pub(crate) fn read(resources: &[v1::Resource]) -> Result<Resources, ResourceError> {
     resources.iter().map(read_one).collect()
 }
@@ -82,12 +82,12 @@ fn encoded(message: Option<&impl Message>) -> bytes::Bytes {
     message.map(Message::encode_to_vec).unwrap_or_default().into()
 }
 
-/// In the stack format, allocated to `role` if there is one.
+/// Converts resources to the reservation stack format, allocated to `role` if it is given.
 pub(crate) fn write(resources: &Resources, role: Option<&str>) -> Vec<v1::Resource> {
     resources.iter().map(|resource| write_one(resource, role)).collect()
 }
 
-/// As a framework with these capabilities understands them (semantics 131).
+/// Converts resources to the format that a framework with these capabilities supports.
 pub(crate) fn write_for(
     resources: &Resources,
     role: &str,
@@ -101,7 +101,7 @@ pub(crate) fn write_for(
     written
 }
 
-/// As operators see them: the stack, and the old fields where they can say it (semantics 132).
+/// Converts resources for operators: the reservation stack, plus the legacy fields where they can express it.
 pub(crate) fn write_for_endpoint(resources: &Resources, role: Option<&str>) -> Vec<v1::Resource> {
     let mut written = write(resources, role);
     written.iter_mut().for_each(for_endpoint);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_survive_the_core() {
+    fn resources_round_trip() {
         check_round_trip(&parse("cpus:1.5;mem:512;ports:[1-10,20-30];things:{a,b};cpus(role):2"));
         let reserved = r#"[{"name":"disk","type":"SCALAR","scalar":{"value":64},
             "reservations":[{"type":"STATIC","role":"a"},
@@ -196,9 +196,8 @@ mod tests {
         assert_eq!(written, parse(reserved));
     }
 
-    /// semantics 86
     #[test]
-    fn both_formats_of_a_reservation_are_one() {
+    fn both_reservation_formats_are_equivalent() {
         let cpus = |rest: &str| {
             let text =
                 format!(r#"{{"name":"cpus","type":"SCALAR","scalar":{{"value":1}},{rest}}}"#);
@@ -213,9 +212,8 @@ mod tests {
         assert!(cpus(r#""role":"*","reservation":{}"#).is_err(), "checked before it is converted");
     }
 
-    /// semantics 134
     #[test]
-    fn raw_disks_with_an_id_stay_apart() {
+    fn raw_disks_with_an_id_are_not_merged() {
         let raw = |id: &str| {
             format!(
                 r#"{{"name":"disk","type":"SCALAR","scalar":{{"value":8}},
@@ -234,9 +232,8 @@ mod tests {
         assert!(!apart.contains(&smaller), "they are not split either");
     }
 
-    /// semantics 121, 131, 132
     #[test]
-    fn each_reader_gets_the_format_it_understands() {
+    fn the_format_follows_the_framework_capabilities() {
         let resources = read(&parse("cpus(eng):1;mem:32")).expect("valid");
         let old = write_for(&resources, "eng", Capabilities::default());
         assert!(old.iter().all(|it| it.reservations.is_empty() && it.allocation_info.is_none()));
@@ -257,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_breaks_a_rule_is_refused() {
+    fn invalid_resources_are_rejected() {
         let none = v1::Resource::scalar("cpus", 0.0001);
         assert!(read(&[none]).is_err());
         let reserved =

@@ -11,18 +11,18 @@ use statemachine::{
 
 use super::{decode_own, from_seconds, seconds, time_info};
 
-/// What is wrong with an update.
+/// An invalid status update.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StatusError {
-    /// It has no id, or one of another length.
+    /// The uuid is missing or has the wrong length.
     #[error("a status update must carry a uuid of 16 bytes")]
     Uuid,
-    /// Its state is not one.
+    /// The state is unknown.
     #[error("a status update must have a state")]
     State,
 }
 
-/// Reads an update of an agent. Its payload is all of it but what the core keeps by itself.
+/// Converts an agent's status update. The payload holds the fields that the state machine does not store itself.
 pub(crate) fn read(status: TaskStatus) -> Result<Status, StatusError> {
     let state = TaskState::from_number(status.state).ok_or(StatusError::State)?;
     let update = update_id(status.uuid()).ok_or(StatusError::Uuid)?;
@@ -41,7 +41,7 @@ pub(crate) fn read(status: TaskStatus) -> Result<Status, StatusError> {
         healthy: status.healthy,
         data: Bytes::from(status.data.clone().unwrap_or_default()),
         payload: TaskStatus {
-            // the message and ids live outside; required ones cannot be left out
+            // These fields are stored outside the payload. Required fields cannot be omitted.
             data: None,
             message: None,
             uuid: None,
@@ -53,12 +53,12 @@ pub(crate) fn read(status: TaskStatus) -> Result<Status, StatusError> {
     })
 }
 
-/// The id of an update: 16 bytes, and nothing else (semantics 194).
+/// Parses a status update's uuid, which must have exactly 16 bytes.
 pub(crate) fn update_id(uuid: &[u8]) -> Option<UpdateId> {
     uuid.try_into().ok().map(UpdateId)
 }
 
-/// Whose status it is.
+/// The task that a status belongs to.
 #[derive(Clone, Debug)]
 pub(crate) struct Subject<'a> {
     pub(crate) task: &'a TaskId,
@@ -80,11 +80,11 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// A status as frameworks and operators see it.
+/// Converts a status for frameworks and operators.
 pub(crate) fn write(state: &State, subject: &Subject<'_>, status: &Arc<Status>) -> TaskStatus {
-    let told = decode_or_default(&status.payload);
-    // an answer to RECONCILE repeats what a sender said of itself, but in the master's words, and not
-    // the executor that an agent makes up for a command
+    let stored = decode_or_default(&status.payload);
+    // A reconciliation update repeats the stored payload with the master's source and message. It omits the executor id
+    // that the agent generates for a command task.
     let executor = subject.executor.map(|executor| (**executor).into());
     TaskStatus {
         task_id: (**subject.task).into(),
@@ -98,14 +98,14 @@ pub(crate) fn write(state: &State, subject: &Subject<'_>, status: &Arc<Status>) 
             NamedAgent::Stranger(text) => (**text).into(),
         }),
         executor_id: executor
-            .or_else(|| told.executor_id.clone().filter(|_| status.update.is_some())),
+            .or_else(|| stored.executor_id.clone().filter(|_| status.update.is_some())),
         timestamp: Some(
-            told.timestamp.filter(|_| status.update.is_some()).unwrap_or(seconds(status.at)),
+            stored.timestamp.filter(|_| status.update.is_some()).unwrap_or(seconds(status.at)),
         ),
         uuid: status.update.map(|update| update.0.to_vec()),
         healthy: status.healthy,
         unreachable_time: status.unreachable_at.map(time_info),
-        ..told
+        ..stored
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
     use statemachine::AgentId;
 
     #[test]
-    fn an_update_survives_the_core() {
+    fn status_updates_round_trip() {
         let text = r#"{"task_id":{"value":"t"},"state":"TASK_RUNNING","source":"SOURCE_EXECUTOR",
             "message":"up","agent_id":{"value":"c-S1"},"executor_id":{"value":"x"},
             "timestamp":1795177112.633,"uuid":"7hfX7eLnTiCJIcyvkhQCqg==","healthy":true,
@@ -141,21 +141,22 @@ mod tests {
         assert_eq!(write(&state, &subject, &status), sent);
     }
 
-    /// semantics 211: an answer has the words of the master, and of the sender what it said of the task's
-    /// health, checks and container; but not its uuid or its time.
+    /// A reconciliation update has the master's message and the sender's health, check and container status, but not
+    /// the sender's uuid or timestamp.
     #[test]
-    fn an_answer_shows_what_a_sender_said_of_its_task() {
+    fn reconciliation_repeats_the_health_and_container_status() {
         let text = r#"{"task_id":{"value":"t"},"state":"TASK_RUNNING","source":"SOURCE_EXECUTOR",
             "message":"up","agent_id":{"value":"c-S1"},"executor_id":{"value":"e"},
             "timestamp":5.5,"uuid":"7hfX7eLnTiCJIcyvkhQCqg==","healthy":true,
             "check_status":{"type":"TCP","tcp":{"succeeded":true}},
             "container_status":{"container_id":{"value":"k"},"executor_pid":7}}"#;
         let sent: TaskStatus = json::from_slice(text.as_bytes()).expect("a status");
-        let said = read(sent.clone()).expect("an update");
+        let original = read(sent.clone()).expect("an update");
         let at = statemachine::Time(9_000);
-        let words = "Reconciliation: Latest task state";
-        let mut answer = Status::by_master(said.state, Reason::RECONCILIATION, words, at);
-        (answer.healthy, answer.payload) = (said.healthy, said.payload);
+        let reconciled_message = "Reconciliation: Latest task state";
+        let mut reconciled =
+            Status::by_master(original.state, Reason::RECONCILIATION, reconciled_message, at);
+        (reconciled.healthy, reconciled.payload) = (original.healthy, original.payload);
         let (task, executor): (TaskId, ExecutorId) = ("t".into(), "e".into());
         let agent = Some(AgentId(1).into());
         let subject = Subject { task: &task, agent, executor: Some(&executor) };
@@ -164,12 +165,12 @@ mod tests {
         let expected = TaskStatus {
             source: Some(v1::task_status::Source::Master as i32),
             reason: Some(v1::task_status::Reason::Reconciliation as i32),
-            message: Some(words.to_owned()),
+            message: Some(reconciled_message.to_owned()),
             timestamp: Some(9.0),
             uuid: None,
             ..sent
         };
-        assert_eq!(write(&state, &subject, &Arc::new(answer)), expected);
+        assert_eq!(write(&state, &subject, &Arc::new(reconciled)), expected);
     }
 
     #[test]

@@ -15,33 +15,33 @@ use statemachine::{ExecutorId, State};
 use super::{decode_own, resources, status};
 use crate::wire::validate::{self, ValidationContext};
 
-/// Reads a task that a framework wants launched. What is wrong with it travels along, since it is
-/// the core that knows which fault comes first.
-pub(crate) fn read(state: &State, terms: ValidationContext<'_>, mut info: TaskInfo) -> TaskSpec {
-    validate::complete(&mut info, terms.wire_id);
-    let fault = validate::task(&info, terms);
+/// Converts a task to launch. A validation error is passed along, because the state machine decides which error is
+/// reported first.
+pub(crate) fn read(state: &State, context: ValidationContext<'_>, mut info: TaskInfo) -> TaskSpec {
+    validate::complete(&mut info, context.wire_id);
+    let fault = validate::task(&info, context);
     read_checked(state, info, None, fault)
 }
 
-/// Reads tasks that a framework wants launched together.
+/// Converts a task group to launch.
 pub(crate) fn read_group(
     state: &State,
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
     group: LaunchGroup,
 ) -> GroupSpec {
     let executor = group.executor;
     let mut tasks = group.task_group.tasks;
     let mut commands = executor.command.iter();
-    let unauthorized =
-        commands.find_map(|command| terms.rights.check_command(terms.user, Some(command)).err());
-    let fault = validate::group(&executor, &tasks, terms).err();
+    let unauthorized = commands
+        .find_map(|command| context.permissions.check_command(context.user, Some(command)).err());
+    let fault = validate::group(&executor, &tasks, context).err();
     let read = read_executor(&executor);
     let fault = fault.or_else(|| read.as_ref().err().map(ToString::to_string));
-    // in order: what is wrong with the executor comes after what is wrong with its tasks
+    // Errors of the tasks are reported before errors of the executor.
     let read_task = |mut info: TaskInfo| {
-        validate::complete(&mut info, terms.wire_id);
+        validate::complete(&mut info, context.wire_id);
         info.executor = None;
-        let fault = validate::grouped_task(&info, terms);
+        let fault = validate::grouped_task(&info, context);
         read_checked(state, info, Some(&executor), fault)
     };
     GroupSpec {
@@ -52,7 +52,7 @@ pub(crate) fn read_group(
             payload: Bytes::new(),
         }),
         fault: match unauthorized {
-            Some(why) => Some(Fault::Unauthorized(why.into())),
+            Some(reason) => Some(Fault::Unauthorized(reason.into())),
             None => fault.map(|fault| Fault::Shape(fault.into())),
         },
     }
@@ -65,7 +65,7 @@ pub(super) fn read_checked(
     fault: Option<Fault>,
 ) -> TaskSpec {
     let own = info.executor.take();
-    info.executor = own.as_ref().or(of_group).and_then(in_brief);
+    info.executor = own.as_ref().or(of_group).and_then(id_and_user);
     let executor = own.map(|executor| read_executor(&executor));
     let read = resources::read(&std::mem::take(&mut info.resources));
     let fault = fault.or_else(|| {
@@ -88,15 +88,15 @@ pub(super) fn read_checked(
     }
 }
 
-/// As whom an executor runs, if it says so: its tasks are asked for that when it is over.
-fn in_brief(executor: &ExecutorInfo) -> Option<ExecutorInfo> {
+/// Reduces an executor to its id and user, if it has one. Its tasks need the user after the executor has terminated.
+fn id_and_user(executor: &ExecutorInfo) -> Option<ExecutorInfo> {
     let user = Some(user_of(executor.command.as_ref())?.to_owned());
     let command = Some(CommandInfo { user, ..CommandInfo::default() });
     let executor_id = executor.executor_id.clone();
     Some(ExecutorInfo { executor_id, command, ..ExecutorInfo::default() })
 }
 
-/// As whom a task runs, if its command or its executor's says so.
+/// Returns the user in the command of a task or of its executor.
 pub(crate) fn user(info: &TaskInfo) -> Option<&str> {
     let of_executor = || user_of(info.executor.as_ref()?.command.as_ref());
     user_of(info.command.as_ref()).or_else(of_executor)
@@ -113,13 +113,13 @@ pub(super) fn read_executor(
     })
 }
 
-/// The task as its agent has to start it. An executor that is over by now is named all the same, or
-/// the agent would take the task for one with a command.
+/// Returns the `TaskInfo` for the agent. It names even a terminated executor, or the agent would launch the task as a
+/// command task.
 pub(crate) fn write_info(task: &Task, executor: Option<&Executor>) -> TaskInfo {
     TaskInfo { executor: write_executor_of(task, executor), ..write_grouped(task) }
 }
 
-/// The task as its agent has to start it in a group: without its executor.
+/// Returns the `TaskInfo` of a group member, which has no executor.
 pub(crate) fn write_grouped(task: &Task) -> TaskInfo {
     TaskInfo {
         resources: resources::write(&task.resources, Some(&task.role)),
@@ -128,7 +128,7 @@ pub(crate) fn write_grouped(task: &Task) -> TaskInfo {
     }
 }
 
-/// A task's executor; in name only if it is over.
+/// Returns a task's executor, or only its id if it has terminated.
 pub(crate) fn write_executor_of(task: &Task, executor: Option<&Executor>) -> Option<ExecutorInfo> {
     let named = || {
         let executor_id = task.executor.as_deref()?.into();
@@ -137,7 +137,7 @@ pub(crate) fn write_executor_of(task: &Task, executor: Option<&Executor>) -> Opt
     executor.map(write_executor).or_else(named)
 }
 
-/// An executor's info, whole.
+/// Returns the complete `ExecutorInfo`.
 pub(crate) fn write_executor(executor: &Executor) -> ExecutorInfo {
     ExecutorInfo {
         resources: resources::write(&executor.resources, Some(&executor.role)),
@@ -145,7 +145,7 @@ pub(crate) fn write_executor(executor: &Executor) -> ExecutorInfo {
     }
 }
 
-/// The task as operators see it. Its framework is given, since it may be over.
+/// Converts a task for operators. The framework is a parameter because it may be completed.
 pub(crate) fn write(state: &State, framework: &Framework, task: &Task) -> v1::Task {
     let info: TaskInfo = decode_own(&task.payload);
     let user = user(&info).map(str::to_owned);
@@ -174,35 +174,33 @@ pub(crate) fn write(state: &State, framework: &Framework, task: &Task) -> v1::Ta
     }
 }
 
-/// The statuses that were sent of a task.
+/// Returns the statuses that were sent for a task.
 pub(crate) fn statuses(state: &State, task: &Task) -> Vec<TaskStatus> {
     let subject = status::Subject::of_task(task);
-    let write = |said: &Arc<statemachine::Status>| status::write(state, &subject, said);
+    let write = |stored: &Arc<statemachine::Status>| status::write(state, &subject, stored);
     task.statuses.iter().map(write).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::validate::TERMS;
+    use crate::wire::validate::CONTEXT;
     use protocol::json;
 
-    /// What is remembered of a task with this command and this executor's: as whom it runs. Its agent
-    /// is told of its executor apart from that.
+    /// Checks the user that is stored with a task, given its command and its executor's command.
     fn check(command: &str, of_executor: &str, expected: Option<&str>) {
         let executor = format!(r#"{{"executor_id":{{"value":"e"}},"command":{of_executor}}}"#);
         let info = format!(
             r#"{{"name":"t","task_id":{{"value":"t"}},"agent_id":{{"value":"a"}},"command":{command},"executor":{executor}}}"#
         );
         let info: TaskInfo = json::from_slice(info.as_bytes()).expect("a task");
-        let task = read(&State::default(), TERMS, info);
+        let task = read(&State::default(), CONTEXT, info);
         assert_eq!(user(&decode_own(&task.payload)), expected);
         assert_eq!(task.executor.expect("an executor").id, "e".into());
     }
 
-    /// semantics 296
     #[test]
-    fn a_task_remembers_as_whom_it_runs() {
+    fn a_task_records_its_user() {
         check("null", r#"{"value":"x","user":"bob"}"#, Some("bob"));
         check(r#"{"user":"ann"}"#, r#"{"value":"x","user":"bob"}"#, Some("ann"));
         check("null", r#"{"value":"x"}"#, None);

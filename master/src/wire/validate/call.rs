@@ -4,10 +4,10 @@ use protocol::v1::offer::Operation;
 use protocol::v1::scheduler::Call;
 use protocol::v1::scheduler::call::{Accept, Type};
 
-/// How many tasks and operations one ACCEPT may have: each is answered on its own. Mesos knows no limit.
+/// Maximum number of tasks and operations in one ACCEPT, each of which gets its own update. Mesos has no limit.
 const ACCEPTED_MAX: usize = 10_000;
 
-/// Checks that a call has the parts that its type needs.
+/// Checks that a call has the fields that its type requires.
 pub(crate) fn scheduler_call(call: &Call) -> Result<Type, String> {
     let Some(r#type) = call.r#type.and_then(|number| Type::try_from(number).ok()) else {
         return Err(missing("type"));
@@ -44,7 +44,7 @@ pub(crate) fn scheduler_call(call: &Call) -> Result<Type, String> {
     Ok(r#type)
 }
 
-/// The part that a type needs and the call lacks.
+/// Returns the required field that the call lacks.
 fn absent_part(call: &Call, r#type: Type) -> Option<&'static str> {
     let (present, name) = match r#type {
         Type::Unknown | Type::Teardown | Type::Revive | Type::Suppress => return None,
@@ -85,7 +85,7 @@ fn check_count(accept: &Accept) -> Result<(), String> {
     Err(format!("{count} tasks and operations exceed the limit of {ACCEPTED_MAX} per ACCEPT"))
 }
 
-/// 16 bytes with one of the five versions (semantics 194).
+/// Checks that a uuid has 16 bytes and a version from 1 to 5.
 fn check_uuid(uuid: &[u8]) -> Result<(), String> {
     match uuid {
         [_, _, _, _, _, _, version, ..]
@@ -111,9 +111,8 @@ mod tests {
         assert_eq!(scheduler_call(&call), expected.map_err(str::to_owned), "{text}");
     }
 
-    /// semantics 45
     #[test]
-    fn all_but_three_types_need_a_part_and_all_but_one_an_id() {
+    fn calls_require_their_type_field_and_a_framework_id() {
         for r#type in (0..).map_while(|number| Type::try_from(number).ok()) {
             let name = r#type.as_str_name();
             let part = name.to_lowercase();
@@ -127,15 +126,15 @@ mod tests {
                 check(&nameless, Err("Expecting 'framework_id' to be present"));
             }
         }
-        let whole =
+        let complete =
             r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"u","name":"n"}}}"#;
-        check(whole, Ok(Type::Subscribe));
+        check(complete, Ok(Type::Subscribe));
         let nameless = r#"{"type":"DECLINE","decline":{"offer_ids":[]}}"#;
         check(nameless, Err("Expecting 'framework_id' to be present"));
     }
 
     #[test]
-    fn an_accept_has_an_end() {
+    fn an_accept_is_limited_in_size() {
         let count = |tasks: usize| {
             let task = r#"{"name":"n","task_id":{"value":"t"},"agent_id":{"value":"a"}}"#;
             let tasks = vec![task; tasks].join(",");
@@ -146,11 +145,10 @@ mod tests {
             )
         };
         check(&count(ACCEPTED_MAX - 1), Ok(Type::Accept));
-        let fault = "10001 tasks and operations exceed the limit of 10000 per ACCEPT";
-        check(&count(ACCEPTED_MAX), Err(fault));
+        let error = "10001 tasks and operations exceed the limit of 10000 per ACCEPT";
+        check(&count(ACCEPTED_MAX), Err(error));
     }
 
-    /// semantics 46
     #[test]
     fn a_subscription_names_one_framework() {
         let differs = Err("'framework_id' differs from 'subscribe.framework_info.id'");
@@ -172,9 +170,8 @@ mod tests {
         }
     }
 
-    /// semantics 194
     #[test]
-    fn each_type_needs_its_parts() {
+    fn malformed_calls_are_rejected() {
         check("{}", Err("Expecting 'type' to be present"));
         check(r#"{"type":"NONSENSE"}"#, Err("Expecting 'type' to be present"));
         check(r#"{"type":"UNKNOWN","framework_id":{"value":"f"}}"#, Ok(Type::Unknown));
@@ -192,7 +189,7 @@ mod tests {
                 {"agent_id":{"value":"a"},"task_id":{"value":"t"},"uuid":"aGk="}}"#,
             Err("Not a valid UUID"),
         );
-        // The version of a uuid is one of five
+        // A uuid's version must be from 1 to 5.
         for (uuid, valid) in [
             ("AAAAAAAAAAAAAAAAAAAAAA==", false),
             ("/////////////////////w==", false),

@@ -72,8 +72,8 @@ pub(crate) fn container(container: &ContainerInfo) -> Result<(), String> {
 }
 
 fn check_volume(volume: &Volume) -> Result<(), String> {
-    let ways = [volume.host_path.is_some(), volume.image.is_some(), volume.source.is_some()];
-    if ways.iter().filter(|way| **way).count() != 1 {
+    let sources = [volume.host_path.is_some(), volume.image.is_some(), volume.source.is_some()];
+    if sources.iter().filter(|is_set| **is_set).count() != 1 {
         return Err("Only one of them should be set: 'host_path', 'image' and 'source'".to_owned());
     }
     let Some(source) = &volume.source else { return Ok(()) };

@@ -7,21 +7,21 @@ use protocol::v1::{ExecutorInfo, Resource, container_info};
 use super::task::{check_each, not_negative};
 use super::{ValidationContext, command};
 
-/// Least CPUs, in thousandths, and memory of an executor of a group.
-const LEAST_MILLI_CPUS: f64 = 10.0;
-const LEAST_MEM_MB: f64 = 32.0;
+/// The minimum CPUs, in thousandths, and memory of a task group's executor.
+const MIN_MILLI_CPUS: f64 = 10.0;
+const MIN_MEM_MB: f64 = 32.0;
 
-/// Checks the executor of a LAUNCH: a custom one, whether or not it says so (semantics 146).
+/// Checks the executor of a LAUNCH, which is a custom executor even without a type.
 pub(super) fn check_of_launch(
     executor: &ExecutorInfo,
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
 ) -> Result<(), String> {
     check_id(executor)?;
     if executor.r#type.is_some() && executor.r#type() != Type::Custom {
         return Err("'ExecutorInfo.type' must be 'CUSTOM' for LAUNCH".to_owned());
     }
     check_custom(executor)?;
-    check_rest(executor, terms)?;
+    check_rest(executor, context)?;
     let linux = executor.container.as_ref().and_then(|container| container.linux_info.as_ref());
     if linux.and_then(|linux| linux.share_cgroups) == Some(true) {
         return Err("Executor's 'share_cgroups' must not be true".to_owned());
@@ -29,10 +29,10 @@ pub(super) fn check_of_launch(
     Ok(())
 }
 
-/// Checks the executor of a group (semantics 147, 148).
+/// Checks the executor of a task group.
 pub(super) fn check_of_group(
     executor: &ExecutorInfo,
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
 ) -> Result<(), String> {
     check_id(executor)?;
     if executor.r#type.is_none() {
@@ -43,7 +43,7 @@ pub(super) fn check_of_group(
         Type::Custom => check_custom(executor)?,
         Type::Default => check_default(executor)?,
     }
-    check_rest(executor, terms)?;
+    check_rest(executor, context)?;
     let container = executor.container.as_ref();
     if container.is_some_and(|it| it.r#type() == container_info::Type::Docker) {
         return Err("Docker ContainerInfo is not supported on the executor".to_owned());
@@ -80,13 +80,13 @@ fn check_default(executor: &ExecutorInfo) -> Result<(), String> {
     Ok(())
 }
 
-fn check_rest(executor: &ExecutorInfo, terms: ValidationContext<'_>) -> Result<(), String> {
+fn check_rest(executor: &ExecutorInfo, context: ValidationContext<'_>) -> Result<(), String> {
     match &executor.framework_id {
         None => return Err("'ExecutorInfo.framework_id' must be set".to_owned()),
-        Some(framework) if framework.value != terms.wire_id => {
+        Some(framework) if framework.value != context.wire_id => {
             return Err(format!(
                 "ExecutorInfo has an invalid FrameworkID (Actual: {} vs Expected: {})",
-                framework.value, terms.wire_id
+                framework.value, context.wire_id
             ));
         }
         Some(_) => {}
@@ -94,15 +94,14 @@ fn check_rest(executor: &ExecutorInfo, terms: ValidationContext<'_>) -> Result<(
     let grace_period = executor.shutdown_grace_period.as_ref();
     not_negative("Executor", "shutdown_grace_period", grace_period)?;
     executor.container.as_ref().map_or(Ok(()), command::container)?;
-    check_each("Executor", &executor.resources, terms)?;
+    check_each("Executor", &executor.resources, context)?;
     if executor.resources.iter().any(|resource| resource.shared.is_some()) {
         return Err("Executor uses shared resources".to_owned());
     }
     Ok(())
 }
 
-/// A group's executor needs something to run in, which a custom one of a LAUNCH is only advised to
-/// ask for.
+/// Checks the minimum resources of a group's executor. For a custom executor of a LAUNCH they are only advisory.
 fn check_size(executor: &ExecutorInfo) -> Result<(), String> {
     let sum = |name: &str| -> f64 {
         let named = executor.resources.iter().filter(|resource| resource.name == name);
@@ -110,10 +109,10 @@ fn check_size(executor: &ExecutorInfo) -> Result<(), String> {
     };
     let id = &executor.executor_id.value;
     let (cpus, mem) = (sum("cpus"), sum("mem"));
-    if (cpus * 1000.0).round() < LEAST_MILLI_CPUS {
+    if (cpus * 1000.0).round() < MIN_MILLI_CPUS {
         return Err(format!("Executor '{id}' uses less CPUs ({cpus}) than the minimum (0.01)"));
     }
-    if mem < LEAST_MEM_MB {
+    if mem < MIN_MEM_MB {
         return Err(format!(
             "Executor '{id}' uses less memory ({mem} MB) than the minimum (32 MB)"
         ));
@@ -124,9 +123,8 @@ fn check_size(executor: &ExecutorInfo) -> Result<(), String> {
     Ok(())
 }
 
-/// Nobody uses a port, or an item of a set, that another does; the error names the resource (semantics
-/// 150).
-pub(super) fn check_apart(users: &[&[Resource]]) -> Result<(), String> {
+/// Checks that no port or set item is used twice. The error is the resource's name.
+pub(super) fn check_disjoint(users: &[&[Resource]]) -> Result<(), String> {
     let mut ranges: Vec<(&str, u64, u64)> = Vec::new();
     let mut items: Vec<(&str, &str)> = Vec::new();
     for resource in users.iter().copied().flatten() {

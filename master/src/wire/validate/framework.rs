@@ -6,27 +6,27 @@ use protocol::v1::FrameworkInfo;
 use protocol::v1::framework_info::capability::Type as Capability;
 use protocol::{id, role};
 
-/// Longest failover timeout: what fits into nanoseconds of 64 bits.
+/// The maximum failover timeout, which fits into 64 bits of nanoseconds.
 const FAILOVER_TIMEOUT_SECONDS_MAX: f64 = 9_223_372_036.0;
 
-/// Says what is wrong with an info, in the words of an ERROR event.
+/// Validates a `FrameworkInfo`. The error is the message of the ERROR event.
 pub(crate) fn framework(info: &FrameworkInfo, suppressed: &[String]) -> Result<(), String> {
     check_id(info)?;
     let roles = check_roles(info)?;
     check_failover_timeout(info)?;
     check_offer_filters(info)?;
-    let strangers: Vec<_> =
+    let unknown_roles: Vec<_> =
         suppressed.iter().map(String::as_str).filter(|role| !roles.contains(role)).collect();
-    if strangers.is_empty() {
+    if unknown_roles.is_empty() {
         return Ok(());
     }
-    let strangers = strangers.join(", ");
-    Err(format!("Suppressed roles {{ {strangers} }} are not contained in the set of roles"))
+    let unknown_roles = unknown_roles.join(", ");
+    Err(format!("Suppressed roles {{ {unknown_roles} }} are not contained in the set of roles"))
 }
 
 fn check_id(info: &FrameworkInfo) -> Result<(), String> {
     let Some(given) = &info.id else { return Ok(()) };
-    // an id that is there but empty is as good as none
+    // An empty id counts as none.
     if given.value.is_empty() {
         return Ok(());
     }
@@ -102,15 +102,14 @@ mod tests {
         let info: FrameworkInfo = json::from_slice(text.as_bytes()).expect("an info");
         match framework(&info, &["s".to_owned()][..usize::from(text.contains("suppress"))]) {
             Ok(()) => assert_eq!(expected, "", "{text}"),
-            Err(fault) => {
-                assert!(!expected.is_empty() && fault.contains(expected), "{text}: {fault}");
+            Err(cause) => {
+                assert!(!expected.is_empty() && cause.contains(expected), "{text}: {cause}");
             }
         }
     }
 
     const MULTI: &str = r#""capabilities":[{"type":"MULTI_ROLE"}]"#;
 
-    /// semantics 65, 66, 67
     #[test]
     fn roles_follow_the_capability() {
         check(r#""role":"a""#, "");
@@ -118,14 +117,14 @@ mod tests {
         check(MULTI, "");
         check(&format!(r#"{MULTI},"roles":["a","b"]"#), "");
         check(&format!(r#"{MULTI},"roles":["a","a"]"#), "twice");
-        let words = "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable";
-        check(&format!(r#"{MULTI},"role":"a""#), words);
+        let message =
+            "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable";
+        check(&format!(r#"{MULTI},"role":"a""#), message);
         check(&format!(r#"{MULTI},"roles":["a b"]"#), "white space");
         check(&format!(r#"{MULTI},"roles":["a"],"suppress":1"#), "Suppressed roles { s }");
         check(&format!(r#"{MULTI},"roles":["s"],"suppress":1"#), "");
     }
 
-    /// semantics 68, 69, 70
     #[test]
     fn times_ids_and_filters_are_checked() {
         check(r#""failover_timeout":-1"#, "");

@@ -3,18 +3,18 @@
 use protocol::v1::{ExecutorInfo, Resource, TaskInfo, container_info, health_check};
 use statemachine::task::Fault;
 
-use super::task::{check_container, first_fault, shares_cgroups};
+use super::task::{check_container, first_error, shares_cgroups};
 use super::{ValidationContext, executor};
 
-/// The first fault of one task of a group that shows without the state.
-pub(crate) fn grouped_task(task: &TaskInfo, terms: ValidationContext<'_>) -> Option<Fault> {
-    first_fault(task, terms, || {
+/// Returns the first stateless validation error of a task in a group.
+pub(crate) fn grouped_task(task: &TaskInfo, context: ValidationContext<'_>) -> Option<Fault> {
+    first_error(task, context, || {
         let container = task.container.as_ref();
         if container.is_some_and(|it| it.r#type() == container_info::Type::Docker) {
             return Err("Docker ContainerInfo is not supported on the task".to_owned());
         }
         task.command.as_ref().map_or(Ok(()), super::command::command)?;
-        check_container(task, terms)?;
+        check_container(task, context)?;
         if shares_cgroups(task) && !task.limits.is_empty() {
             return Err("'limits' can only be set if 'share_cgroups' is false".to_owned());
         }
@@ -33,11 +33,11 @@ pub(crate) fn grouped_task(task: &TaskInfo, terms: ValidationContext<'_>) -> Opt
     })
 }
 
-/// The first fault of a group's executor, and of its tasks beside each other and it.
+/// Validates a group's executor, and the consistency of its tasks with it and with each other.
 pub(crate) fn group(
     executor: &ExecutorInfo,
     tasks: &[TaskInfo],
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
 ) -> Result<(), String> {
     let differs =
         tasks.iter().find(|task| task.executor.as_ref().is_some_and(|own| own != executor));
@@ -47,11 +47,11 @@ pub(crate) fn group(
             task.task_id.value, executor.executor_id.value
         ));
     }
-    executor::check_of_group(executor, terms)?;
+    executor::check_of_group(executor, context)?;
     let mut users: Vec<&[Resource]> = vec![&executor.resources];
     users.extend(tasks.iter().map(|task| task.resources.as_slice()));
-    executor::check_apart(&users)
-        .map_err(|what| format!("Tasks of the group and their executor use the same {what}"))?;
+    executor::check_disjoint(&users)
+        .map_err(|name| format!("Tasks of the group and their executor use the same {name}"))?;
     let mut shares = tasks.iter().map(shares_cgroups);
     let first = shares.next();
     if shares.any(|next| Some(next) != first) {
@@ -64,7 +64,7 @@ pub(crate) fn group(
 mod tests {
     use protocol::json;
 
-    use super::super::task::tests::TERMS;
+    use super::super::task::tests::CONTEXT;
     use super::*;
 
     const CPU: &str = r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]"#;
@@ -85,39 +85,38 @@ mod tests {
         json::from_slice(text.as_bytes()).expect("an executor")
     }
 
-    fn agrees(fault: Option<&str>, expected: &str, text: &str) {
-        match fault {
+    fn check_error(cause: Option<&str>, expected: &str, text: &str) {
+        match cause {
             None => assert_eq!(expected, "", "{text}"),
-            Some(fault) => {
-                assert!(!expected.is_empty() && fault.contains(expected), "{text}: {fault}");
+            Some(cause) => {
+                assert!(!expected.is_empty() && cause.contains(expected), "{text}: {cause}");
             }
         }
     }
 
     /// Checks a group of one plain task under an executor with these parts.
     fn check_executor(parts: &str, expected: &str) {
-        let fault = group(&read_executor(parts), &[read_task(CPU)], TERMS).err();
-        agrees(fault.as_deref(), expected, parts);
+        let cause = group(&read_executor(parts), &[read_task(CPU)], CONTEXT).err();
+        check_error(cause.as_deref(), expected, parts);
     }
 
     /// Checks one task with these parts, and all of them as a group.
     fn check(tasks: &[&str], expected: &str) {
         let tasks: Vec<TaskInfo> = tasks.iter().map(|parts| read_task(parts)).collect();
         let alone =
-            tasks.iter().find_map(|task| grouped_task(task, TERMS)).map(|fault| match fault {
-                Fault::Id(fault)
-                | Fault::Agent(fault)
-                | Fault::Shape(fault)
-                | Fault::Unauthorized(fault) => fault.to_string(),
+            tasks.iter().find_map(|task| grouped_task(task, CONTEXT)).map(|cause| match cause {
+                Fault::Id(cause)
+                | Fault::Agent(cause)
+                | Fault::Shape(cause)
+                | Fault::Unauthorized(cause) => cause.to_string(),
             });
         let executor = read_executor(&format!(r#""type":"DEFAULT","resources":[{ENOUGH}]"#));
-        let fault = alone.or_else(|| group(&executor, &tasks, TERMS).err());
-        agrees(fault.as_deref(), expected, &format!("{tasks:?}"));
+        let cause = alone.or_else(|| group(&executor, &tasks, CONTEXT).err());
+        check_error(cause.as_deref(), expected, &format!("{tasks:?}"));
     }
 
-    /// semantics 147, 148
     #[test]
-    fn executors_of_groups_say_what_they_are() {
+    fn group_executors_require_a_consistent_type() {
         let with = |part: &str| format!(r#""resources":[{ENOUGH}],{part}"#);
         check_executor(&with(r#""type":"DEFAULT""#), "");
         let docker = r#""type":"CUSTOM","command":{"value":"true"},
@@ -136,9 +135,8 @@ mod tests {
         check_executor(&container(image), "image' must not be set");
     }
 
-    /// semantics 147
     #[test]
-    fn executors_of_groups_need_something_to_run_in() {
+    fn group_executors_require_minimum_resources() {
         let with = |cpus: f64, mem: f64, disk: f64| {
             format!(
                 r#""type":"DEFAULT","resources":[
@@ -160,20 +158,18 @@ mod tests {
         check_executor(&format!(r#""type":"DEFAULT","resources":[{no_disk}]"#), "no disk");
     }
 
-    /// semantics 97
     #[test]
-    fn executors_of_groups_name_their_framework() {
+    fn group_executors_require_the_framework_id() {
         let mut executor = read_executor(&format!(r#""type":"DEFAULT","resources":[{ENOUGH}]"#));
-        let fault = group(&executor, &[], ValidationContext { wire_id: "g", ..TERMS }).err();
-        agrees(fault.as_deref(), "Actual: f vs Expected: g", "another framework");
+        let cause = group(&executor, &[], ValidationContext { wire_id: "g", ..CONTEXT }).err();
+        check_error(cause.as_deref(), "Actual: f vs Expected: g", "another framework");
         executor.framework_id = None;
-        let fault = group(&executor, &[], TERMS).err();
-        agrees(fault.as_deref(), "framework_id' must be set", "no framework");
+        let cause = group(&executor, &[], CONTEXT).err();
+        check_error(cause.as_deref(), "framework_id' must be set", "no framework");
     }
 
-    /// semantics 147, 151, 152
     #[test]
-    fn tasks_of_groups_have_rules_of_their_own() {
+    fn grouped_tasks_have_additional_restrictions() {
         check(&[CPU, CPU], "");
         let with = |part: &str| format!("{CPU},{part}");
         let docker = with(r#""container":{"type":"DOCKER","docker":{"image":"x"}}"#);
@@ -196,7 +192,6 @@ mod tests {
         check(&[CPU, &with(other)], "The `ExecutorInfo` of task 't' is different");
     }
 
-    /// semantics 150
     #[test]
     fn tasks_of_a_group_share_no_ports() {
         let ports = |begin: u16, end: u16| {

@@ -12,35 +12,35 @@ use statemachine::framework::Framework;
 use statemachine::offer::Offer;
 use statemachine::{State, agent_capability};
 
-use crate::auth::Rights;
+use crate::auth::Permissions;
 
 pub(crate) use call::scheduler_call;
 pub(crate) use framework::framework;
 pub(crate) use group::{group, grouped_task};
 #[cfg(test)]
-pub(crate) use task::tests::TERMS;
+pub(crate) use task::tests::CONTEXT;
 pub(crate) use task::{complete, task};
 
-/// What the tasks and operations of one ACCEPT are held to.
+/// The context in which the tasks and operations of one ACCEPT are validated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValidationContext<'a> {
     /// The framework's id on the wire.
     pub(crate) wire_id: &'a str,
-    /// What the framework may do.
-    pub(crate) rights: &'a Rights,
-    /// As whom its tasks run that do not say so.
+    /// The framework's permissions.
+    pub(crate) permissions: &'a Permissions,
+    /// The default user of its tasks.
     pub(crate) user: &'a str,
     /// The role that the resources are offered for.
     pub(crate) role: &'a str,
-    /// Whether the agent can bound tasks above what they request.
+    /// Whether the agent supports task resource limits.
     pub(crate) has_limits: bool,
 }
 
 impl<'a> ValidationContext<'a> {
-    /// What goes with the first of the offers that are taken. Without any, all is refused anyway.
+    /// Builds the context from the first accepted offer. Without an offer, every operation is rejected anyway.
     pub(crate) fn of(
         state: &State,
-        (framework, rights): (&'a Framework, &'a Rights),
+        (framework, permissions): (&'a Framework, &'a Permissions),
         offer: Option<&'a Offer>,
     ) -> Self {
         let agent = offer.and_then(|offer| state.agents.get(&offer.agent));
@@ -49,7 +49,7 @@ impl<'a> ValidationContext<'a> {
         });
         Self {
             wire_id: &framework.wire_id,
-            rights,
+            permissions,
             user: &framework.description.user,
             role: offer.map_or("", |offer| &offer.role),
             has_limits,
@@ -57,8 +57,8 @@ impl<'a> ValidationContext<'a> {
     }
 }
 
-/// Resources may say that they are allocated, but only to the role that they are offered for: none
-/// if an operator names them (semantics 85, 130, 159).
+/// Checks that resources are allocated only to the offer's role. An operator's resources must not have an allocation
+/// role.
 pub(crate) fn allocation(resources: &[Resource], offered: Option<&str>) -> Result<(), String> {
     for resource in resources {
         let allocated = resource.allocation_info.as_ref().and_then(|it| it.role.as_deref());
@@ -84,17 +84,16 @@ pub(crate) fn allocation(resources: &[Resource], offered: Option<&str>) -> Resul
 mod tests {
     use super::*;
 
-    /// semantics 85, 130, 159
     #[test]
-    fn what_is_allocated_is_so_to_the_role_of_the_offer() {
-        let check = |allocated: Option<&str>, offered: Option<&str>, fault: &str| {
+    fn the_allocation_role_must_match_the_offer() {
+        let check = |allocated: Option<&str>, offered: Option<&str>, expected: &str| {
             let allocation_info = allocated.map(|role| protocol::v1::resource::AllocationInfo {
                 role: (!role.is_empty()).then(|| role.to_owned()),
             });
             let resource = Resource { allocation_info, ..Resource::scalar("cpus", 1.0) };
             match allocation(&[Resource::scalar("mem", 1.0), resource], offered) {
-                Ok(()) => assert_eq!(fault, "", "{allocated:?} {offered:?}"),
-                Err(found) => assert!(!fault.is_empty() && found.contains(fault), "{found}"),
+                Ok(()) => assert_eq!(expected, "", "{allocated:?} {offered:?}"),
+                Err(found) => assert!(!expected.is_empty() && found.contains(expected), "{found}"),
             }
         };
         check(None, Some("a"), "");

@@ -10,24 +10,24 @@ use statemachine::{FrameworkId, OfferId, TaskState};
 
 use crate::leader::allocation::Demand;
 
-/// How long a framework takes to answer an offer.
-const ANSWER_MS: u64 = 5;
+/// How long a framework takes to respond to an offer.
+const RESPONSE_MS: u64 = 5;
 
-/// What a framework runs, as often as it can.
+/// The tasks that a framework launches whenever it can.
 #[derive(Clone, Copy)]
-struct Habit {
-    /// Thousandths of a CPU that its tasks take: one of each, and of the last as many as fit.
+struct Workload {
+    /// Task sizes in thousandths of a CPU: one task of each size, and of the last as many as fit.
     sizes: &'static [u64],
     lasts_ms: u64,
-    /// Thousandths of a CPU that an offer must have.
-    least: u64,
+    /// The minimum offer, in thousandths of a CPU.
+    minimum: u64,
 }
 
-/// Wants nothing and says so, with the filter that is usual.
-const IDLE: Habit = habit(&[], 0);
+/// Declines every offer with the default filter.
+const IDLE: Workload = workload(&[], 0);
 
-enum Happening {
-    Answer(OfferId),
+enum Action {
+    Respond(OfferId),
     End(FrameworkId, String, u64),
 }
 
@@ -35,20 +35,20 @@ enum Happening {
 struct Market {
     world: World,
     demand: Demand,
-    habits: BTreeMap<FrameworkId, Habit>,
-    agenda: BTreeMap<u64, Vec<Happening>>,
+    workloads: BTreeMap<FrameworkId, Workload>,
+    agenda: BTreeMap<u64, Vec<Action>>,
     /// In milliseconds.
     now: u64,
-    /// How many events the leader has seen.
+    /// The number of events that the leader has processed.
     seen: usize,
-    /// By size.
+    /// Launched tasks by framework and size.
     launched: BTreeMap<(FrameworkId, u64), u64>,
-    /// How many so far.
+    /// The total number of launched tasks.
     tasks: u64,
-    /// By all tasks, in thousandths of a CPU.
+    /// Current usage, in thousandths of a CPU.
     used: u64,
-    /// The same, times milliseconds.
-    worked: u64,
+    /// Usage integrated over milliseconds.
+    usage: u64,
 }
 
 impl Market {
@@ -60,41 +60,41 @@ impl Market {
         Self {
             world,
             demand: Demand::new(1000),
-            habits: BTreeMap::new(),
+            workloads: BTreeMap::new(),
             agenda: BTreeMap::new(),
             now: 0,
             seen: 0,
             launched: BTreeMap::new(),
             tasks: 0,
             used: 0,
-            worked: 0,
+            usage: 0,
         }
     }
 
-    fn join(&mut self, habit: Habit) -> FrameworkId {
-        let role = format!("role{}", self.habits.len());
+    fn join(&mut self, workload: Workload) -> FrameworkId {
+        let role = format!("role{}", self.workloads.len());
         let mut subscribe = self.world.subscription(None, &[&role]);
-        if habit.least > 0 {
-            let least = Amounts::from([(Name::Cpus, Scalar(habit.least as i64))]);
-            subscribe.description.minimums.insert(role.as_str().into(), vec![least]);
+        if workload.minimum > 0 {
+            let minimum = Amounts::from([(Name::Cpus, Scalar(workload.minimum as i64))]);
+            subscribe.description.minimums.insert(role.as_str().into(), vec![minimum]);
         }
         let framework = self.world.subscribe(subscribe);
-        self.habits.insert(framework, habit);
+        self.workloads.insert(framework, workload);
         framework
     }
 
-    fn plan(&mut self, after_ms: u64, happening: Happening) {
-        self.agenda.entry(self.now + after_ms).or_default().push(happening);
+    fn plan(&mut self, after_ms: u64, action: Action) {
+        self.agenda.entry(self.now + after_ms).or_default().push(action);
     }
 
-    /// What has happened may be a reason to allocate.
+    /// Adds the demand caused by new events.
     fn note(&mut self) {
         let events = &self.world.events[self.seen..];
         self.demand.add(&self.world.state, events);
         self.seen = self.world.events.len();
     }
 
-    /// Allocates until there is no reason to.
+    /// Allocates until no demand remains.
     fn allocate(&mut self) {
         loop {
             self.note();
@@ -104,20 +104,20 @@ impl Market {
             self.seen = self.world.events.len();
             self.demand.settle();
             for offer in before..self.world.state.cluster.offers {
-                self.plan(ANSWER_MS, Happening::Answer(OfferId(offer)));
+                self.plan(RESPONSE_MS, Action::Respond(OfferId(offer)));
             }
         }
     }
 
-    fn answer(&mut self, id: OfferId) {
+    fn respond(&mut self, id: OfferId) {
         let offer = self.world.state.offers[&id].clone();
         let framework = offer.framework;
-        let Habit { sizes, lasts_ms, .. } = self.habits[&framework];
+        let Workload { sizes, lasts_ms, .. } = self.workloads[&framework];
         let mut left = offer.resources.scalar(&Name::Cpus).0 as u64;
         let mut tasks = Vec::new();
         for (number, size) in sizes.iter().enumerate() {
-            let most = if number + 1 < sizes.len() { 1 } else { u64::MAX };
-            let count = (left / size).min(most);
+            let max_count = if number + 1 < sizes.len() { 1 } else { u64::MAX };
+            let count = (left / size).min(max_count);
             left -= count * size;
             self.used += count * size;
             *self.launched.entry((framework, *size)).or_default() += count;
@@ -129,9 +129,9 @@ impl Market {
                     offer.agent,
                     &format!("cpus:{}", *size as f64 / 1000.0),
                 ));
-                // not all at once
+                // Stagger the end times.
                 let lasts = lasts_ms / 2 + self.tasks * 7919 % lasts_ms;
-                self.plan(lasts, Happening::End(framework, id, *size));
+                self.plan(lasts, Action::End(framework, id, *size));
             }
         }
         let refuse_seconds = None;
@@ -145,19 +145,19 @@ impl Market {
     }
 
     fn end(&mut self, framework: FrameworkId, id: &str, size: u64) {
-        self.world.update(framework, id, TaskState::Finished, 1).expect("taken");
+        self.world.update(framework, id, TaskState::Finished, 1).expect("accepted");
         self.note();
         self.world.acknowledge(framework, id, 1);
         self.used -= size;
     }
 
-    /// So many percent of so many thousandths of a CPU were in use so far.
-    fn check_worked(&self, cpus: u64, percent: u64) {
+    /// Checks that at least `percent` of `cpus` thousandths of a CPU were used on average.
+    fn check_utilization(&self, cpus: u64, percent: u64) {
         let possible = cpus * self.now;
-        assert!(self.worked * 100 >= possible * percent, "{} of {possible}", self.worked);
+        assert!(self.usage * 100 >= possible * percent, "{} of {possible}", self.usage);
     }
 
-    /// Goes on until so many seconds are over since the beginning.
+    /// Runs until the simulated time reaches `seconds`.
     fn run(&mut self, seconds: u64) {
         let mut next = self.now;
         while self.now < seconds * 1000 {
@@ -167,25 +167,25 @@ impl Market {
             }
             self.allocate();
             let at = self.agenda.keys().next().copied().unwrap_or(next).min(next);
-            self.worked += self.used * (at - self.now);
+            self.usage += self.used * (at - self.now);
             self.world.pass_ms(at - self.now);
             self.now = at;
-            for happening in self.agenda.remove(&at).unwrap_or_default() {
-                match happening {
-                    Happening::Answer(offer) => self.answer(offer),
-                    Happening::End(framework, id, size) => self.end(framework, &id, size),
+            for action in self.agenda.remove(&at).unwrap_or_default() {
+                match action {
+                    Action::Respond(offer) => self.respond(offer),
+                    Action::End(framework, id, size) => self.end(framework, &id, size),
                 }
             }
         }
     }
 }
 
-const fn habit(sizes: &'static [u64], lasts_ms: u64) -> Habit {
-    Habit { sizes, lasts_ms, least: 0 }
+const fn workload(sizes: &'static [u64], lasts_ms: u64) -> Workload {
+    Workload { sizes, lasts_ms, minimum: 0 }
 }
 
-/// Beside others, on so many agents, somebody comes who needs more than each piece that ends, and runs its large tasks.
-fn check(agents: usize, others: &[Habit], large: Habit, until_s: u64) {
+/// Checks that a late framework launches tasks that are larger than those of the running frameworks.
+fn check(agents: usize, others: &[Workload], large: Workload, until_s: u64) {
     let mut market = Market::new(agents);
     for other in others {
         market.join(*other);
@@ -197,39 +197,37 @@ fn check(agents: usize, others: &[Habit], large: Habit, until_s: u64) {
     assert!(launched.is_some_and(|it| *it >= 5), "{:?}", market.launched);
 }
 
-/// gaps 59, decision 0041: small tasks end all the time, one by one, and somebody needs more than each of them leaves.
+/// Small tasks terminate one at a time, and one framework needs more than any of them frees.
 #[test]
-fn pieces_add_up_for_who_needs_more() {
-    let small = [habit(&[100], 3000), habit(&[500], 3000)];
-    let most_of_an_agent = habit(&[3000], 3000);
+fn freed_resources_are_coalesced_for_large_tasks() {
+    let small = [workload(&[100], 3000), workload(&[500], 3000)];
+    let most_of_an_agent = workload(&[3000], 3000);
     check(3, &small, most_of_an_agent, 45);
-    // who is offered nothing less refuses nothing
-    check(3, &small, Habit { least: 3000, ..most_of_an_agent }, 45);
-    // nobody refuses anything
-    check(2, &[habit(&[250], 3000)], habit(&[1000, 250], 3000), 40);
+    // A framework with a minimum offer size declines nothing.
+    check(3, &small, Workload { minimum: 3000, ..most_of_an_agent }, 45);
+    // No framework declines an offer.
+    check(2, &[workload(&[250], 3000)], workload(&[1000, 250], 3000), 40);
 }
 
-/// gaps 59
 #[test]
-fn who_wants_nothing_costs_little() {
+fn idle_frameworks_barely_reduce_utilization() {
     let mut market = Market::new(2);
     for _ in 0..10 {
         market.join(IDLE);
     }
-    market.join(habit(&[250], 5000));
+    market.join(workload(&[250], 5000));
     market.run(25);
-    market.check_worked(2 * 4000, 95);
+    market.check_utilization(2 * 4000, 95);
 }
 
-/// gaps 59, decision 0041: a task that does not end is in the way of what somebody asks for. Then nothing happens for the rest of a turn,
-/// and the turn ends all the same.
+/// A long-running task blocks a large request. The agent idles for the rest of its window, but the window still ends.
 #[test]
-fn who_waits_in_vain_costs_little() {
+fn an_unsatisfiable_request_barely_reduces_utilization() {
     let mut market = Market::new(1);
-    market.join(habit(&[2500], 1_000_000));
+    market.join(workload(&[2500], 1_000_000));
     market.run(1);
-    market.join(habit(&[500], 1000));
-    market.join(Habit { least: 3000, ..habit(&[3000], 1000) });
+    market.join(workload(&[500], 1000));
+    market.join(Workload { minimum: 3000, ..workload(&[3000], 1000) });
     market.run(80);
-    market.check_worked(4000, 90);
+    market.check_utilization(4000, 90);
 }

@@ -9,7 +9,7 @@ use statemachine::task::Fault;
 
 use super::{ValidationContext, allocation, command, executor};
 
-/// Fills in what a task may leave out (semantics 96, 97).
+/// Fills in the optional framework id of the executor and the type of the health check.
 pub(crate) fn complete(task: &mut TaskInfo, wire_id: &str) {
     if let Some(executor) = &mut task.executor
         && executor.framework_id.is_none()
@@ -27,16 +27,16 @@ pub(crate) fn complete(task: &mut TaskInfo, wire_id: &str) {
     }
 }
 
-/// The first fault of a task of a LAUNCH that shows without the state.
-pub(crate) fn task(task: &TaskInfo, terms: ValidationContext<'_>) -> Option<Fault> {
-    first_fault(task, terms, || {
+/// Returns the first stateless validation error of a task in a LAUNCH.
+pub(crate) fn task(task: &TaskInfo, context: ValidationContext<'_>) -> Option<Fault> {
+    first_error(task, context, || {
         check_command(task)?;
-        check_container(task, terms)?;
+        check_container(task, context)?;
         let executor = task.executor.as_ref();
         executor.map_or(Ok(()), |executor| {
-            executor::check_of_launch(executor, terms)?;
-            executor::check_apart(&[&executor.resources, &task.resources])
-                .map_err(|what| format!("Task and its executor use the same {what}"))
+            executor::check_of_launch(executor, context)?;
+            executor::check_disjoint(&[&executor.resources, &task.resources])
+                .map_err(|kind| format!("Task and its executor use the same {kind}"))
         })?;
         if shares_cgroups(task) {
             Ok(())
@@ -46,47 +46,49 @@ pub(crate) fn task(task: &TaskInfo, terms: ValidationContext<'_>) -> Option<Faul
     })
 }
 
-/// Whether the framework may run it at all, then the id's fault, then what every task must be like, then `rest`.
-pub(super) fn first_fault(
+/// Checks authorization, then the task id, then the rules for all tasks, then `rest`.
+pub(super) fn first_error(
     task: &TaskInfo,
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
     rest: impl FnOnce() -> Result<(), String>,
 ) -> Option<Fault> {
-    if let Err(why) = terms.rights.check_task(terms.user, task) {
-        return Some(Fault::Unauthorized(why.into()));
+    if let Err(reason) = context.permissions.check_task(context.user, task) {
+        return Some(Fault::Unauthorized(reason.into()));
     }
     if let Err(error) = id::validate(&task.task_id.value) {
         return Some(Fault::Id(format!("Task has an invalid id: {error}").into()));
     }
-    let checked = check(task, terms).and_then(|()| rest());
-    checked.err().map(|fault| Fault::Shape(fault.into()))
+    let checked = check(task, context).and_then(|()| rest());
+    checked.err().map(|cause| Fault::Shape(cause.into()))
 }
 
-/// Whether the task is limited together with its executor, which it is unless it says otherwise
-/// (semantics 152).
+/// Checks whether the task shares its executor's cgroups, which is the default.
 pub(super) fn shares_cgroups(task: &TaskInfo) -> bool {
     let linux = task.container.as_ref().and_then(|container| container.linux_info.as_ref());
     linux.is_none_or(LinuxInfo::share_cgroups)
 }
 
-fn check(task: &TaskInfo, terms: ValidationContext<'_>) -> Result<(), String> {
+fn check(task: &TaskInfo, context: ValidationContext<'_>) -> Result<(), String> {
     check_kill_policy(task.kill_policy.as_ref())?;
     not_negative("Task", "max_completion_time", task.max_completion_time.as_ref())?;
-    let invalid = |what: &str, fault: &str| format!("Task uses invalid {what}: {fault}");
+    let invalid = |kind: &str, cause: &str| format!("Task uses invalid {kind}: {cause}");
     let checked = task.check.as_ref().map_or(Ok(()), check_check);
-    checked.map_err(|fault| invalid("check", &fault))?;
+    checked.map_err(|cause| invalid("check", &cause))?;
     let checked = task.health_check.as_ref().map_or(Ok(()), check_health_check);
-    checked.map_err(|fault| invalid("health check", &fault))?;
+    checked.map_err(|cause| invalid("health check", &cause))?;
     if task.resources.is_empty() {
         return Err("Task uses no resources".to_owned());
     }
-    check_each("Task", &task.resources, terms)
+    check_each("Task", &task.resources, context)
 }
 
-/// What a task runs in, and its limits.
-pub(super) fn check_container(task: &TaskInfo, terms: ValidationContext<'_>) -> Result<(), String> {
+/// Validates a task's container and resource limits.
+pub(super) fn check_container(
+    task: &TaskInfo,
+    context: ValidationContext<'_>,
+) -> Result<(), String> {
     task.container.as_ref().map_or(Ok(()), command::container)?;
-    check_limits(task, terms)
+    check_limits(task, context)
 }
 
 fn check_kill_policy(policy: Option<&KillPolicy>) -> Result<(), String> {
@@ -95,13 +97,13 @@ fn check_kill_policy(policy: Option<&KillPolicy>) -> Result<(), String> {
 }
 
 pub(super) fn not_negative(
-    whose: &str,
+    owner: &str,
     name: &str,
     duration: Option<&DurationInfo>,
 ) -> Result<(), String> {
     match duration {
         Some(duration) if duration.nanoseconds < 0 => {
-            Err(format!("{whose}'s '{name}' must not be negative"))
+            Err(format!("{owner}'s '{name}' must not be negative"))
         }
         _ => Ok(()),
     }
@@ -109,13 +111,13 @@ pub(super) fn not_negative(
 
 fn check_check(check: &CheckInfo) -> Result<(), String> {
     use check_info::Type;
-    let whole = match check.r#type() {
+    let is_complete = match check.r#type() {
         Type::Command => check.command.is_some(),
         Type::Http => check.http.is_some(),
         Type::Tcp => check.tcp.is_some(),
         Type::Unknown => return Err("its type is unknown".to_owned()),
     };
-    if !whole {
+    if !is_complete {
         return Err("the field that matches its type is not set".to_owned());
     }
     if let (Type::Command, Some(run)) = (check.r#type(), &check.command) {
@@ -173,14 +175,14 @@ fn seconds_not_negative<const N: usize>(seconds: [Option<f64>; N]) -> Result<(),
 }
 
 pub(super) fn check_each(
-    whose: &str,
+    owner: &str,
     resources: &[Resource],
-    terms: ValidationContext<'_>,
+    context: ValidationContext<'_>,
 ) -> Result<(), String> {
     resource::validate_all(resources)
         .map_err(|error| error.to_string())
-        .and_then(|()| allocation(resources, Some(terms.role)))
-        .map_err(|fault| format!("{whose} uses invalid resources: {fault}"))
+        .and_then(|()| allocation(resources, Some(context.role)))
+        .map_err(|cause| format!("{owner} uses invalid resources: {cause}"))
 }
 
 fn check_command(task: &TaskInfo) -> Result<(), String> {
@@ -192,9 +194,9 @@ fn check_command(task: &TaskInfo) -> Result<(), String> {
     task.command.as_ref().map_or(Ok(()), command::command)
 }
 
-/// semantics 153
-fn check_limits(task: &TaskInfo, terms: ValidationContext<'_>) -> Result<(), String> {
-    if !task.limits.is_empty() && !terms.has_limits {
+/// Checks that only requested CPUs and memory are limited, and not below their requests.
+fn check_limits(task: &TaskInfo, context: ValidationContext<'_>) -> Result<(), String> {
+    if !task.limits.is_empty() && !context.has_limits {
         return Err(
             "Task has 'limits', and the agent lacks the capability TASK_RESOURCE_LIMITS".to_owned()
         );

@@ -1,45 +1,50 @@
 //! Tests of task validation.
 
 use super::*;
-use crate::auth::Rights;
+use crate::auth::Permissions;
 use protocol::json;
 use serde_json::{Value, json};
 
-/// What tasks are held to here, unless it says otherwise.
-pub(crate) const TERMS: ValidationContext<'static> =
-    ValidationContext { wire_id: "f", rights: Rights::ALL, user: "u", role: "*", has_limits: true };
+/// The default validation context of these tests.
+pub(crate) const CONTEXT: ValidationContext<'static> = ValidationContext {
+    wire_id: "f",
+    permissions: Permissions::ALL,
+    user: "u",
+    role: "*",
+    has_limits: true,
+};
 
 const CPU: &str = r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]"#;
 const RUN: &str = r#""command":{"value":"true"}"#;
 
 /// Checks a task with these parts besides its name, id and agent.
 fn check(parts: &str, expected: &str) {
-    check_under(TERMS, parts, expected);
+    check_under(CONTEXT, parts, expected);
 }
 
-fn check_under(terms: ValidationContext<'_>, parts: &str, expected: &str) {
+fn check_under(context: ValidationContext<'_>, parts: &str, expected: &str) {
     let text =
         format!(r#"{{"name":"n","task_id":{{"value":"t"}},"agent_id":{{"value":"a"}},{parts}}}"#);
-    check_whole(terms, &text, expected);
+    check_json(context, &text, expected);
 }
 
-fn check_whole(terms: ValidationContext<'_>, text: &str, expected: &str) {
+fn check_json(context: ValidationContext<'_>, text: &str, expected: &str) {
     let mut info: TaskInfo = json::from_slice(text.as_bytes()).expect("a task");
     complete(&mut info, "f");
-    match task(&info, terms) {
+    match task(&info, context) {
         None => assert_eq!(expected, "", "{text}"),
         Some(
-            Fault::Shape(fault)
-            | Fault::Id(fault)
-            | Fault::Agent(fault)
-            | Fault::Unauthorized(fault),
+            Fault::Shape(cause)
+            | Fault::Id(cause)
+            | Fault::Agent(cause)
+            | Fault::Unauthorized(cause),
         ) => {
-            assert!(!expected.is_empty() && fault.contains(expected), "{text}: {fault}");
+            assert!(!expected.is_empty() && cause.contains(expected), "{text}: {cause}");
         }
     }
 }
 
-/// Checks a command task with one part more.
+/// Checks a command task with one more field.
 fn check_with(part: &str, expected: &str) {
     check(&format!("{CPU},{RUN},{part}"), expected);
 }
@@ -49,33 +54,31 @@ fn check_executor(parts: &str, expected: &str) {
     check(&format!(r#"{CPU},"executor":{{"executor_id":{{"value":"e"}},{parts}}}"#), expected);
 }
 
-/// semantics 144, 145
 #[test]
-fn a_task_needs_resources_and_one_way_to_run() {
+fn a_task_requires_resources_and_a_command_or_an_executor() {
     check(&format!("{CPU},{RUN}"), "");
     check(RUN, "Task uses no resources");
-    let words =
+    let message =
         "Task should have at least one (but not both) of CommandInfo or ExecutorInfo present";
-    check(CPU, words);
-    check(&format!(r#"{CPU},{RUN},"executor":{{"executor_id":{{"value":"e"}},{RUN}}}"#), words);
+    check(CPU, message);
+    check(&format!(r#"{CPU},{RUN},"executor":{{"executor_id":{{"value":"e"}},{RUN}}}"#), message);
     check_executor(RUN, "");
 }
 
-/// semantics 138
 #[test]
-fn ids_come_before_all_else() {
+fn the_task_id_is_validated_first() {
     let text = r#"{"name":"n","task_id":{"value":"a/b"},"agent_id":{"value":"a"}}"#;
     let info: TaskInfo = json::from_slice(text.as_bytes()).expect("a task");
-    let Some(Fault::Id(fault)) = task(&info, TERMS) else { panic!("no fault of the id") };
-    assert_eq!(&*fault, "Task has an invalid id: 'a/b' contains invalid characters");
+    let Some(Fault::Id(cause)) = task(&info, CONTEXT) else { panic!("expected an id error") };
+    assert_eq!(&*cause, "Task has an invalid id: 'a/b' contains invalid characters");
 }
 
-/// Puts one thing right.
-type Mend = fn(&mut Value);
+/// Fixes one validation error.
+type Fix = fn(&mut Value);
 
-/// semantics 140 (what the state has to do with it comes after the id: `faults_are_found_in_order`)
+/// Checks that need the state come after the id check; see `faults_are_found_in_order`.
 #[test]
-fn the_first_fault_is_the_one_that_is_named() {
+fn validation_errors_are_reported_in_mesos_order() {
     let secret = json!({"variables": [{"name": "x", "type": "SECRET"}]});
     let mut task = json!({
         "name": "n", "task_id": {"value": ""}, "agent_id": {"value": "a"},
@@ -87,7 +90,7 @@ fn the_first_fault_is_the_one_that_is_named() {
         "container": {"type": "DOCKER", "linux_info": {"share_cgroups": false}},
         "limits": {"disk": {"value": 1}},
     });
-    let mends: [(&str, Mend); 11] = [
+    let fixes: [(&str, Fix); 11] = [
         ("invalid id", |it| it["task_id"]["value"] = json!("t")),
         ("kill_policy", |it| it["kill_policy"] = Value::Null),
         ("max_completion_time", |it| it["max_completion_time"] = Value::Null),
@@ -108,16 +111,15 @@ fn the_first_fault_is_the_one_that_is_named() {
         }),
         ("share_cgroups", |it| it["container"] = Value::Null),
     ];
-    for (fault, mend) in mends {
-        check_whole(TERMS, &task.to_string(), fault);
-        mend(&mut task);
+    for (cause, fix) in fixes {
+        check_json(CONTEXT, &task.to_string(), cause);
+        fix(&mut task);
     }
-    check_whole(TERMS, &task.to_string(), "");
+    check_json(CONTEXT, &task.to_string(), "");
 }
 
-/// semantics 143
 #[test]
-fn times_are_not_negative() {
+fn durations_must_not_be_negative() {
     check_with(r#""kill_policy":{"grace_period":{"nanoseconds":-1}}"#, "kill_policy.grace_period");
     check_with(r#""kill_policy":{"grace_period":{"nanoseconds":0}}"#, "");
     check_with(r#""max_completion_time":{"nanoseconds":-1}"#, "max_completion_time");
@@ -126,9 +128,8 @@ fn times_are_not_negative() {
     check_executor(grace, "shutdown_grace_period");
 }
 
-/// semantics 157
 #[test]
-fn checks_say_what_to_do_and_how() {
+fn checks_and_health_checks_are_validated() {
     let health =
         |parts: &str, expected| check_with(&format!(r#""health_check":{{{parts}}}"#), expected);
     health(r#""type":"COMMAND","command":{"value":"true"}"#, "");
@@ -137,24 +138,24 @@ fn checks_say_what_to_do_and_how() {
     health(r#""type":"HTTP","http":{"port":1}"#, "");
     health(r#""type":"HTTP","http":{"port":1,"scheme":"https","path":"/x"}"#, "");
     health(r#""type":"HTTP","http":{"port":1,"scheme":"ftp"}"#, "neither http nor https");
-    let words = "Task uses invalid health check: its path does not start with '/'";
-    health(r#""type":"HTTP","http":{"port":1,"path":"x"}"#, words);
+    let message = "Task uses invalid health check: its path does not start with '/'";
+    health(r#""type":"HTTP","http":{"port":1,"path":"x"}"#, message);
     health(r#""type":"HTTP""#, "'http' is not set");
     health(r#""type":"TCP""#, "'tcp' is not set");
     health(r#""type":"UNKNOWN""#, "type is unknown");
     for time in ["delay", "interval", "timeout", "grace_period"] {
         let tcp = r#""type":"TCP","tcp":{"port":1}"#;
         health(&format!(r#"{tcp},"{time}_seconds":0"#), "");
-        let words = "Task uses invalid health check: its durations must not be negative";
-        health(&format!(r#"{tcp},"{time}_seconds":-1"#), words);
+        let message = "Task uses invalid health check: its durations must not be negative";
+        health(&format!(r#"{tcp},"{time}_seconds":-1"#), message);
         health(&format!(r#"{tcp},"{time}_seconds":"NaN""#), "must not be negative");
     }
     let check = |parts: &str, expected| check_with(&format!(r#""check":{{{parts}}}"#), expected);
     check(r#""type":"COMMAND","command":{"command":{"value":"true"}}"#, "");
     check(r#""type":"COMMAND","command":{"command":{}}"#, "has no value");
     check(r#""type":"HTTP","http":{"port":1,"path":"/x"}"#, "");
-    let words = "Task uses invalid check: its path does not start with '/'";
-    check(r#""type":"HTTP","http":{"port":1,"path":"x"}"#, words);
+    let message = "Task uses invalid check: its path does not start with '/'";
+    check(r#""type":"HTTP","http":{"port":1,"path":"x"}"#, message);
     check(r#""type":"HTTP""#, "not set");
     check(r#""type":"UNKNOWN""#, "type is unknown");
     check(r#""command":{"command":{"value":"true"}}"#, "type is unknown");
@@ -163,9 +164,8 @@ fn checks_say_what_to_do_and_how() {
     }
 }
 
-/// semantics 96
 #[test]
-fn a_health_check_may_leave_out_what_it_obviously_is() {
+fn an_unambiguous_health_check_type_is_inferred() {
     let check = |parts: &str, expected: Option<health_check::Type>| {
         let text = format!(
             r#"{{"name":"n","task_id":{{"value":"t"}},"agent_id":{{"value":"a"}},
@@ -185,7 +185,6 @@ fn a_health_check_may_leave_out_what_it_obviously_is() {
     check_with(r#""health_check":{}"#, "type is unknown");
 }
 
-/// semantics 97
 #[test]
 fn a_custom_executor_belongs_to_its_framework() {
     let text = format!(
@@ -200,9 +199,8 @@ fn a_custom_executor_belongs_to_its_framework() {
     check_executor(&format!(r#"{RUN},"framework_id":{{"value":"g"}}"#), "invalid FrameworkID");
 }
 
-/// semantics 138, 146, 148
 #[test]
-fn executors_of_launch_are_custom_ones() {
+fn launch_executors_must_be_custom() {
     check_executor(r#""type":"DEFAULT""#, "CUSTOM");
     check_executor(&format!(r#""type":"UNKNOWN",{RUN}"#), "CUSTOM");
     check_executor(&format!(r#""type":"CUSTOM",{RUN}"#), "");
@@ -222,7 +220,6 @@ fn executors_of_launch_are_custom_ones() {
     check(&id, "Executor has an invalid id");
 }
 
-/// semantics 150
 #[test]
 fn a_task_shares_no_ports_with_its_executor() {
     let ports = |begin: u16, end: u16| {
@@ -244,30 +241,28 @@ fn a_task_shares_no_ports_with_its_executor() {
     both(&set(r#""a""#), &set(r#""b""#), "");
 }
 
-/// semantics 87, 130
 #[test]
-fn resources_are_what_was_offered_and_for_whom() {
+fn task_resources_must_be_valid_and_match_the_offer_role() {
     let allocated = |role: &str| {
         format!(
             r#""resources":[{{"name":"cpus","type":"SCALAR","scalar":{{"value":1}},
                 "allocation_info":{{"role":"{role}"}}}}]"#
         )
     };
-    let terms = ValidationContext { role: "a", ..TERMS };
-    check_under(terms, &format!("{},{RUN}", allocated("a")), "");
-    check_under(terms, &format!("{CPU},{RUN}"), "");
-    let words = "Task uses invalid resources: resource 'cpus' is allocated to role 'b'";
-    check_under(terms, &format!("{},{RUN}", allocated("b")), words);
+    let context = ValidationContext { role: "a", ..CONTEXT };
+    check_under(context, &format!("{},{RUN}", allocated("a")), "");
+    check_under(context, &format!("{CPU},{RUN}"), "");
+    let message = "Task uses invalid resources: resource 'cpus' is allocated to role 'b'";
+    check_under(context, &format!("{},{RUN}", allocated("b")), message);
     let executor =
         format!(r#"{CPU},"executor":{{"executor_id":{{"value":"e"}},{RUN},{}}}"#, allocated("b"));
-    check_under(terms, &executor, "Executor uses invalid resources");
+    check_under(context, &executor, "Executor uses invalid resources");
     let negative = r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":-1}}]"#;
     check(&format!("{negative},{RUN}"), "Task uses invalid resources: resource 'cpus': Invalid");
 }
 
-/// semantics 153
 #[test]
-fn limits_lie_above_requests() {
+fn limits_must_not_be_below_requests() {
     let check = |name: &str, limit: &str, expected| {
         check_with(&format!(r#""limits":{{"{name}":{{"value":{limit}}}}}"#), expected);
     };
@@ -281,26 +276,28 @@ fn limits_lie_above_requests() {
     let mem = r#""resources":[{"name":"mem","type":"SCALAR","scalar":{"value":64}}]"#;
     for (limit, expected) in [("64", ""), (r#""Infinity""#, ""), ("63", "below its request")] {
         let limits = format!(r#""limits":{{"mem":{{"value":{limit}}}}}"#);
-        check_under(TERMS, &format!("{mem},{RUN},{limits}"), expected);
+        check_under(CONTEXT, &format!("{mem},{RUN},{limits}"), expected);
     }
     let limits = format!(r#"{CPU},{RUN},"limits":{{"cpus":{{"value":2}}}}"#);
-    check_under(ValidationContext { has_limits: false, ..TERMS }, &limits, "TASK_RESOURCE_LIMITS");
+    check_under(
+        ValidationContext { has_limits: false, ..CONTEXT },
+        &limits,
+        "TASK_RESOURCE_LIMITS",
+    );
 }
 
-/// semantics 152
 #[test]
 fn tasks_of_launch_share_the_cgroups_of_their_executor() {
     let linux = |share: bool| {
         format!(r#""container":{{"type":"MESOS","linux_info":{{"share_cgroups":{share}}}}}"#)
     };
     check_with(&linux(true), "");
-    let words = "Only tasks in a task group may have 'share_cgroups' set to 'false'";
-    check_with(&linux(false), words);
+    let message = "Only tasks in a task group may have 'share_cgroups' set to 'false'";
+    check_with(&linux(false), message);
 }
 
-/// semantics 154
 #[test]
-fn environments_hold_what_their_types_name() {
+fn environment_variables_must_match_their_type() {
     let check = |variable: &str, expected| {
         let environment = format!(r#""environment":{{"variables":[{{"name":"x",{variable}}}]}}"#);
         check(&format!(r#"{CPU},"command":{{"value":"true",{environment}}}"#), expected);
@@ -326,9 +323,8 @@ fn environments_hold_what_their_types_name() {
     check(r#""type":"UNKNOWN","value":"y""#, "unknown type");
 }
 
-/// semantics 155
 #[test]
-fn volumes_come_from_one_place() {
+fn volumes_require_exactly_one_source() {
     let check = |volume: &str, expected| {
         check_with(
             &format!(
@@ -357,9 +353,8 @@ fn volumes_come_from_one_place() {
     check(&source(r#""type":"UNKNOWN""#), "'source.type' is unknown");
 }
 
-/// semantics 156
 #[test]
-fn docker_containers_say_how() {
+fn docker_containers_require_valid_docker_info() {
     let check =
         |parts: &str, expected| check_with(&format!(r#""container":{{{parts}}}"#), expected);
     check(r#""type":"DOCKER""#, "not set for DOCKER");
@@ -371,5 +366,5 @@ fn docker_containers_say_how() {
     };
     check(&parameter("name"), "must not be 'name'");
     check(&parameter("env"), "");
-    check(r#""type":"MESOS","docker":{"image":"x"}"#, ""); // odd, and not refused
+    check(r#""type":"MESOS","docker":{"image":"x"}"#, ""); // Inconsistent, but accepted.
 }

@@ -1,0 +1,56 @@
+//! Coalesces freed resources for frameworks that need larger offers (decision 0041).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use statemachine::resources::Quantities;
+use statemachine::{AgentId, State, Time};
+
+/// The length of an agent's coalescing window, and the period at which it recurs.
+const WINDOW_MS: u64 = 5_000;
+const PERIOD_MS: u64 = 40_000;
+
+/// The offset between the windows of consecutive agents, so that few overlap.
+const STEP_MS: u64 = 7_000;
+
+/// Tracks the agents whose freed resources are being coalesced.
+#[derive(Debug)]
+pub(super) struct Coalescer {
+    /// Agents that were busy during their window, with the window's number.
+    busy: BTreeMap<AgentId, u64>,
+    /// Set if the allocation interval is so long that resources would be withheld beyond a window.
+    is_off: bool,
+}
+
+impl Coalescer {
+    /// Creates a coalescer for this interval between full allocation cycles.
+    pub(super) fn new(interval_ms: u64) -> Self {
+        Self { busy: BTreeMap::new(), is_off: interval_ms > WINDOW_MS / 2 }
+    }
+
+    /// Checks whether an agent's free resources wait for the interval, so that more can accumulate. Once more than half
+    /// of the agent was in use, this lasts for the rest of its window, however many tasks terminate.
+    pub(super) fn is_coalescing(&mut self, state: &State, agent: AgentId) -> bool {
+        let Some(window) = self.window(state.cluster.now, agent) else { return false };
+        let is_busy = state.agents.get(&agent).is_some_and(|agent| {
+            Quantities::of(&agent.used).share_of(&Quantities::of(&agent.total)) > 0.5
+        });
+        if is_busy {
+            self.busy.insert(agent, window);
+        }
+        self.busy.get(&agent) == Some(&window)
+    }
+
+    /// Returns the agents that are being coalesced.
+    pub(super) fn busy(&mut self, now: Time) -> BTreeSet<AgentId> {
+        let busy = std::mem::take(&mut self.busy).into_iter();
+        self.busy =
+            busy.filter(|(agent, window)| self.window(now, *agent) == Some(*window)).collect();
+        self.busy.keys().copied().collect()
+    }
+
+    /// Returns the number of the agent's window, if it is open.
+    fn window(&self, now: Time, agent: AgentId) -> Option<u64> {
+        let time = now.0 + STEP_MS * u64::from(agent.0);
+        (!self.is_off && time % PERIOD_MS < WINDOW_MS).then_some(time / PERIOD_MS)
+    }
+}
