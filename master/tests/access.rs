@@ -11,10 +11,10 @@ use tempfile::NamedTempFile;
 
 use crate::world::Cluster;
 use crate::world::agent::{Agent, hello};
-use crate::world::http::{Answer, get, open, request, send, try_get};
+use crate::world::http::{HttpResponse, get, open, request, send, try_get};
 use crate::world::scheduler::{Scheduler, info};
 
-/// `ops:s` and `web:s`, as HTTP has them.
+/// The Basic credentials `ops:s` and `web:s`.
 const OPS: &str = "Basic b3BzOnM=";
 const WEB: &str = "Basic d2ViOnM=";
 
@@ -28,7 +28,7 @@ fn credentials() -> NamedTempFile {
     file
 }
 
-/// The file of one credential, and what is in it.
+/// Writes a credential file, and returns it with its content.
 fn credential(principal: &str) -> (NamedTempFile, Credential) {
     let file = NamedTempFile::new().expect("a file");
     let text = json!({"principal": principal, "secret": "s"}).to_string();
@@ -44,16 +44,16 @@ async fn start(flags: &[&str], acls: &Value) -> (Cluster, String, NamedTempFile)
     let cluster =
         Cluster::start_with(1, &[&[&*credentials, "--acls", &acls], flags].concat()).await;
     let address = cluster.masters[0].address.clone();
-    // whoever it is, it is told where the leader is
-    while try_get(&address, "/redirect").await.is_none_or(|answer| answer.status != 307) {
+    // `/redirect` needs no authentication.
+    while try_get(&address, "/redirect").await.is_none_or(|response| response.status != 307) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     (cluster, address, known)
 }
 
-async fn ask(address: &str, who: Option<&str>, call: Value) -> Answer {
+async fn call_as(address: &str, client: Option<&str>, call: Value) -> HttpResponse {
     let mut headers = vec![("content-type", "application/json")];
-    headers.extend(who.map(|it| ("authorization", it)));
+    headers.extend(client.map(|it| ("authorization", it)));
     send(address, request("POST", "/api/v1", &headers, call.to_string())).await
 }
 
@@ -64,9 +64,8 @@ fn only(principal: &str, objects: &str, value: &str) -> Value {
     ])
 }
 
-/// semantics 295, 296, 306
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn operators_prove_who_they_are_and_do_what_they_may() {
+async fn operators_are_authenticated_and_authorized() {
     let acls = json!({
         "update_quotas": only("ops", "roles", "a"),
         "view_flags": [{"principals": {"type": "NONE"}, "flags": {"type": "ANY"}}],
@@ -77,42 +76,45 @@ async fn operators_prove_who_they_are_and_do_what_they_may() {
     let flags = ["--authenticate-http-readonly", "--authenticate_http_readwrite=true"];
     let (_cluster, address, _known) = start(&flags, &acls).await;
     for (path, realm) in [("/state", "readonly"), ("/quota", "readwrite")] {
-        let answer = get(&address, path).await;
-        assert_eq!(answer.status, 401, "{path}");
+        let response = get(&address, path).await;
+        assert_eq!(response.status, 401, "{path}");
         let challenge = format!("Basic realm=\"mesos-master-{realm}\"");
-        assert_eq!(answer.header("www-authenticate"), Some(&*challenge));
+        assert_eq!(response.header("www-authenticate"), Some(&*challenge));
         let known = request("GET", path, &[("authorization", WEB)], "");
         assert_eq!(send(&address, known).await.status, 200, "{path}");
     }
     assert_eq!(get(&address, "/health").await.status, 200);
     let state = json!({"type": "GET_STATE"});
-    assert_eq!(ask(&address, Some("Basic b3BzOng="), state.clone()).await.status, 401);
+    assert_eq!(call_as(&address, Some("Basic b3BzOng="), state.clone()).await.status, 401);
     let update = |role: &str| {
         let config = json!({"role": role, "limits": {"cpus": {"value": 1}}});
         json!({"type": "UPDATE_QUOTA", "update_quota": {"quota_configs": [config]}})
     };
-    assert_eq!(ask(&address, Some(OPS), update("a")).await.status, 200);
-    for (who, role) in [(WEB, "a"), (OPS, "b")] {
-        let answer = ask(&address, Some(who), update(role)).await;
-        assert_eq!(answer.status, 403, "{}", answer.text());
-        assert!(answer.text().contains("'update_quotas' does not allow it"), "{}", answer.text());
+    assert_eq!(call_as(&address, Some(OPS), update("a")).await.status, 200);
+    for (client, role) in [(WEB, "a"), (OPS, "b")] {
+        let response = call_as(&address, Some(client), update(role)).await;
+        assert_eq!(response.status, 403, "{}", response.text());
+        assert!(
+            response.text().contains("'update_quotas' does not allow it"),
+            "{}",
+            response.text()
+        );
     }
-    for (who, count) in [(OPS, 1), (WEB, 0)] {
-        let quota = ask(&address, Some(who), json!({"type": "GET_QUOTA"})).await.json();
+    for (client, count) in [(OPS, 1), (WEB, 0)] {
+        let quota = call_as(&address, Some(client), json!({"type": "GET_QUOTA"})).await.json();
         let configs = quota["get_quota"]["status"]["configs"].as_array().map_or(0, Vec::len);
         assert_eq!(configs, count, "{quota}");
     }
-    assert_eq!(ask(&address, Some(WEB), json!({"type": "GET_FLAGS"})).await.status, 403);
-    // what belongs to everybody is not for who may not view something of it
+    assert_eq!(call_as(&address, Some(WEB), json!({"type": "GET_FLAGS"})).await.status, 403);
+    // The event stream is unfiltered, so it requires permission to view everything.
     let events = open(&address, request("GET", "/events", &[("authorization", OPS)], "")).await;
-    assert_eq!(events.expect("an answer").status(), 403);
+    assert_eq!(events.expect("a response").status(), 403);
     let events = open(&address, request("GET", "/events", &[("authorization", WEB)], "")).await;
-    assert_eq!(events.expect("an answer").status(), 200);
+    assert_eq!(events.expect("a response").status(), 200);
 }
 
-/// semantics 47, 51, 55, 92, 304
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn frameworks_go_by_the_principal_that_they_prove() {
+async fn frameworks_are_authorized_by_their_authenticated_principal() {
     let acls = json!({
         "register_frameworks": only("web", "roles", "test"),
         "run_tasks": only("web", "users", "nobody"),
@@ -130,7 +132,7 @@ async fn frameworks_go_by_the_principal_that_they_prove() {
 
     let web = Scheduler::subscribe_as(Some(WEB), &address, info("f")).await;
     let mut web = web.subscribed().await;
-    let state = ask(&address, None, json!({"type": "GET_FRAMEWORKS"})).await.json();
+    let state = call_as(&address, None, json!({"type": "GET_FRAMEWORKS"})).await.json();
     let framework = &state["get_frameworks"]["frameworks"][0]["framework_info"];
     assert_eq!(framework["principal"], "web", "{state}");
     let offer = web.offer().await;
@@ -148,57 +150,57 @@ async fn frameworks_go_by_the_principal_that_they_prove() {
     assert_eq!(status["task_id"]["value"], "bad", "{status}");
     assert_eq!(status["state"], "TASK_ERROR");
     assert_eq!(status["reason"], "REASON_TASK_UNAUTHORIZED");
-    let tasks = ask(&address, None, json!({"type": "GET_TASKS"})).await.json();
+    let tasks = call_as(&address, None, json!({"type": "GET_TASKS"})).await.json();
     assert_eq!(tasks["get_tasks"]["tasks"][0]["task_id"]["value"], "good", "{tasks}");
 }
 
-/// One that is refused comes again, and keeps what it runs.
+/// A rejected agent retries, and keeps its tasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn agents_prove_who_they_are() {
+async fn agents_are_authenticated_and_authorized() {
     let acls = json!({"permissive": false,
         "register_agents": [{"principals": {"values": ["web"]}, "agents": {"type": "ANY"}}],
         "reserve_resources": [{"principals": {"values": ["web"]}, "roles": {"values": ["a"]}}]});
     let (_cluster, address, _known) = start(&["--authenticate-agents"], &acls).await;
-    let connect = |who: Option<&str>, has: &str| {
+    let connect = |client: Option<&str>, has: &str| {
         let (address, hello) = (address.clone(), hello(has));
-        let credential = who.map(|who| credential(who).1);
+        let credential = client.map(|client| credential(client).1);
         async move {
-            let way = rpc::ConnectOptions { credential, tls: None };
-            Agent::try_connect_by(&way, &address, hello).await.2
+            let options = rpc::ConnectOptions { credential, tls: None };
+            Agent::try_connect_with(&options, &address, hello).await.2
         }
     };
-    for (who, has, why) in [
+    for (client, has, reason) in [
         (None, "cpus:4", "authentication failed"),
         (Some("ops"), "cpus:4", "as 'ops': 'register_agents' does not allow it"),
         (Some("web"), "cpus(b):4", "'reserve_resources' does not allow it for roles 'b'"),
     ] {
-        match connect(who, has).await {
+        match connect(client, has).await {
             Some(to_agent::Message::Refused(refused)) => {
-                assert!(refused.reason.contains(why) && !refused.shutdown, "{refused:?}");
+                assert!(refused.reason.contains(reason) && !refused.shutdown, "{refused:?}");
             }
-            other => panic!("{who:?}: {other:?}"),
+            other => panic!("{client:?}: {other:?}"),
         }
     }
     let welcome = connect(Some("web"), "cpus:4;cpus(a):4").await;
     assert!(matches!(welcome, Some(to_agent::Message::Welcome(_))), "{welcome:?}");
 }
 
-/// Whoever could speak for a master could write the journal.
+/// A client that could impersonate a master could write to the journal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_masters_take_part_in_a_quorum() {
     let (file, own) = credential("master");
     let flag = format!("--credential={}", file.path().display());
     let cluster = Cluster::start_with(3, &[&flag]).await;
     let address = cluster.leader().await;
-    let identify = |way: rpc::ConnectOptions| {
+    let identify = |options: rpc::ConnectOptions| {
         let address = address.clone();
         async move {
-            let channel = rpc::channel(&address, &way).expect("an address");
+            let channel = rpc::channel(&address, &options).expect("an address");
             rpc::quorum_client(channel).identify(IdentifyRequest {}).await.map_err(|it| it.code())
         }
     };
-    let stranger = identify(rpc::ConnectOptions::default()).await;
-    assert_eq!(stranger.expect_err("refused"), tonic::Code::Unauthenticated);
+    let anonymous = identify(rpc::ConnectOptions::default()).await;
+    assert_eq!(anonymous.expect_err("refused"), tonic::Code::Unauthenticated);
     identify(rpc::ConnectOptions { credential: Some(own), tls: None }).await.expect("known");
 }
 
@@ -222,7 +224,7 @@ async fn the_quorum_is_protected_without_a_shared_credential() {
         )
     };
     for principal in [None, Some("ops"), Some("mesolith-peer")] {
-        let error = client(principal).ask(Frame::default()).await.expect_err("not a peer");
+        let error = client(principal).call_as(Frame::default()).await.expect_err("not a peer");
         assert_eq!(error.code(), Unauthenticated, "{principal:?}");
     }
     let members = client(None).show(ShowRequest {}).await.expect("readable").into_inner().members;

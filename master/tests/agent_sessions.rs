@@ -12,14 +12,13 @@ async fn gauge(address: &str, name: &str) -> Option<f64> {
     world::http::get(address, "/metrics/snapshot").await.json()[name].as_f64()
 }
 
-/// semantics 221: nothing is waited for beside the pings, though the deadline of an agent that hangs
-/// up is ten minutes.
+/// Only the ping timeouts apply, not the ten minutes of `--agent-reregister-timeout`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_misses_its_pings_is_unreachable() {
     let flags = ["--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=2"];
     let cluster = Cluster::start_with(1, &flags).await;
     let address = cluster.leader().await;
-    // It never looks at what it is sent.
+    // The agent never reads its stream.
     let _agent = Agent::connect(&address, hello("cpus:4;mem:1024")).await;
     eventually("an unreachable agent", || async {
         gauge(&address, "master/slaves_unreachable").await == Some(1.0)
@@ -27,9 +26,9 @@ async fn an_agent_that_misses_its_pings_is_unreachable() {
     .await;
 }
 
-/// semantics 219: the total, of all pings that may be missed.
+/// The timeout is the total over all pings that may be missed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_hears_how_long_silence_may_last() {
+async fn the_welcome_carries_the_total_ping_timeout() {
     for (flags, expected_ms) in [
         (&[][..], 75_000),
         (&["--agent_ping_timeout=3secs", "--max_agent_ping_timeouts=7"], 21_000),
@@ -41,9 +40,9 @@ async fn an_agent_hears_how_long_silence_may_last() {
     }
 }
 
-/// semantics 235: it may come again, since only agents that the cluster is done with are shut down.
+/// Only agents that the cluster has removed are shut down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_that_is_refused_hears_why_and_may_try_again() {
+async fn a_rejected_agent_receives_the_reason_and_may_retry() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let other = Hello { cluster_id: "elsewhere".to_owned(), ..hello("cpus:1") };
@@ -55,9 +54,8 @@ async fn an_agent_that_is_refused_hears_why_and_may_try_again() {
     assert_eq!(agents["slaves"], json!([]));
 }
 
-/// gaps 75
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offers_lead_to_their_agent_by_what_it_speaks() {
+async fn the_offer_url_uses_the_scheme_of_the_agent() {
     for (speaks_tls, expected) in [(false, "http"), (true, "https")] {
         let cluster = Cluster::start(1).await;
         let address = cluster.leader().await;
@@ -69,13 +67,13 @@ async fn offers_lead_to_their_agent_by_what_it_speaks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_that_leaves_is_told_so_and_is_gone() {
+async fn an_unregistering_agent_is_acknowledged_and_removed() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut agent = Agent::connect(&address, hello("cpus:4;mem:1024")).await;
-    agent.say(from_agent::Message::Unregister(Unregister {})).await;
-    let answer = agent.next().await;
-    assert!(matches!(answer, Some(to_agent::Message::Unregistered(_))), "{answer:?}");
+    agent.send(from_agent::Message::Unregister(Unregister {})).await;
+    let response = agent.next().await;
+    assert!(matches!(response, Some(to_agent::Message::Unregistered(_))), "{response:?}");
     assert!(agent.next().await.is_none(), "the stream ends");
     let agents = world::http::get(&address, "/slaves").await.json();
     assert_eq!(agents["slaves"], json!([]));
@@ -102,9 +100,8 @@ async fn launch_on_executor(scheduler: &mut Scheduler, task: &str) {
     scheduler.accepted(json!({"type": "ACCEPT", "accept": accept})).await;
 }
 
-/// semantics 259
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_launch_says_whether_it_starts_its_executor() {
+async fn a_launch_indicates_whether_it_starts_its_executor() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
@@ -117,15 +114,14 @@ async fn a_launch_says_whether_it_starts_its_executor() {
         framework_id = launch.framework.and_then(|it| it.id).expect("an id").value;
     }
     let exited = ExecutorExited { framework_id, executor_id: "e".to_owned(), status: 9 };
-    agent.say(from_agent::Message::ExecutorExited(exited)).await;
+    agent.send(from_agent::Message::ExecutorExited(exited)).await;
     scheduler.expect("FAILURE").await;
     launch_on_executor(&mut scheduler, "third").await;
-    assert_eq!(agent.launch().await.starts_executor, Some(true), "it is over");
+    assert_eq!(agent.launch().await.starts_executor, Some(true), "it has terminated");
 }
 
-/// gaps 51
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_framework_had_is_used_until_its_agent_says_that_it_has_stopped() {
+async fn a_removed_framework_holds_its_resources_until_the_agent_reports_it_stopped() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
@@ -142,7 +138,7 @@ async fn what_a_framework_had_is_used_until_its_agent_says_that_it_has_stopped()
         }
     };
     assert_eq!(gauge(&address, "master/cpus_used").await, Some(1.0));
-    agent.say(from_agent::Message::FrameworkStopped(FrameworkStopped { framework_id })).await;
+    agent.send(from_agent::Message::FrameworkStopped(FrameworkStopped { framework_id })).await;
     eventually("nothing in use", || async {
         gauge(&address, "master/cpus_used").await == Some(0.0)
     })
@@ -150,12 +146,12 @@ async fn what_a_framework_had_is_used_until_its_agent_says_that_it_has_stopped()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_asks_for_an_id_twice_gets_the_same() {
+async fn a_repeated_registration_gets_the_same_agent_id() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let of = |process: &str| Hello { session_id: process.to_owned(), ..hello("cpus:1") };
     let mut first = Agent::connect(&address, of("p")).await;
     assert_eq!(Agent::connect(&address, of("p")).await.id, first.id);
-    assert_eq!(first.next().await, None, "the stream that counts no more ends");
+    assert_eq!(first.next().await, None, "the displaced stream ends");
     assert_ne!(Agent::connect(&address, of("q")).await.id, first.id);
 }

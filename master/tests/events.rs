@@ -10,7 +10,7 @@ use crate::world::agent::{Agent, hello};
 use crate::world::scheduler::{Scheduler, info};
 use crate::world::{Cluster, DEADLINE, http};
 
-/// Someone who listens.
+/// A subscriber of `/events`.
 struct Listener {
     body: Incoming,
     text: String,
@@ -19,13 +19,13 @@ struct Listener {
 impl Listener {
     async fn open(address: &str, path: &str) -> Self {
         let request = http::request("GET", path, &[("accept-encoding", "gzip")], "");
-        let response = http::open(address, request).await.expect("an answer");
+        let response = http::open(address, request).await.expect("a response");
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "application/x-ndjson");
         Self { body: response.into_body(), text: String::new() }
     }
 
-    /// The next event that is no heartbeat.
+    /// Returns the next event, skipping heartbeats.
     async fn next(&mut self) -> Value {
         loop {
             if let Some(end) = self.text.find('\n') {
@@ -43,7 +43,7 @@ impl Listener {
         }
     }
 
-    /// Events up to the first of this name, with it.
+    /// Returns the events up to and including the first with this name.
     async fn until(&mut self, name: &str) -> Vec<Value> {
         let mut events = Vec::new();
         while events.last().is_none_or(|event: &Value| event["event"] != name) {
@@ -57,9 +57,8 @@ fn names(events: &[Value]) -> Vec<&str> {
     events.iter().filter_map(|event| event["event"].as_str()).collect()
 }
 
-/// gaps 21, 22, 23
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_decision_is_told_from_any_index_at_any_master() {
+async fn any_master_streams_events_from_any_index() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let expected = ["FrameworkSubscribed", "AgentRegistered", "OffersMade", "AgentGone"];
@@ -71,10 +70,10 @@ async fn every_decision_is_told_from_any_index_at_any_master() {
     let gone = serde_json::json!({"type": "MARK_AGENT_GONE",
         "mark_agent_gone": {"agent_id": {"value": agent.id}}});
     assert_eq!(world::scheduler::operator(&leader, &gone).await.status, 200);
-    let told = live.until("AgentGone").await;
-    assert_eq!(names(&told), expected);
-    assert_eq!(told[3]["agent_id"], agent.id.as_str());
-    let after = told[1]["index"].as_u64().expect("an index") + 1;
+    let received = live.until("AgentGone").await;
+    assert_eq!(names(&received), expected);
+    assert_eq!(received[3]["agent_id"], agent.id.as_str());
+    let after = received[1]["index"].as_u64().expect("an index") + 1;
 
     for master in cluster.masters.iter().map(|it| it.address.clone()).collect::<Vec<_>>() {
         let mut past = Listener::open(&master, "/events?from=1").await;
@@ -82,22 +81,22 @@ async fn every_decision_is_told_from_any_index_at_any_master() {
         assert_eq!(all[0]["event"], "LeaderElected");
         let of_elections = ["LeaderElected", "FeatureLevelRaised", "EpochStarted"];
         all.retain(|event| of_elections.iter().all(|name| event["event"] != *name));
-        assert_eq!(all, told);
+        assert_eq!(all, received);
         let path = format!("/events?from={after}&event=AgentGone,LeaderElected");
         let mut some = Listener::open(&master, &path).await;
-        assert_eq!(some.next().await, told[3]);
+        assert_eq!(some.next().await, received[3]);
     }
 
     let follower = cluster.masters.iter().map(|it| &it.address).find(|it| **it != leader);
     let mut other = Listener::open(follower.expect("one"), "/events?event=LeaderElected").await;
     cluster.stop(&leader).await;
     let elected = other.next().await;
-    assert!(elected["term"].as_u64() > told[0]["term"].as_u64(), "{elected}");
+    assert!(elected["term"].as_u64() > received[0]["term"].as_u64(), "{elected}");
 }
 
-/// One master's files are damaged and lost while it serves, and the others have what was in them.
+/// One master's segments are corrupted or deleted while it runs, and its peers have intact copies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_is_mended_for_whoever_reads_the_past() {
+async fn reading_history_repairs_corrupt_segments() {
     let small = ["--journal-segment-bytes=1000"];
     let cluster = Cluster::start_with(3, &small).await;
     let leader = cluster.leader().await;
@@ -107,14 +106,14 @@ async fn damage_is_mended_for_whoever_reads_the_past() {
     while closed().len() < 7 {
         frameworks.push(Scheduler::subscribe(&leader, info("f")).await.framework_id);
     }
-    let hurt = || {
+    let corrupt = || {
         let closed = closed();
         closed[1..4].iter().for_each(|path| drop(damage(path)));
         std::fs::remove_file(&closed[4]).expect("removed");
     };
-    hurt();
+    corrupt();
     let path = "/events?from=0&event=FrameworkSubscribed";
-    // all at once
+    // The subscribers read concurrently.
     let mut listeners = Vec::new();
     for _ in 0..3 {
         listeners.push(Listener::open(&master.address, path).await);
@@ -124,17 +123,17 @@ async fn damage_is_mended_for_whoever_reads_the_past() {
             assert_eq!(listener.next().await["framework_id"], id.as_str());
         }
     }
-    hurt();
+    corrupt();
     let mut stream = Scheduler::watch_after(&master.address, "1").await;
     let mut added = 0;
     while added < frameworks.len() {
-        let event = stream.next().await.expect("the stream goes on");
+        let event = stream.next().await.expect("the stream stays open");
         added += usize::from(event["type"] == "FRAMEWORK_ADDED");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_told_is_refused_and_listeners_are_limited() {
+async fn invalid_queries_are_rejected_and_subscribers_are_limited() {
     let flags = ["--max-operator-event-stream-subscribers=1"];
     let cluster = Cluster::start_with(1, &flags).await;
     let address = cluster.leader().await;

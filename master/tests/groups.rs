@@ -12,7 +12,7 @@ use crate::world::Cluster;
 use crate::world::agent::{Agent, hello};
 use crate::world::scheduler::{Scheduler, info, operator};
 
-const HAS: &str = "cpus:4;mem:1024;disk:1024";
+const AGENT_RESOURCES: &str = "cpus:4;mem:1024;disk:1024";
 
 fn scalar(name: &str, value: f64) -> Value {
     json!({"name": name, "type": "SCALAR", "scalar": {"value": value}})
@@ -29,7 +29,7 @@ fn executor(framework_id: &str) -> Value {
         "resources": [scalar("cpus", 0.1), scalar("mem", 32.0), scalar("disk", 16.0)]})
 }
 
-/// Launches a group, and keeps nothing else of the offer.
+/// Launches a group, and declines the rest of the offer.
 async fn launch(scheduler: &Scheduler, offer: &Value, executor: &Value, tasks: &[Value]) {
     let group = json!({"type": "LAUNCH_GROUP", "launch_group": {"executor": executor,
         "task_group": {"tasks": tasks}}});
@@ -61,16 +61,15 @@ async fn report(agent: &Agent, group: &LaunchGroup, task: &TaskInfo, state: Task
     };
     let (framework_id, latest_state) = (framework_id(group), status.state);
     let update = Update { framework_id, status: Some(status), latest_state };
-    agent.say(from_agent::Message::Update(update)).await;
+    agent.send(from_agent::Message::Update(update)).await;
 }
 
-/// semantics 95
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_reaches_its_agent_as_one() {
+async fn a_group_is_sent_to_its_agent_in_one_message() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("pods")).await;
-    let mut agent = Agent::connect(&address, hello(HAS)).await;
+    let mut agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let offer = scheduler.offer().await;
     let executor = executor(&scheduler.framework_id);
     launch(&scheduler, &offer, &executor, &[task("a", &offer), task("b", &offer)]).await;
@@ -79,8 +78,8 @@ async fn a_group_reaches_its_agent_as_one() {
     let sent = group.executor.as_ref().expect("an executor");
     assert_eq!(sent.r#type(), protocol::v1::executor_info::Type::Default);
     let executors = operator(&address, &json!({"type": "GET_EXECUTORS"})).await.json();
-    let shown = &executors["get_executors"]["executors"][0]["executor_info"];
-    assert_eq!(shown["type"], "DEFAULT", "{executors}");
+    let listed = &executors["get_executors"]["executors"][0]["executor_info"];
+    assert_eq!(listed["type"], "DEFAULT", "{executors}");
     let rest = scheduler.offer().await;
     assert_eq!(rest["executor_ids"], json!([{"value": "pod"}]));
     let cpus = rest["resources"].as_array().expect("resources").iter();
@@ -90,7 +89,7 @@ async fn a_group_reaches_its_agent_as_one() {
     for _ in 0..2 {
         assert_eq!(scheduler.update().await["state"], "TASK_STAGING");
     }
-    // a second group on the same executor, which is not started again
+    // A second group reuses the running executor.
     launch(&scheduler, &rest, &executor, &[task("c", &rest)]).await;
     let second = agent.launch_group().await;
     assert_eq!((ids(&second), second.starts_executor), (vec!["c"], false));
@@ -105,19 +104,19 @@ async fn a_group_reaches_its_agent_as_one() {
     }
     let (framework_id, executor_id) = (framework_id(&group), "pod".to_owned());
     let exited = ExecutorExited { framework_id, executor_id, status: 0 };
-    agent.say(from_agent::Message::ExecutorExited(exited)).await;
+    agent.send(from_agent::Message::ExecutorExited(exited)).await;
     let failure = scheduler.expect("FAILURE").await;
     assert_eq!(failure["failure"]["executor_id"]["value"], "pod");
     assert_eq!(failure["failure"]["status"], 0);
 }
 
-/// Refusals as Mesos words and names them, recorded from it (semantics 88, 93, 97, 147 to 151).
+/// The messages and reasons were recorded from Mesos.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_with_a_fault_is_refused_whole() {
+async fn an_invalid_group_is_rejected_entirely() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("pods")).await;
-    let _agent = Agent::connect(&address, hello(HAS)).await;
+    let _agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let good = executor(&scheduler.framework_id);
     let with = |name: &str, value: Value| {
         let mut changed = good.clone();
@@ -134,10 +133,10 @@ async fn a_group_with_a_fault_is_refused_whole() {
         (with("resources", small), "Executor 'pod' uses less CPUs (0.001)"),
         (with("framework_id", json!({"value": "x"})), "invalid FrameworkID (Actual: x"),
     ];
-    for (executor, words) in &executors {
+    for (executor, expected) in &executors {
         let offer = scheduler.offer().await;
         launch(&scheduler, &offer, executor, &[task("a", &offer), task("b", &offer)]).await;
-        check_refused(&mut scheduler, &["a", "b"], words).await;
+        check_rejected(&mut scheduler, &["a", "b"], expected).await;
     }
     let docker = json!({"type": "DOCKER", "docker": {"image": "x"}});
     let tasks = [
@@ -146,13 +145,13 @@ async fn a_group_with_a_fault_is_refused_whole() {
         ("executor", executor_of_another(), "`ExecutorInfo` of task 'b' is different"),
         ("task_id", json!({"value": "a"}), "Task 'a' is invalid: Task has duplicate ID: a"),
     ];
-    for (name, value, words) in tasks {
+    for (name, value, expected) in tasks {
         let offer = scheduler.offer().await;
         let mut bad = task("b", &offer);
         bad[name] = value;
         let second = bad["task_id"]["value"].as_str().unwrap_or_default().to_owned();
         launch(&scheduler, &offer, &good, &[task("a", &offer), bad]).await;
-        check_refused(&mut scheduler, &["a", &second], words).await;
+        check_rejected(&mut scheduler, &["a", &second], expected).await;
     }
     let executors = operator(&address, &json!({"type": "GET_EXECUTORS"})).await.json();
     assert_eq!(executors["get_executors"]["executors"], json!([]), "{executors}");
@@ -162,19 +161,19 @@ fn executor_of_another() -> Value {
     json!({"type": "DEFAULT", "executor_id": {"value": "other"}})
 }
 
-async fn check_refused(scheduler: &mut Scheduler, ids: &[&str], words: &str) {
+async fn check_rejected(scheduler: &mut Scheduler, ids: &[&str], expected: &str) {
     for id in ids {
         let status = scheduler.update().await;
         assert_eq!(status["task_id"]["value"], *id, "{status}");
         assert_eq!(status["state"], "TASK_ERROR", "{status}");
         assert_eq!(status["reason"], "REASON_TASK_GROUP_INVALID", "{status}");
         let message = status["message"].as_str().unwrap_or_default();
-        assert!(message.contains(words), "{message} does not say {words}");
+        assert!(message.contains(expected), "{message} does not contain {expected}");
     }
 }
 
-/// What the agent says when it comes back, having taken the group or not.
-fn again(agent: &Agent, group: &LaunchGroup, has_taken: bool) -> Hello {
+/// Builds the Hello of a reregistering agent that has or has not received the group.
+fn reregistration(agent: &Agent, group: &LaunchGroup, has_received: bool) -> Hello {
     let framework_id = framework_id(group);
     let report = |task: &TaskInfo| TaskReport {
         framework_id: framework_id.clone(),
@@ -182,7 +181,7 @@ fn again(agent: &Agent, group: &LaunchGroup, has_taken: bool) -> Hello {
         executor_id: "pod".to_owned(),
         state: TaskState::TaskRunning as i32,
     };
-    let taken: &[TaskInfo] = if has_taken { &group.tasks } else { &[] };
+    let received: &[TaskInfo] = if has_received { &group.tasks } else { &[] };
     let executor = ExecutorReport {
         framework_id: framework_id.clone(),
         executor_id: "pod".to_owned(),
@@ -191,31 +190,31 @@ fn again(agent: &Agent, group: &LaunchGroup, has_taken: bool) -> Hello {
     Hello {
         cluster_id: agent.welcome.cluster_id.clone(),
         agent_id: agent.id.clone(),
-        tasks: taken.iter().map(report).collect(),
-        executors: Vec::from_iter(has_taken.then_some(executor)),
-        last_launch_index: if has_taken { group.index } else { group.index - 1 },
-        ..hello(HAS)
+        tasks: received.iter().map(report).collect(),
+        executors: Vec::from_iter(has_received.then_some(executor)),
+        last_launch_index: if has_received { group.index } else { group.index - 1 },
+        ..hello(AGENT_RESOURCES)
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_owes_the_group_until_it_was_taken() {
+async fn a_new_leader_resends_an_undelivered_group() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&first, info("pods")).await;
-    let mut agent = Agent::connect(&first, hello(HAS)).await;
+    let mut agent = Agent::connect(&first, hello(AGENT_RESOURCES)).await;
     let offer = scheduler.offer().await;
     let executor = executor(&scheduler.framework_id);
     launch(&scheduler, &offer, &executor, &[task("a", &offer), task("b", &offer)]).await;
     let group = agent.launch_group().await;
     cluster.stop(&first).await;
     let second = cluster.leader().await;
-    let mut returned = Agent::connect(&second, again(&agent, &group, false)).await;
+    let mut returned = Agent::connect(&second, reregistration(&agent, &group, false)).await;
     let repeated = returned.launch_group().await;
     assert_eq!((repeated.index, ids(&repeated)), (group.index, vec!["a", "b"]));
     assert!(repeated.starts_executor);
-    // one that has taken it hears only of what comes next
-    let mut returned = Agent::connect(&second, again(&agent, &group, true)).await;
+    // An agent that has received the group gets only later directives.
+    let mut returned = Agent::connect(&second, reregistration(&agent, &group, true)).await;
     let mut back = info("pods");
     back["id"] = json!({"value": scheduler.framework_id});
     let scheduler = Scheduler::subscribe(&second, back).await;

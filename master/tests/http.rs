@@ -7,13 +7,12 @@ use tokio::net::TcpStream;
 use crate::world;
 use crate::world::Cluster;
 use crate::world::agent::{Agent, hello};
-use crate::world::http::{Answer, get, post, request, send};
+use crate::world::http::{HttpResponse, get, post, request, send};
 use crate::world::scheduler::{Scheduler, info, operator};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 const HEALTH: &str = r#"{"type":"GET_HEALTH"}"#;
 
-/// semantics 307, 308
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operator_calls_are_checked_in_order() {
     let cluster = Cluster::start(1).await;
@@ -21,8 +20,8 @@ async fn operator_calls_are_checked_in_order() {
     let check = |method, headers: &'static [(&str, &str)], body: &'static str| {
         let address = address.clone();
         async move {
-            let answer = send(&address, request(method, "/api/v1", headers, body)).await;
-            (answer.status, answer.text())
+            let response = send(&address, request(method, "/api/v1", headers, body)).await;
+            (response.status, response.text())
         }
     };
     let (status, text) = check("GET", &[JSON], HEALTH).await;
@@ -32,14 +31,14 @@ async fn operator_calls_are_checked_in_order() {
     assert_eq!((status, text.as_str()), (400, "Expecting 'Content-Type' to be present"));
     for content_type in ["application/json; charset=utf-8", "Application/JSON", "text/plain"] {
         let headers = [("content-type", content_type)];
-        let answer = send(&address, request("POST", "/api/v1", &headers, HEALTH)).await;
-        assert_eq!(answer.status, 415, "{content_type}");
+        let response = send(&address, request("POST", "/api/v1", &headers, HEALTH)).await;
+        assert_eq!(response.status, 415, "{content_type}");
     }
     let (status, text) = check("POST", &[JSON], "{").await;
     assert_eq!(status, 400);
     assert!(text.starts_with("Failed to parse body into JSON: "), "{text}");
     let (status, text) = check("POST", &[JSON], r#"{"type":5}"#).await;
-    assert_eq!(status, 400, "semantics 321");
+    assert_eq!(status, 400);
     assert!(text.starts_with("Failed to convert JSON into Call protobuf: "), "{text}");
     let (status, text) = check("POST", &[JSON], "{}").await;
     assert_eq!(status, 400);
@@ -50,61 +49,62 @@ async fn operator_calls_are_checked_in_order() {
     assert_eq!(check("POST", &[JSON, ("accept", "text/html")], HEALTH).await.0, 406);
     let healthy = r#"{"type":"GET_HEALTH","get_health":{"healthy":true}}"#;
     for accept in ["*/*", "application/x-protobuf, application/json;q=0.1", "application/json"] {
-        let answer = send(
+        let response = send(
             &address,
             request("POST", "/api/v1/operator", &[JSON, ("accept", accept)], HEALTH),
         )
         .await;
-        assert_eq!((answer.status, answer.text().as_str()), (200, healthy), "{accept}");
-        assert!(answer.header("date").is_some(), "semantics 38");
+        assert_eq!((response.status, response.text().as_str()), (200, healthy), "{accept}");
+        assert!(response.header("date").is_some());
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_head_says_how_long_the_body_would_be() {
+async fn head_returns_the_content_length() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     for path in ["/health", "/version", "/state-summary"] {
-        let whole = send(&address, request("GET", path, &[], "")).await.text().len();
+        let length = send(&address, request("GET", path, &[], "")).await.text().len();
         let head = send(&address, request("HEAD", path, &[], "")).await;
         assert_eq!((head.status, head.text().as_str()), (200, ""), "{path}");
-        assert_eq!(head.header("content-length"), Some(&*whole.to_string()), "{path}");
+        assert_eq!(head.header("content-length"), Some(&*length.to_string()), "{path}");
     }
 }
 
-/// gaps 31
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_is_explained_who_is_offered_what() {
+async fn explain_reports_why_a_framework_has_no_offer() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let _agent = Agent::connect(&address, hello("cpus:4;mem:1024")).await;
     let mut greedy = Scheduler::subscribe(&address, info("greedy")).await;
     greedy.offer().await;
     let waiting = Scheduler::subscribe(&address, info("waiting")).await;
-    let ask = |of: &str, more: &str| {
+    let explain = |of: &str, more: &str| {
         let path = format!("/explain?framework_id={of}{more}");
         let address = address.clone();
         async move { get(&address, &path).await }
     };
-    let verdict = |answer: &Answer| {
-        let agent = answer.json()["roles"][0]["agents"][0].clone();
+    let verdict = |response: &HttpResponse| {
+        let agent = response.json()["roles"][0]["agents"][0].clone();
         (agent["verdict"].as_str().map(str::to_owned), agent["message"].as_str().map(str::to_owned))
     };
-    let answer = ask(&greedy.framework_id, "").await;
-    assert_eq!(verdict(&answer).0.as_deref(), Some("OFFERED"));
-    let agent_id = answer.json()["roles"][0]["agents"][0]["agent_id"].clone();
+    let response = explain(&greedy.framework_id, "").await;
+    assert_eq!(verdict(&response).0.as_deref(), Some("OFFERED"));
+    let agent_id = response.json()["roles"][0]["agents"][0]["agent_id"].clone();
     let agent_id = agent_id.as_str().expect("an id");
-    let answer =
-        ask(&waiting.framework_id, &format!("&agent_id={agent_id}&needs=cpus%3A4%3Bmem%3A1024"))
-            .await;
-    let (taken, message) = verdict(&answer);
+    let response = explain(
+        &waiting.framework_id,
+        &format!("&agent_id={agent_id}&needs=cpus%3A4%3Bmem%3A1024"),
+    )
+    .await;
+    let (taken, message) = verdict(&response);
     assert_eq!(taken.as_deref(), Some("TAKEN"));
     assert!(
         message.is_some_and(|message| message.contains(&greedy.framework_id)),
-        "names who has it"
+        "names the holder"
     );
-    let answer = ask(&waiting.framework_id, "&needs=cpus:5").await;
-    assert_eq!(verdict(&answer).0.as_deref(), Some("TOO_SMALL"));
+    let response = explain(&waiting.framework_id, "&needs=cpus:5").await;
+    assert_eq!(verdict(&response).0.as_deref(), Some("TOO_SMALL"));
 
     for (query, expected) in [
         ("", "Expecting 'framework_id=value' in query".to_owned()),
@@ -119,14 +119,13 @@ async fn it_is_explained_who_is_offered_what() {
     ] {
         let path =
             format!("/explain?{}", query.replace("ID", &waiting.framework_id).replace('|', "%7C"));
-        let answer = get(&address, &path).await;
-        let (text, expected) = (answer.text(), expected.replace("ID", &waiting.framework_id));
-        assert_eq!(answer.status, 400);
+        let response = get(&address, &path).await;
+        let (text, expected) = (response.text(), expected.replace("ID", &waiting.framework_id));
+        assert_eq!(response.status, 400);
         assert!(text.starts_with(&expected), "{text}");
     }
 }
 
-/// semantics 43, 44, 48, 50, 53, 54
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scheduler_calls_are_checked_in_order() {
     let cluster = Cluster::start(1).await;
@@ -135,7 +134,7 @@ async fn scheduler_calls_are_checked_in_order() {
     let id = &scheduler.framework_id;
     let path = "/api/v1/scheduler";
     let known = format!(r#"{{"type":"REVIVE","framework_id":{{"value":"{id}"}}}}"#);
-    // in this order: each request breaks all the rules that come after the one it is refused for
+    // Each request also violates all later rules, which shows the order of the checks.
     let again = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info("again")}});
     let (again, stream) = (again.to_string(), ("mesos-stream-id", "x"));
     let html = ("accept", "text/html");
@@ -148,34 +147,34 @@ async fn scheduler_calls_are_checked_in_order() {
         ("POST", vec![JSON, html, stream], again.as_str(), 406),
         ("POST", vec![JSON, stream], again.as_str(), 400),
     ] {
-        let answer = send(&address, request(method, path, &headers, body.to_owned())).await;
-        assert_eq!(answer.status, status, "{method} {headers:?} {body}: {}", answer.text());
+        let response = send(&address, request(method, path, &headers, body.to_owned())).await;
+        assert_eq!(response.status, status, "{method} {headers:?} {body}: {}", response.text());
     }
-    let answer = post(&address, path, r#"{"type":"REVIVE"}"#).await;
-    assert_eq!(answer.status, 400);
+    let response = post(&address, path, r#"{"type":"REVIVE"}"#).await;
+    assert_eq!(response.status, 400);
     let expected = "Failed to validate scheduler::Call: Expecting 'framework_id' to be present";
-    assert_eq!(answer.text(), expected);
+    assert_eq!(response.text(), expected);
     for (call, name) in [
         ("ACKNOWLEDGE", "invalid_status_update_acknowledgements"),
         ("ACKNOWLEDGE_OPERATION_STATUS", "invalid_operation_status_update_acknowledgements"),
     ] {
         assert_eq!(post(&address, path, &json!({ "type": call }).to_string()).await.status, 400);
         let metrics = get(&address, "/metrics/snapshot").await.json();
-        assert_eq!(metrics[format!("master/{name}")], 1.0, "semantics 44: {metrics}");
+        assert_eq!(metrics[format!("master/{name}")], 1.0, "{metrics}");
     }
-    let answer = post(&address, path, r#"{"type":"REVIVE","framework_id":{"value":"x"}}"#).await;
-    assert_eq!((answer.status, answer.text().as_str()), (400, "Framework cannot be found"));
-    let answer = post(&address, path, &known).await;
+    let response = post(&address, path, r#"{"type":"REVIVE","framework_id":{"value":"x"}}"#).await;
+    assert_eq!((response.status, response.text().as_str()), (400, "Framework cannot be found"));
+    let response = post(&address, path, &known).await;
     let expected = "All non-subscribe calls should include the 'Mesos-Stream-Id' header";
-    assert_eq!((answer.status, answer.text().as_str()), (400, expected));
+    assert_eq!((response.status, response.text().as_str()), (400, expected));
     let wrong = [JSON, ("mesos-stream-id", "wrong")];
-    let answer = send(&address, request("POST", path, &wrong, known.clone())).await;
-    assert_eq!(answer.status, 400);
+    let response = send(&address, request("POST", path, &wrong, known.clone())).await;
+    assert_eq!(response.status, 400);
     let expected = format!(
         "The stream ID 'wrong' included in this request didn't match the stream ID currently \
          associated with framework ID {id}"
     );
-    assert_eq!(answer.text(), expected);
+    assert_eq!(response.text(), expected);
     scheduler.accepted(json!({"type": "REVIVE"})).await;
     scheduler.accepted(json!({"type": "SUPPRESS"})).await;
     scheduler
@@ -185,14 +184,13 @@ async fn scheduler_calls_are_checked_in_order() {
 
     let subscribe = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info("again")}});
     let headers = [JSON, ("mesos-stream-id", "x")];
-    let answer = send(&address, request("POST", path, &headers, subscribe.to_string())).await;
+    let response = send(&address, request("POST", path, &headers, subscribe.to_string())).await;
     let expected = "Subscribe calls should not include the 'Mesos-Stream-Id' header";
-    assert_eq!((answer.status, answer.text().as_str()), (400, expected));
+    assert_eq!((response.status, response.text().as_str()), (400, expected));
 }
 
-/// semantics 49, 52, 56
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_has_an_id_of_its_own_and_begins_with_subscribed() {
+async fn a_stream_has_a_unique_id_and_begins_with_subscribed() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut first = Scheduler::try_subscribe(&address, info("first")).await;
@@ -214,15 +212,14 @@ async fn a_stream_has_an_id_of_its_own_and_begins_with_subscribed() {
     let refused = || async {
         let headers = [JSON, ("mesos-stream-id", stream_id.as_str())];
         let call = format!(r#"{{"type":"REVIVE","framework_id":{{"value":"{id}"}}}}"#);
-        let answer = send(&address, request("POST", "/api/v1/scheduler", &headers, call)).await;
-        (answer.status, answer.text().as_str()) == (403, "Framework is not subscribed")
+        let response = send(&address, request("POST", "/api/v1/scheduler", &headers, call)).await;
+        (response.status, response.text().as_str()) == (403, "Framework is not subscribed")
     };
-    world::eventually("the framework to be known as away", refused).await;
+    world::eventually("the disconnection", refused).await;
 }
 
-/// semantics 55, 59, 60, 61
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_of_frameworks_come_as_errors() {
+async fn rejected_subscriptions_receive_an_error_event() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let refused = |info: serde_json::Value| {
@@ -255,9 +252,9 @@ async fn refusals_of_frameworks_come_as_errors() {
     assert_eq!(refused(same).await, "Framework has been removed");
 }
 
-/// semantics 75: with no failover timeout the framework goes with its stream
+/// Without a failover timeout, the framework is removed when its stream closes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_framework_goes_with_its_stream() {
+async fn a_framework_without_failover_timeout_is_removed_on_disconnect() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut fleeting = info("fleeting");
@@ -272,9 +269,8 @@ async fn a_framework_goes_with_its_stream() {
     world::eventually("the framework to be removed", gone).await;
 }
 
-/// semantics 295; unknown paths
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_have_the_right_shape() {
+async fn basic_routes_return_the_expected_status_and_headers() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let health = get(&address, "/health").await;
@@ -283,9 +279,9 @@ async fn answers_have_the_right_shape() {
         assert_eq!(get(&address, path).await.status, 404, "{path}");
     }
     let gzip = [("accept-encoding", "gzip")];
-    let packed = send(&address, request("GET", "/state", &gzip, "")).await;
-    assert_eq!(packed.header("content-encoding"), Some("gzip"));
-    assert_eq!(packed.body[..2], [0x1f, 0x8b]);
+    let compressed = send(&address, request("GET", "/state", &gzip, "")).await;
+    assert_eq!(compressed.header("content-encoding"), Some("gzip"));
+    assert_eq!(compressed.body[..2], [0x1f, 0x8b]);
     let small = send(&address, request("GET", "/version", &gzip, "")).await;
     assert_eq!(small.header("content-encoding"), None);
     let head = send(&address, request("HEAD", "/state", &[], "")).await;
@@ -300,14 +296,14 @@ async fn answers_have_the_right_shape() {
     assert_eq!(get(&address, "/teardown").await.status, 405);
 }
 
-/// Input that is out to do harm gets an answer, and the master goes on.
+/// Malicious input gets an error response, and the master keeps serving.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hostile_input_harms_nobody() {
+async fn malformed_requests_do_not_affect_the_master() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let huge = vec![b' '; (16 << 20) + 1];
-    let answer = send(&address, request("POST", "/api/v1", &[JSON], huge)).await;
-    assert_eq!(answer.status, 413);
+    let response = send(&address, request("POST", "/api/v1", &[JSON], huge)).await;
+    assert_eq!(response.status, 413);
     let announced = b"POST /api/v1 HTTP/1.1\r\nhost: x\r\ncontent-length: 900000000\r\n\r\n{";
     let mut stream = TcpStream::connect(&address).await.expect("a connection");
     stream.write_all(announced).await.expect("written");
@@ -319,11 +315,11 @@ async fn hostile_input_harms_nobody() {
     let deep = format!(r#"{{"type":{}"#, r#"{"a":"#.repeat(10_000));
     assert_eq!(post(&address, "/api/v1/scheduler", &deep).await.status, 400);
     let garbage = [("content-type", "application/x-protobuf")];
-    let answer = send(&address, request("POST", "/api/v1", &garbage, vec![0xff; 64])).await;
-    assert_eq!(answer.status, 400);
-    let packed = [JSON, ("content-encoding", "gzip")];
-    let answer = send(&address, request("POST", "/api/v1", &packed, "no gzip")).await;
-    assert_eq!(answer.status, 400);
+    let response = send(&address, request("POST", "/api/v1", &garbage, vec![0xff; 64])).await;
+    assert_eq!(response.status, 400);
+    let compressed = [JSON, ("content-encoding", "gzip")];
+    let response = send(&address, request("POST", "/api/v1", &compressed, "no gzip")).await;
+    assert_eq!(response.status, 400);
     for raw in [
         &b"FOO\r\n\r\n"[..],
         b"GET / HTTP/9.9\r\n\r\n",
@@ -333,14 +329,15 @@ async fn hostile_input_harms_nobody() {
         let mut stream = TcpStream::connect(&address).await.expect("a connection");
         stream.write_all(raw).await.expect("written");
         stream.shutdown().await.expect("half closed");
-        let mut answer = Vec::new();
-        // closed without a word, or with a 400
-        let _ = stream.read_to_end(&mut answer).await;
+        let mut response = Vec::new();
+        // The connection is closed with or without a 400.
+        let _ = stream.read_to_end(&mut response).await;
     }
     assert_eq!(operator(&address, &json!({"type": "GET_HEALTH"})).await.status, 200);
 }
 
-/// Clients take a chunk for a record, also if that is longer than any buffer. No library shows where one ends.
+/// Clients treat each chunk as one record, even if it exceeds every buffer. The test reads the socket directly, because
+/// HTTP libraries hide chunk boundaries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_is_one_chunk() {
     let cluster = Cluster::start(1).await;
@@ -357,17 +354,16 @@ async fn a_record_is_one_chunk() {
     let mut lines = stream.lines();
     let mut line = async || lines.next_line().await.expect("text").expect("a line");
     while !line().await.is_empty() {}
-    for (kind, least) in [("SUBSCRIBED", 500_000), ("HEARTBEAT", 0)] {
+    for (kind, min_bytes) in [("SUBSCRIBED", 500_000), ("HEARTBEAT", 0)] {
         let (chunk, length, record) = (line().await, line().await, line().await);
         assert_eq!(usize::from_str_radix(&chunk, 16), Ok(length.len() + 1 + record.len()));
         assert_eq!(length.parse(), Ok(record.len()));
-        assert!(record.contains(kind) && record.len() > least, "{kind}");
+        assert!(record.contains(kind) && record.len() > min_bytes, "{kind}");
     }
 }
 
-/// semantics 94, 297, 298
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn operators_hear_what_happens() {
+async fn operators_receive_cluster_events() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut operator = Scheduler::watch(&address).await;

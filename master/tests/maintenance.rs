@@ -9,9 +9,9 @@ use crate::world::agent::{Agent, hello};
 use crate::world::http::{get, post};
 use crate::world::scheduler::{Scheduler, info, operator};
 
-const HAS: &str = "cpus:4;mem:1024";
+const AGENT_RESOURCES: &str = "cpus:4;mem:1024";
 
-/// The only machine that agents of these tests are on.
+/// Returns the machine of all agents in these tests.
 fn machine() -> Value {
     json!({"hostname": "localhost", "ip": "127.0.0.1"})
 }
@@ -22,22 +22,21 @@ fn schedule(start: u64) -> Value {
 }
 
 async fn read(address: &str, r#type: &str) -> Value {
-    let answer = operator(address, &json!({ "type": r#type })).await.json();
-    answer[r#type.to_lowercase()].clone()
+    let response = operator(address, &json!({ "type": r#type })).await.json();
+    response[r#type.to_lowercase()].clone()
 }
 
-/// The Hello of an agent on that machine.
-fn at_home() -> Hello {
-    Hello { ip: "127.0.0.1".to_owned(), ..hello(HAS) }
+/// Builds the Hello of an agent on that machine.
+fn machine_hello() -> Hello {
+    Hello { ip: "127.0.0.1".to_owned(), ..hello(AGENT_RESOURCES) }
 }
 
 async fn agent_on_machine(address: &str) -> Agent {
-    Agent::connect(address, at_home()).await
+    Agent::connect(address, machine_hello()).await
 }
 
-/// semantics 114, 115, 242 to 245
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn frameworks_are_asked_back_before_a_machine_goes_down() {
+async fn frameworks_receive_inverse_offers_before_maintenance() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
@@ -51,12 +50,12 @@ async fn frameworks_are_asked_back_before_a_machine_goes_down() {
     assert_eq!(rescinded["rescind"]["offer_id"], first["id"]);
     let offer = scheduler.offer().await;
     assert_eq!(offer["unavailability"]["start"]["nanoseconds"], 7, "{offer}");
-    let asked = scheduler.expect("INVERSE_OFFERS").await;
-    let inverse = &asked["inverse_offers"]["inverse_offers"][0];
-    assert_eq!(inverse["agent_id"]["value"], agent.id.as_str(), "{asked}");
-    assert_eq!(inverse["unavailability"]["duration"]["nanoseconds"], 60, "{asked}");
-    let shown = read(&address, "GET_FRAMEWORKS").await;
-    assert_eq!(shown["frameworks"][0]["inverse_offers"][0]["id"], inverse["id"], "{shown}");
+    let event = scheduler.expect("INVERSE_OFFERS").await;
+    let inverse = &event["inverse_offers"]["inverse_offers"][0];
+    assert_eq!(inverse["agent_id"]["value"], agent.id.as_str(), "{event}");
+    assert_eq!(inverse["unavailability"]["duration"]["nanoseconds"], 60, "{event}");
+    let listed = read(&address, "GET_FRAMEWORKS").await;
+    assert_eq!(listed["frameworks"][0]["inverse_offers"][0]["id"], inverse["id"], "{listed}");
     scheduler
         .accepted(json!({"type": "ACCEPT_INVERSE_OFFERS", "accept_inverse_offers":
             {"inverse_offer_ids": [inverse["id"]], "filters": {"refuse_seconds": 3600.0}}}))
@@ -74,12 +73,12 @@ async fn frameworks_are_asked_back_before_a_machine_goes_down() {
     assert_eq!(again.status, 400, "{}", again.text());
     match agent.next().await {
         Some(to_agent::Message::Refused(refused)) => assert!(refused.shutdown, "{refused:?}"),
-        other => panic!("not sent away: {other:?}"),
+        other => panic!("not shut down: {other:?}"),
     }
-    let (_, _, refused) = Agent::try_connect(&address, at_home()).await;
+    let (_, _, refused) = Agent::try_connect(&address, machine_hello()).await;
     match refused {
         Some(to_agent::Message::Refused(refused)) => assert!(refused.shutdown, "{refused:?}"),
-        other => panic!("taken while its machine is down: {other:?}"),
+        other => panic!("registered while its machine is down: {other:?}"),
     }
     let call = json!({"type": "STOP_MAINTENANCE", "stop_maintenance": {"machines": [machine()]}});
     assert_eq!(operator(&address, &call).await.status, 200);
@@ -87,17 +86,16 @@ async fn frameworks_are_asked_back_before_a_machine_goes_down() {
     agent_on_machine(&address).await;
 }
 
-/// semantics 243, 294
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_older_endpoints_do_the_same() {
+async fn the_classic_maintenance_endpoints_work() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let unplanned = post(&address, "/machine/down", &json!([machine()]).to_string()).await;
     assert_eq!(unplanned.status, 400);
     assert!(unplanned.text().contains("is not part of a maintenance schedule"));
     for path in ["/machine/down", "/machine/up"] {
-        let answer = post(&address, path, &machine().to_string()).await;
-        assert_eq!((answer.status, answer.text().as_str()), (400, "Expecting a JSON array"));
+        let response = post(&address, path, &machine().to_string()).await;
+        assert_eq!((response.status, response.text().as_str()), (400, "Expecting a JSON array"));
     }
     let planned = post(&address, "/maintenance/schedule", &schedule(9).to_string()).await;
     assert_eq!(planned.status, 200, "{}", planned.text());
@@ -111,35 +109,35 @@ async fn the_older_endpoints_do_the_same() {
     assert_eq!(get(&address, "/maintenance/schedule").await.json(), json!({}));
 }
 
-/// Two operators who change the schedule at a time do not undo one another.
+/// Concurrent operators do not overwrite each other's changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schedule_that_was_changed_meanwhile_is_not_replaced() {
+async fn a_stale_if_match_fails_the_update() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let tag = async |path: &str| {
-        let answer = get(&address, path).await;
-        answer.header("etag").expect("a tag").to_owned()
+        let response = get(&address, path).await;
+        response.header("etag").expect("a tag").to_owned()
     };
     let replace = async |path: &str, tag: &str, body: &Value| {
         let headers = [("content-type", "application/json"), ("if-match", tag)];
         let request = world::http::request("POST", path, &headers, body.to_string());
         world::http::send(&address, request).await.status
     };
-    let seen = tag("/maintenance/schedule").await;
+    let etag = tag("/maintenance/schedule").await;
     let by_call = operator(&address, &json!({"type": "GET_MAINTENANCE_SCHEDULE"})).await;
-    assert_eq!(by_call.header("etag"), Some(&*seen));
-    assert_eq!(replace("/maintenance/schedule", &seen, &schedule(7)).await, 200);
+    assert_eq!(by_call.header("etag"), Some(&*etag));
+    assert_eq!(replace("/maintenance/schedule", &etag, &schedule(7)).await, 200);
     let late = json!({"type": "UPDATE_MAINTENANCE_SCHEDULE",
         "update_maintenance_schedule": {"schedule": schedule(8)}});
-    assert_eq!(replace("/api/v1", &seen, &late).await, 412);
+    assert_eq!(replace("/api/v1", &etag, &late).await, 412);
     assert_eq!(replace("/api/v1", &tag("/maintenance/schedule").await, &late).await, 200);
 
     let quota = json!({"type": "UPDATE_QUOTA", "update_quota": {"quota_configs": [
         {"role": "a", "limits": {"cpus": {"value": 1}}}]}});
-    let seen = tag("/quota").await;
-    assert_eq!(replace("/api/v1", &seen, &quota).await, 200);
-    assert_eq!(replace("/api/v1", &seen, &quota).await, 412);
+    let etag = tag("/quota").await;
+    assert_eq!(replace("/api/v1", &etag, &quota).await, 200);
+    assert_eq!(replace("/api/v1", &etag, &quota).await, 412);
     let weights = json!({"type": "UPDATE_WEIGHTS",
         "update_weights": {"weight_infos": [{"role": "a", "weight": 2}]}});
-    assert_eq!(replace("/api/v1", &seen, &weights).await, 400, "weights have no tag");
+    assert_eq!(replace("/api/v1", &etag, &weights).await, 400, "weights have no tag");
 }

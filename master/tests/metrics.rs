@@ -10,7 +10,7 @@ use crate::world::http::get;
 use crate::world::scheduler::{Scheduler, info, operator};
 use crate::world::{Cluster, eventually};
 
-/// The main metrics of Mesos, as far as names do not vary.
+/// The main Mesos metrics with fixed names.
 const NAMES: &str = "
     master/uptime_secs master/elected
     master/cpus_total master/cpus_used master/cpus_percent
@@ -74,7 +74,7 @@ const NAMES: &str = "
     master/task_finished/source_executor
 ";
 
-/// The same of each framework.
+/// The per-framework metrics.
 const FRAMEWORK_NAMES: &str = "
     subscribed calls calls/accept calls/subscribe events events/offers events/subscribed
     events/heartbeat offers/sent offers/accepted offers/declined offers/rescinded
@@ -82,13 +82,13 @@ const FRAMEWORK_NAMES: &str = "
     operations operations/launch operations/reserve roles/test/suppressed
 ";
 
-/// A name of the table in the docs, and whether it is a counter of the cluster.
+/// A documented metric, and whether it is a replicated counter.
 struct Documented {
     name: &'static str,
-    lasts: bool,
+    is_replicated: bool,
 }
 
-/// All names of the table in the docs.
+/// Returns all metrics in the documentation's table.
 fn documented() -> Vec<Documented> {
     let rows = include_str!("../../docs/reference/metrics.md")
         .lines()
@@ -97,14 +97,14 @@ fn documented() -> Vec<Documented> {
     cells
         .map(|row| {
             let (name, rest) = row.split_once("` |").expect("a name");
-            let lasts = rest.starts_with(" counter |") && rest.ends_with("| cluster |");
-            Documented { name, lasts }
+            let is_replicated = rest.starts_with(" counter |") && rest.ends_with("| cluster |");
+            Documented { name, is_replicated }
         })
         .collect()
 }
 
-/// Whether a name is what the docs say with `<…>` for one part, or more in names of roles.
-fn is(pattern: &str, name: &str) -> bool {
+/// Matches a name against a documented pattern, where `<…>` is one path segment, or several for a role.
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     match (pattern.split_once('<'), name) {
         (None, name) => pattern == name,
         (Some((before, rest)), name) => {
@@ -113,7 +113,7 @@ fn is(pattern: &str, name: &str) -> bool {
             let ends = name.match_indices('/').map(|(end, _)| end).chain([name.len()]);
             let allowed = ends.take(if hole == "role" { usize::MAX } else { 1 });
             let mut rests = allowed.filter_map(|end| name.get(end..));
-            rests.any(|rest| is(after, rest))
+            rests.any(|rest| matches_pattern(after, rest))
         }
     }
 }
@@ -124,7 +124,7 @@ async fn snapshot(address: &str) -> BTreeMap<String, f64> {
     numbers.map(|(name, value)| (name.clone(), value.as_f64().expect("a number"))).collect()
 }
 
-/// A framework that has run one task, and has an offer.
+/// Runs one task to completion.
 async fn run_one(address: &str) -> (Scheduler, Agent) {
     let limit = json!({"cpus": {"value": 100.0}});
     let config = json!({"role": "test", "guarantees": {"cpus": {"value": 1.0}}, "limits": limit});
@@ -137,13 +137,13 @@ async fn run_one(address: &str) -> (Scheduler, Agent) {
     scheduler.launch(&offer, "t1").await;
     let launch = agent.launch().await;
     agent.report(&launch, TaskState::TaskFinished).await;
-    let told = scheduler.update().await;
-    scheduler.acknowledge(&told).await;
+    let status = scheduler.update().await;
+    scheduler.acknowledge(&status).await;
     (scheduler, agent)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn names_are_those_that_tools_know_and_all_are_documented() {
+async fn metrics_have_mesos_names_and_are_documented() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let (scheduler, _agent) = Box::pin(run_one(&address)).await;
@@ -163,12 +163,16 @@ async fn names_are_those_that_tools_know_and_all_are_documented() {
     };
     for name in found.keys().filter(|name| !timed(name)) {
         assert!(
-            documented.iter().any(|it| is(it.name, name)),
+            documented.iter().any(|it| matches_pattern(it.name, name)),
             "{name} is not in docs/reference/metrics.md"
         );
     }
     for it in documented.iter().filter(|it| !it.name.starts_with("master/task_")) {
-        assert!(found.keys().any(|name| is(it.name, name)), "{} is not there", it.name);
+        assert!(
+            found.keys().any(|name| matches_pattern(it.name, name)),
+            "{} is not there",
+            it.name
+        );
     }
     let call = json!({"type": "GET_METRICS", "get_metrics": {}});
     let listed = operator(&address, &call).await.json();
@@ -186,9 +190,9 @@ async fn names_are_those_that_tools_know_and_all_are_documented() {
     assert!(text.contains("# TYPE mesolith_master_tasks_finished counter\n"), "{text}");
 }
 
-/// What dashboards add up over the masters is there once.
+/// Dashboards sum gauges over all masters, so only one may report them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_there_is_in_the_cluster_only_the_leader_says() {
+async fn only_the_leader_reports_cluster_gauges() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let (_scheduler, _agent) = Box::pin(run_one(&leader)).await;
@@ -206,19 +210,18 @@ async fn what_there_is_in_the_cluster_only_the_leader_says() {
     }
 }
 
-/// gaps 20
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn counters_of_the_cluster_go_on_with_another_leader() {
+async fn replicated_counters_survive_failover() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
     let (scheduler, _agent) = Box::pin(run_one(&first)).await;
     let before = snapshot(&first).await;
     cluster.stop(&first).await;
     let after = snapshot(&cluster.leader().await).await;
-    let lasting: Vec<_> = documented().into_iter().filter(|it| it.lasts).collect();
+    let replicated: Vec<_> = documented().into_iter().filter(|it| it.is_replicated).collect();
     let mut compared = 0;
     for (name, value) in &before {
-        if lasting.iter().any(|it| is(it.name, name)) {
+        if replicated.iter().any(|it| matches_pattern(it.name, name)) {
             assert!(after.get(name).is_some_and(|now| now >= value), "{name} went back");
             compared += 1;
         }
@@ -254,6 +257,6 @@ async fn operations_are_counted_by_type_and_state() {
     };
     let index = agent.reserved().await;
     eventually("a pending operation", || async { counts().await == [1, 0, 1, 2, 0] }).await;
-    agent.say(from_agent::Message::Confirm(Confirm { index })).await;
+    agent.send(from_agent::Message::Confirm(Confirm { index })).await;
     eventually("a finished operation", || async { counts().await == [0, 1, 1, 2, 0] }).await;
 }

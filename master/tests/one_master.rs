@@ -9,7 +9,6 @@ use crate::world::Cluster;
 use crate::world::agent::{Agent, hello};
 use crate::world::scheduler::{Scheduler, info};
 
-/// semantics 54, 78, 85
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_is_offered_launched_run_and_acknowledged() {
     let cluster = Cluster::start(1).await;
@@ -26,7 +25,7 @@ async fn a_task_is_offered_launched_run_and_acknowledged() {
     let task = launch.task.clone().expect("a task");
     assert_eq!(task.task_id.value, "t1");
     assert_eq!(task.resources.len(), 2);
-    // the call did not say for which role
+    // The master fills in the allocation role that the call omitted.
     let role =
         |it: &protocol::v1::Resource| it.allocation_info.as_ref().map(|it| it.role().to_owned());
     assert!(task.resources.iter().all(|it| role(it).as_deref() == Some("test")));
@@ -46,6 +45,6 @@ async fn a_task_is_offered_launched_run_and_acknowledged() {
     assert_eq!(tasks["tasks"][0]["state"], "TASK_FINISHED", "{tasks}");
     scheduler.accepted(json!({"type": "TEARDOWN"})).await;
     while let Some(event) = scheduler.next().await {
-        assert_ne!(event["type"], "ERROR", "the stream ends without a word: {event}");
+        assert_ne!(event["type"], "ERROR", "the stream ends without an error: {event}");
     }
 }

@@ -8,7 +8,7 @@ use crate::world::Cluster;
 use crate::world::agent::{Agent, hello};
 use crate::world::scheduler::{Scheduler, info, operator};
 
-const AGENT_HAS: &str = "cpus:4;mem:1024;disk:1000";
+const AGENT_RESOURCES: &str = "cpus:4;mem:1024;disk:1000";
 
 fn reserved(name: &str, value: f64, role: &str) -> Value {
     json!({
@@ -26,13 +26,12 @@ fn volume(megabytes: f64, role: &str) -> Value {
     volume
 }
 
-/// semantics 91, 218
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operation_with_an_id_is_followed_to_its_end() {
+async fn an_operation_with_an_id_gets_status_updates() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
-    let mut agent = Agent::connect(&address, hello(AGENT_HAS)).await;
+    let mut agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let offer = scheduler.offer().await;
     let operation = |id: &str, cpus: f64| {
         let reserve = json!({"resources": [reserved("cpus", cpus, "test")]});
@@ -51,18 +50,18 @@ async fn an_operation_with_an_id_is_followed_to_its_end() {
     assert_eq!(status["operation_id"]["value"], "bad");
     assert_eq!((&status["uuid"], &status["agent_id"]), (&Value::Null, &Value::Null));
 
-    let shown = operator(&address, &json!({"type": "GET_OPERATIONS"})).await.json();
-    let shown = &shown["get_operations"]["operations"][0];
-    assert_eq!(shown["latest_status"]["state"], "OPERATION_PENDING", "{shown}");
-    assert_eq!(shown["info"]["reserve"]["resources"][0]["name"], "cpus", "{shown}");
+    let listed = operator(&address, &json!({"type": "GET_OPERATIONS"})).await.json();
+    let listed = &listed["get_operations"]["operations"][0];
+    assert_eq!(listed["latest_status"]["state"], "OPERATION_PENDING", "{listed}");
+    assert_eq!(listed["info"]["reserve"]["resources"][0]["name"], "cpus", "{listed}");
 
     let index = agent.reserved().await;
-    agent.say(from_agent::Message::Confirm(Confirm { index })).await;
+    agent.send(from_agent::Message::Confirm(Confirm { index })).await;
     let finished = scheduler.expect("UPDATE_OPERATION_STATUS").await;
     let status = &finished["update_operation_status"]["status"];
     assert_eq!(status["state"], "OPERATION_FINISHED", "{finished}");
     assert_eq!(status["agent_id"]["value"], agent.id.as_str());
-    // the ACCEPT itself could use them (golden: operation-feedback)
+    // As recorded from Mesos (operation-feedback), the status omits them.
     assert_eq!(status["converted_resources"], Value::Null, "{finished}");
     scheduler
         .accepted(json!({"type": "ACKNOWLEDGE_OPERATION_STATUS", "acknowledge_operation_status": {
@@ -75,17 +74,16 @@ async fn an_operation_with_an_id_is_followed_to_its_end() {
             "operations": [{"operation_id": {"value": "good"}}],
         }}))
         .await;
-    let answer = scheduler.expect("UPDATE_OPERATION_STATUS").await;
-    let status = &answer["update_operation_status"]["status"];
-    assert_eq!(status["state"], "OPERATION_UNKNOWN", "it is over and acknowledged: {answer}");
+    let response = scheduler.expect("UPDATE_OPERATION_STATUS").await;
+    let status = &response["update_operation_status"]["status"];
+    assert_eq!(status["state"], "OPERATION_UNKNOWN", "it is terminal and acknowledged: {response}");
 }
 
-/// semantics 159, 166, 167, 169, 309; gaps 30
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn operators_reserve_and_make_volumes() {
+async fn operators_reserve_resources_and_create_volumes() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
-    let agent = Agent::connect(&address, hello(AGENT_HAS)).await;
+    let agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let call = async |r#type: &str, mut part: Value| {
         part["agent_id"] = json!({"value": agent.id});
         let name = r#type.to_lowercase();
@@ -93,9 +91,9 @@ async fn operators_reserve_and_make_volumes() {
     };
     let space = json!({"resources": [reserved("disk", 100.0, "db")]});
     assert_eq!(call("RESERVE_RESOURCES", space.clone()).await.status, 202);
-    let made = json!({"volumes": [volume(64.0, "db")]});
-    assert_eq!(call("CREATE_VOLUMES", made.clone()).await.status, 202);
-    let again = call("CREATE_VOLUMES", made).await;
+    let volumes = json!({"volumes": [volume(64.0, "db")]});
+    assert_eq!(call("CREATE_VOLUMES", volumes.clone()).await.status, 202);
+    let again = call("CREATE_VOLUMES", volumes).await;
     assert_eq!(again.status, 400, "{}", again.text());
     let grown = json!({"volume": volume(64.0, "db"), "addition": reserved("disk", 16.0, "db")});
     assert_eq!(call("GROW_VOLUME", grown).await.status, 202);
@@ -147,13 +145,12 @@ async fn operators_reserve_and_make_volumes() {
     }
 }
 
-/// semantics 54, 63, 73
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_framework_changes_its_roles_over_its_stream() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
-    let _agent = Agent::connect(&address, hello(AGENT_HAS)).await;
+    let _agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let offer = scheduler.offer().await;
     let update = |change: &dyn Fn(&mut Value)| {
         let mut info = info("first");
@@ -177,7 +174,6 @@ async fn a_framework_changes_its_roles_over_its_stream() {
     assert_eq!(offer["allocation_info"]["role"], "elsewhere");
 }
 
-/// semantics 189, 293
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators_set_weights() {
     let cluster = Cluster::start(1).await;
@@ -194,13 +190,12 @@ async fn operators_set_weights() {
     let put = world::http::request("PUT", "/weights", &headers, body);
     assert_eq!(world::http::send(&address, put).await.status, 200);
     let both = json!([{"role": "a", "weight": 2.5}, {"role": "b/c", "weight": 0.5}]);
-    let shown = world::http::get(&address, "/master/weights").await.json();
-    assert_eq!(shown, both);
-    let shown = operator(&address, &json!({"type": "GET_WEIGHTS"})).await.json();
-    assert_eq!(shown["get_weights"]["weight_infos"], both);
+    let listed = world::http::get(&address, "/master/weights").await.json();
+    assert_eq!(listed, both);
+    let listed = operator(&address, &json!({"type": "GET_WEIGHTS"})).await.json();
+    assert_eq!(listed["get_weights"]["weight_infos"], both);
 }
 
-/// semantics 185 to 188, 293
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators_set_quotas() {
     let cluster = Cluster::start(1).await;
@@ -229,14 +224,14 @@ async fn operators_set_quotas() {
         ]}],
         "configs": [{"role": "a", "guarantees": one, "limits": two}],
     });
-    let shown = operator(&address, &json!({"type": "GET_QUOTA"})).await.json();
-    assert_eq!(shown["get_quota"]["status"], status);
+    let listed = operator(&address, &json!({"type": "GET_QUOTA"})).await.json();
+    assert_eq!(listed["get_quota"]["status"], status);
     assert_eq!(world::http::get(&address, "/master/quota").await.json(), status);
     let roles = world::http::get(&address, "/roles").await.json();
     assert_eq!(roles["roles"][0]["quota"]["guarantee"], json!({"cpus": 1.0}));
     assert_eq!(roles["roles"][0]["quota"]["limit"], json!({"cpus": 2.0}));
 
-    // the older way: a guarantee that is the limit as well
+    // The legacy API sets the limit to the guarantee.
     let headers = [("content-type", "application/json")];
     let send = async |method: &str, path: &str, body: &Value| {
         let request = world::http::request(method, path, &headers, body.to_string());
@@ -247,24 +242,23 @@ async fn operators_set_quotas() {
         json!({"role": role, "guarantee": guarantee, "force": force})
     };
     assert_eq!(send("POST", "/quota", &request("a", true)).await, 400, "it has one");
-    assert_eq!(send("POST", "/quota", &request("b", false)).await, 409, "semantics 188");
+    assert_eq!(send("POST", "/quota", &request("b", false)).await, 409);
     assert_eq!(send("POST", "/quota", &request("b", true)).await, 200);
     assert_eq!(send("DELETE", "/quota/b", &json!(null)).await, 200);
-    assert_eq!(send("DELETE", "/quota/b", &json!(null)).await, 400, "semantics 326");
+    assert_eq!(send("DELETE", "/quota/b", &json!(null)).await, 400);
     let remove = json!({"type": "REMOVE_QUOTA", "remove_quota": {"role": "a"}});
     assert_eq!(operator(&address, &remove).await.status, 200);
-    let shown = operator(&address, &json!({"type": "GET_QUOTA"})).await.json();
-    assert_eq!(shown["get_quota"], json!({"status": {}}));
+    let listed = operator(&address, &json!({"type": "GET_QUOTA"})).await.json();
+    assert_eq!(listed["get_quota"], json!({"status": {}}));
 }
 
-/// semantics 62, 67, 71, 72, 73, 178
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn frameworks_say_what_they_want_to_be_offered() {
+async fn offer_filters_and_constraints_select_agents() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut picky = info("picky");
-    let least = json!({"quantities": [{"quantities": {"cpus": {"value": 4}}}]});
-    picky["offer_filters"] = json!({"dev": {"min_allocatable_resources": least}});
+    let minimum = json!({"quantities": [{"quantities": {"cpus": {"value": 4}}}]});
+    picky["offer_filters"] = json!({"dev": {"min_allocatable_resources": minimum}});
     picky["roles"] = json!(["dev"]);
     let mut scheduler = Scheduler::subscribe(&address, picky.clone()).await;
     let _small = Agent::connect(&address, hello("cpus:2;mem:1024")).await;
@@ -288,19 +282,19 @@ async fn frameworks_say_what_they_want_to_be_offered() {
             "offer_constraints": {"role_constraints": {role: {"groups": groups}}},
         }})
     };
-    for (role, regex, fault) in
+    for (role, regex, expected) in
         [("stranger", "x", "role 'stranger'"), ("dev", "(", "the pattern '(' is not valid")]
     {
         let refused = scheduler.call(update(role, regex)).await;
         assert_eq!(refused.status, 400);
         let text = refused.text();
         assert!(text.starts_with("'UpdateFramework' call is not valid: "), "{text}");
-        assert!(text.contains(fault), "{text}");
+        assert!(text.contains(expected), "{text}");
     }
     assert_eq!(scheduler.call(update("dev", "larger-.*")).await.status, 200);
-    let shown = operator(&address, &json!({"type": "GET_FRAMEWORKS"})).await.json();
-    let shown = &shown["get_frameworks"]["frameworks"][0]["offer_constraints"];
-    let regex = &shown["role_constraints"]["dev"]["groups"][0]["attribute_constraints"][0];
+    let listed = operator(&address, &json!({"type": "GET_FRAMEWORKS"})).await.json();
+    let listed = &listed["get_frameworks"]["frameworks"][0]["offer_constraints"];
+    let regex = &listed["role_constraints"]["dev"]["groups"][0]["attribute_constraints"][0];
     assert_eq!(regex["predicate"]["text_matches"]["regex"], "larger-.*");
     let decline = json!({"type": "DECLINE", "decline": {
         "offer_ids": [offer["id"]], "filters": {"refuse_seconds": 0},
@@ -314,39 +308,38 @@ async fn frameworks_say_what_they_want_to_be_offered() {
     assert_eq!(scheduler.offer().await["hostname"], "larger-1");
 }
 
-/// gaps 30
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_agent_makes_of_an_operation_can_be_waited_for() {
+async fn an_operator_can_wait_for_the_outcome_of_an_operation() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut agent = Agent::connect(&address, hello("cpus:4;mem:1024")).await;
     let call = json!({"type": "RESERVE_RESOURCES", "reserve_resources": {
         "agent_id": {"value": agent.id}, "resources": [reserved("cpus", 1.0, "test")]}});
-    let ask = |wait: &'static str| {
+    let reserve_request = |wait: &'static str| {
         let headers = [("content-type", "application/json"), ("mesolith-wait", wait)];
         world::http::request("POST", "/api/v1", &headers, call.to_string())
     };
-    let answer = world::http::send(&address, ask("soon")).await;
-    assert_eq!(answer.status, 400, "{}", answer.text());
-    let answer = world::http::send(&address, ask("0secs")).await;
-    assert_eq!((answer.status, answer.header("mesolith-outcome")), (202, Some("PENDING")));
-    let operation = answer.header("mesolith-operation").expect("a name").to_owned();
+    let response = world::http::send(&address, reserve_request("soon")).await;
+    assert_eq!(response.status, 400, "{}", response.text());
+    let response = world::http::send(&address, reserve_request("0secs")).await;
+    assert_eq!((response.status, response.header("mesolith-outcome")), (202, Some("PENDING")));
+    let operation = response.header("mesolith-operation").expect("a name").to_owned();
     let path = format!("/outcome?wait=1mins&operation={operation}");
     let waiting = tokio::spawn({
         let address = address.clone();
         async move { world::http::get(&address, &path).await.json() }
     });
     let index = agent.reserved().await;
-    agent.say(from_agent::Message::Confirm(Confirm { index })).await;
-    let outcome = waiting.await.expect("an answer");
+    agent.send(from_agent::Message::Confirm(Confirm { index })).await;
+    let outcome = waiting.await.expect("a response");
     assert_eq!(outcome, json!({"operation": operation, "outcome": "FINISHED"}));
-    assert_eq!(world::http::get(&address, "/outcome").await.status, 400, "of what?");
+    assert_eq!(world::http::get(&address, "/outcome").await.status, 400);
     for unknown in ["x", "x/1", &format!("{}/99999", agent.id)] {
         let path = format!("/outcome?operation={unknown}");
         assert_eq!(world::http::get(&address, &path).await.status, 404, "{unknown}");
     }
-    let answer = world::http::send(&address, ask("0secs")).await;
-    let operation = answer.header("mesolith-operation").expect("a name").to_owned();
+    let response = world::http::send(&address, reserve_request("0secs")).await;
+    let operation = response.header("mesolith-operation").expect("a name").to_owned();
     let gone =
         json!({"type": "MARK_AGENT_GONE", "mark_agent_gone": {"agent_id": {"value": agent.id}}});
     assert_eq!(operator(&address, &gone).await.status, 200);

@@ -8,12 +8,12 @@ use crate::world::agent::{Agent, hello};
 use crate::world::http::{get, request, send};
 use crate::world::scheduler::{Scheduler, info, operator};
 
-const HAS: &str = "cpus:4;mem:1024;disk:100;ports:[31000-32000];cpus(db):1";
+const AGENT_RESOURCES: &str = "cpus:4;mem:1024;disk:100;ports:[31000-32000];cpus(db):1";
 const DOMAIN: &str = r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}"#;
 
-/// An agent that says where it is.
-async fn placed(address: &str) -> Agent {
-    let mut hello = hello(HAS);
+/// Connects an agent that has a fault domain.
+async fn agent_with_domain(address: &str) -> Agent {
+    let mut hello = hello(AGENT_RESOURCES);
     if let Some(info) = &mut hello.info {
         info.domain = protocol::domain::parse(DOMAIN).ok();
     }
@@ -26,13 +26,12 @@ fn check_keys(value: &Value, keys: &str) {
     }
 }
 
-/// semantics 287, 288, 290
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_state_has_every_key() {
     let cluster = Cluster::start_with(1, &["--cluster=test", "--domain", DOMAIN]).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
-    let mut agent = placed(&address).await;
+    let mut agent = agent_with_domain(&address).await;
     let offer = scheduler.offer().await;
     scheduler.launch(&offer, "t").await;
     agent.launch().await;
@@ -63,22 +62,21 @@ async fn the_state_has_every_key() {
     assert_eq!(slave["resources"]["ports"], "[31000-32000]");
     assert_eq!(slave["reserved_resources"]["db"]["cpus"], 1.0);
     assert_eq!(slave["unreserved_resources"]["cpus"], 4.0);
-    let whole = get(&address, "/slaves").await.json()["slaves"][0].take();
+    let full = get(&address, "/slaves").await.json()["slaves"][0].take();
     check_keys(
-        &whole,
+        &full,
         "reserved_resources_full unreserved_resources_full used_resources_full
         offered_resources_full",
     );
-    assert_eq!(whole["used_resources_full"][0]["role"], "*", "{whole}");
+    assert_eq!(full["used_resources_full"][0]["role"], "*", "{full}");
 }
 
-/// semantics 289: what a task says of itself is shown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_is_shown_with_its_limits_labels_and_health() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&address, info("first")).await;
-    let mut agent = Agent::connect(&address, hello(HAS)).await;
+    let mut agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let offer = scheduler.offer().await;
     let scalar = |name: &str, value: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let task = json!({
@@ -98,63 +96,62 @@ async fn a_task_is_shown_with_its_limits_labels_and_health() {
     agent.report(&launch, TaskState::TaskRunning).await;
     scheduler.update().await;
     let tasks = get(&address, "/tasks").await.json();
-    let shown = &tasks["tasks"][0];
-    assert_eq!(shown["limits"], json!({"cpus": 2.5}), "{shown}");
-    assert_eq!(shown["labels"], json!([{"key": "k", "value": "v"}]));
-    assert_eq!((&shown["user"], &shown["role"]), (&json!("someone"), &json!("test")));
-    check_keys(shown, "discovery container health_check statuses");
-    assert_eq!(shown["statuses"][0]["state"], "TASK_RUNNING");
+    let listed = &tasks["tasks"][0];
+    assert_eq!(listed["limits"], json!({"cpus": 2.5}), "{listed}");
+    assert_eq!(listed["labels"], json!([{"key": "k", "value": "v"}]));
+    assert_eq!((&listed["user"], &listed["role"]), (&json!("someone"), &json!("test")));
+    check_keys(listed, "discovery container health_check statuses");
+    assert_eq!(listed["statuses"][0]["state"], "TASK_RUNNING");
 }
 
-/// semantics 292, 310
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn operators_end_frameworks() {
+async fn operators_tear_down_frameworks() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let classic = async |id: &str| {
         let body = format!("frameworkId={id}");
-        let answer = send(&address, request("POST", "/teardown", &[], body)).await;
-        (answer.status, answer.text())
+        let response = send(&address, request("POST", "/teardown", &[], body)).await;
+        (response.status, response.text())
     };
     let call = async |id: &str| {
         let call = json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": id}}});
-        let answer = operator(&address, &call).await;
-        (answer.status, answer.text())
+        let response = operator(&address, &call).await;
+        (response.status, response.text())
     };
     let unknown = (400, "No framework found with specified ID".to_owned());
     assert_eq!((classic("x").await, call("x").await), (unknown.clone(), unknown.clone()));
     let mut first = Scheduler::subscribe(&address, info("first")).await;
     assert_eq!(classic(&first.framework_id).await, (200, String::new()));
-    assert_eq!(classic(&first.framework_id).await, unknown, "it is over");
+    assert_eq!(classic(&first.framework_id).await, unknown, "it has terminated");
     let mut second = Scheduler::subscribe(&address, info("second")).await;
     assert_eq!(call(&second.framework_id).await, (200, String::new()));
     for scheduler in [&mut first, &mut second] {
         while let Some(event) = scheduler.next().await {
-            assert_ne!(event["type"], "ERROR", "the stream ends without a word: {event}");
+            assert_ne!(event["type"], "ERROR", "the stream ends without an error: {event}");
         }
     }
 }
 
-/// semantics 294: what only reads takes any method, but for the status of maintenance.
+/// Read-only endpoints accept any method, except `/maintenance/status`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reading_takes_any_method() {
+async fn read_only_endpoints_accept_any_method() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     for path in ["/frameworks", "/slaves", "/state-summary", "/roles", "/state", "/tasks"] {
-        let whole = get(&address, path).await.json();
+        let full = get(&address, path).await.json();
         for method in ["POST", "PUT", "DELETE"] {
-            let answer = send(&address, request(method, path, &[], "nonsense")).await;
-            assert_eq!(answer.status, 200, "{method} {path}");
-            assert_eq!(answer.json(), whole, "{method} {path}");
+            let response = send(&address, request(method, path, &[], "nonsense")).await;
+            assert_eq!(response.status, 200, "{method} {path}");
+            assert_eq!(response.json(), full, "{method} {path}");
         }
     }
     let refused = send(&address, request("POST", "/maintenance/status", &[], "")).await;
     assert_eq!((refused.status, refused.header("allow")), (405, Some("GET")));
 }
 
-/// semantics 309: what reads answers under its own name, what changes something with nothing.
+/// A read returns a response of its own type, and a write returns an empty body.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_are_named_after_their_call() {
+async fn responses_have_the_type_of_their_call() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     for name in [
@@ -175,11 +172,11 @@ async fn answers_are_named_after_their_call() {
         "GET_MAINTENANCE_STATUS",
         "GET_MAINTENANCE_SCHEDULE",
     ] {
-        let answer = operator(&address, &json!({ "type": name })).await;
-        assert_eq!(answer.status, 200, "{name}");
-        let answer = answer.json();
-        assert_eq!(answer["type"], name);
-        assert!(answer[name.to_lowercase()].is_object(), "{answer}");
+        let response = operator(&address, &json!({ "type": name })).await;
+        assert_eq!(response.status, 200, "{name}");
+        let response = response.json();
+        assert_eq!(response["type"], name);
+        assert!(response[name.to_lowercase()].is_object(), "{response}");
     }
     let metrics = operator(&address, &json!({"type": "GET_METRICS", "get_metrics": {}})).await;
     assert!(metrics.json()["get_metrics"]["metrics"].is_array());
@@ -187,18 +184,18 @@ async fn answers_are_named_after_their_call() {
     let plan = json!({"type": "UPDATE_MAINTENANCE_SCHEDULE",
         "update_maintenance_schedule": {"schedule": {}}});
     for call in [weigh, plan] {
-        let answer = operator(&address, &call).await;
-        assert_eq!((answer.status, answer.text().as_str()), (200, ""), "{call}");
-        assert_eq!(answer.header("content-length"), Some("0"));
+        let response = operator(&address, &call).await;
+        assert_eq!((response.status, response.text().as_str()), (200, ""), "{call}");
+        assert_eq!(response.header("content-length"), Some("0"));
     }
 }
 
-/// semantics 311 differs: resources that make no sense are refused in the same words by all calls.
+/// Unlike in Mesos, all calls reject invalid resources with the same message.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn resources_that_make_no_sense_are_refused_alike() {
+async fn invalid_resources_are_rejected_consistently() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
-    let agent = Agent::connect(&address, hello(HAS)).await;
+    let agent = Agent::connect(&address, hello(AGENT_RESOURCES)).await;
     let bad = json!([{"name": "disk", "type": "SCALAR", "scalar": {"value": -1.0}}]);
     let mut texts = Vec::new();
     for (name, part) in [
@@ -208,34 +205,32 @@ async fn resources_that_make_no_sense_are_refused_alike() {
         ("DESTROY_VOLUMES", "volumes"),
     ] {
         let call = json!({"agent_id": {"value": agent.id}, part: bad});
-        let answer = operator(&address, &json!({"type": name, name.to_lowercase(): call})).await;
-        assert_eq!(answer.status, 400, "{name}");
-        let text = answer.text();
-        let (_, fault) = text.split_once(": ").expect("which operation, then what is wrong");
-        texts.push(fault.to_owned());
+        let response = operator(&address, &json!({"type": name, name.to_lowercase(): call})).await;
+        assert_eq!(response.status, 400, "{name}");
+        let text = response.text();
+        let (_, cause) = text.split_once(": ").expect("an operation and a cause");
+        texts.push(cause.to_owned());
     }
     assert!(texts.iter().all(|text| *text == texts[0] && text.contains("disk")), "{texts:?}");
 }
 
-/// semantics 315
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_says_who_it_is() {
+async fn get_master_describes_the_leader() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
-    let shown = operator(&address, &json!({"type": "GET_MASTER"})).await.json();
-    let master = &shown["get_master"];
+    let listed = operator(&address, &json!({"type": "GET_MASTER"})).await.json();
+    let master = &listed["get_master"];
     let info = &master["master_info"];
     let (host, port) = address.rsplit_once(':').expect("host:port");
     assert_eq!((&info["hostname"], &info["port"].to_string()), (&json!(host), &port.to_owned()));
     for time in ["start_time", "elected_time"] {
-        assert!(master[time].is_f64(), "{shown}");
+        assert!(master[time].is_f64(), "{listed}");
     }
-    assert!(master["elected_time"].as_f64() >= master["start_time"].as_f64(), "{shown}");
+    assert!(master["elected_time"].as_f64() >= master["start_time"].as_f64(), "{listed}");
 }
 
-/// semantics 300
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_too_many_watchers_the_oldest_goes() {
+async fn the_oldest_subscriber_is_closed_at_the_limit() {
     let flag = "--max_operator_event_stream_subscribers=2";
     let cluster = Cluster::start_with(1, &[flag]).await;
     let address = cluster.leader().await;
@@ -251,21 +246,21 @@ async fn of_too_many_watchers_the_oldest_goes() {
     }
 }
 
-/// semantics 268, 285: a master shows the log that it is told of, and nothing else.
+/// A master serves its configured log and no other file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_shows_its_log() {
+async fn a_master_serves_its_log() {
     let log = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(log.path(), "0123456789").expect("written");
     let flag = format!("--external_log_file={}", log.path().display());
     let cluster = Cluster::start_with(1, &[&flag]).await;
     let address = cluster.leader().await;
     for prefix in ["", "/master"] {
-        let shown = get(&address, &format!("{prefix}/files/debug")).await.json();
-        assert_eq!(shown, json!({"/master/log": log.path().display().to_string()}));
+        let listed = get(&address, &format!("{prefix}/files/debug")).await.json();
+        assert_eq!(listed, json!({"/master/log": log.path().display().to_string()}));
     }
     let check = async |query: &str, status: u16, expected: &str| {
-        let answer = get(&address, &format!("/files/{query}")).await;
-        assert_eq!((answer.status, answer.text()), (status, expected.to_owned()), "{query}");
+        let response = get(&address, &format!("/files/{query}")).await;
+        assert_eq!((response.status, response.text()), (status, expected.to_owned()), "{query}");
     };
     let log_name = "path=/master/log";
     check(&format!("read?{log_name}"), 200, r#"{"data":"","offset":10}"#).await;

@@ -18,9 +18,8 @@ async fn of_principal(address: &str, principal: &str) -> Scheduler {
     Scheduler::subscribe(address, info).await
 }
 
-/// gaps 63
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_calls_too_fast_is_told_when_to_come_again() {
+async fn calls_beyond_the_queue_get_429_with_retry_after() {
     let limits = r#"--rate_limits={"limits":[{"principal":"slow","qps":0.001,"capacity":0}]}"#;
     let cluster = Cluster::start_with(1, &[limits]).await;
     let leader = cluster.leader().await;
@@ -30,23 +29,23 @@ async fn who_calls_too_fast_is_told_when_to_come_again() {
     for scheduler in [&slow, &another] {
         let refused = scheduler.call(revive()).await;
         assert_eq!(refused.status, 429, "{}", refused.text());
-        let again: u64 = refused.header("retry-after").expect("when").parse().expect("seconds");
-        assert!((900..=1000).contains(&again), "{again}");
+        let retry_after: u64 =
+            refused.header("retry-after").expect("when").parse().expect("seconds");
+        assert!((900..=1000).contains(&retry_after), "{retry_after}");
         assert!(refused.text().contains("'slow'"), "{}", refused.text());
     }
     let unlimited = of_principal(&leader, "other").await;
     for _ in 0..10 {
         unlimited.accepted(revive()).await;
     }
-    // whoever is refused stays subscribed
+    // A rate-limited scheduler stays subscribed.
     drop((slow, unlimited));
     let _agent = Agent::connect(&leader, hello("cpus:4;mem:1024")).await;
     another.offer().await;
 }
 
-/// gaps 63
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_calls_a_little_too_fast_waits() {
+async fn calls_above_the_rate_are_delayed() {
     let limits = r#"--rate_limits={"aggregate_default_qps":20,"aggregate_default_capacity":100}"#;
     let cluster = Cluster::start_with(1, &[limits]).await;
     let leader = cluster.leader().await;

@@ -11,17 +11,17 @@ use crate::world::agent::{Agent, hello};
 use crate::world::http::{request, send};
 use crate::world::scheduler::{Scheduler, info};
 
-/// The next event that is no heartbeat.
+/// Returns the next event, skipping heartbeats.
 async fn next(stream: &mut Scheduler) -> Value {
     loop {
-        let event = stream.next().await.expect("the stream goes on");
+        let event = stream.next().await.expect("the stream stays open");
         if event["type"] != "HEARTBEAT" {
             return event;
         }
     }
 }
 
-/// What is told after SUBSCRIBED, up to the first event of this type, with it.
+/// Returns the events after SUBSCRIBED, up to and including the first of this type.
 async fn until(stream: &mut Scheduler, r#type: &str) -> Vec<Value> {
     assert_eq!(next(stream).await["type"], "SUBSCRIBED");
     let mut events = Vec::new();
@@ -47,9 +47,8 @@ async fn launch_two(scheduler: &mut Scheduler) {
     scheduler.accepted(json!({"type": "ACCEPT", "accept": accept})).await;
 }
 
-/// gaps 21
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_lost_a_stream_misses_nothing_and_hears_nothing_twice() {
+async fn a_resumed_stream_has_no_gaps_or_duplicates() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
     let follower = cluster.masters.iter().map(|it| it.address.clone()).find(|it| *it != first);
@@ -60,7 +59,7 @@ async fn who_lost_a_stream_misses_nothing_and_hears_nothing_twice() {
     let mut scheduler = Scheduler::subscribe(&first, info("f")).await;
     let _agent = Agent::connect(&first, hello("cpus:4;mem:1024")).await;
     launch_two(&mut scheduler).await;
-    // lost between two events of one entry
+    // The stream breaks between two events of one entry.
     let mut resumed = until(&mut broken, "TASK_ADDED").await;
     drop(broken);
     let v1 = until(&mut plain, "TASK_ADDED").await;
@@ -85,31 +84,31 @@ async fn who_lost_a_stream_misses_nothing_and_hears_nothing_twice() {
     resumed.extend(until(&mut back, "FRAMEWORK_REMOVED").await);
     assert_eq!(resumed, all);
 
-    let mut told = all[..v1.len()].to_vec();
-    for event in &mut told {
+    let mut stripped = all[..v1.len()].to_vec();
+    for event in &mut stripped {
         event.as_object_mut().expect("an object").remove("position").expect("a position");
     }
-    assert_eq!(told, v1, "the same as on v1's own stream");
+    assert_eq!(stripped, v1, "the same as on v1's own stream");
 }
 
-/// So that files are closed, and snapshots taken, soon.
+/// Flags that close segments and take snapshots frequently.
 const SMALL: [&str; 3] =
     ["--journal-segment-bytes=1000", "--journal-snapshot-entries=5", "--journal-snapshot-bytes=1"];
 
-/// Has something decided.
+/// Commits one entry.
 async fn weigh(address: &str, weight: usize) {
     let infos = json!([{"role": "a", "weight": weight}]);
     let call = json!({"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": infos}});
     assert_eq!(world::scheduler::operator(address, &call).await.status, 200);
 }
 
-/// What a stream that goes on after this position, and one of all decisions from there on, are answered.
+/// Returns the status codes of an operator SUBSCRIBE and of `/events` from this position.
 async fn resumed(address: &str, after: &str) -> [u16; 2] {
     let headers = [("content-type", "application/json"), ("mesolith-after", after)];
     let resume = request("POST", "/api/v1", &headers, r#"{"type":"SUBSCRIBE"}"#);
     let events = request("GET", &format!("/events?from={after}"), &[], "");
-    let resume = world::http::open(address, resume).await.expect("an answer").status();
-    let events = world::http::open(address, events).await.expect("an answer").status();
+    let resume = world::http::open(address, resume).await.expect("a response").status();
+    let events = world::http::open(address, events).await.expect("a response").status();
     [resume, events].map(|status| status.as_u16())
 }
 
@@ -120,8 +119,8 @@ fn has_snapshot_after(cluster: &Cluster, index: u64) -> bool {
     journal::testing::files(dir, "snapshot-").iter().any(|it| is_complete(it) && *it > threshold)
 }
 
-/// The oldest state that is kept is what the first events are told of.
-async fn check_begin(address: &str) -> String {
+/// Checks that a stream from position 0 starts at the oldest retained state, and returns its position.
+async fn check_oldest_position(address: &str) -> String {
     let mut stream = Scheduler::watch_after(address, "0").await;
     let begin = position(&next(&mut stream).await).to_owned();
     assert!(begin.parse::<u64>().expect("an index") > 1, "{begin}");
@@ -131,7 +130,7 @@ async fn check_begin(address: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_beginning_is_the_first_that_is_kept() {
+async fn position_zero_is_the_oldest_retained_entry() {
     let cluster = Cluster::start_with(1, &[&SMALL[..], &["--journal-max-bytes=1"]].concat()).await;
     let address = cluster.leader().await;
     let deadline = Instant::now() + world::DEADLINE;
@@ -141,11 +140,11 @@ async fn the_beginning_is_the_first_that_is_kept() {
         weigh(&address, weight).await;
         assert!(Instant::now() < deadline, "nothing has left the history");
     }
-    check_begin(&address).await;
+    check_oldest_position(&address).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_lost_counts_as_removed() {
+async fn a_lost_segment_is_treated_as_pruned() {
     let mut cluster = Cluster::start_with(1, &SMALL).await;
     let address = cluster.leader().await;
     for weight in 1..200 {
@@ -161,30 +160,30 @@ async fn what_is_lost_counts_as_removed() {
         std::fs::remove_file(&closed[1]).expect("several are closed");
     };
     lose(cluster.masters[0].dir());
-    check_begin(&address).await;
+    check_oldest_position(&address).await;
     cluster.restart(&SMALL, |_| ()).await;
     let address = cluster.leader().await;
     assert_eq!(resumed(&address, "1").await, [404; 2]);
-    let begin = check_begin(&address).await;
-    assert!(begin.parse::<u64>().expect("an index") < 100, "{begin}: what is newer is there");
+    let begin = check_oldest_position(&address).await;
+    assert!(begin.parse::<u64>().expect("an index") < 100, "{begin}: newer entries are retained");
     let first = begin.parse::<u64>().expect("an index") + 1;
     assert_eq!(resumed(&address, &first.to_string()).await, [200; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn positions_that_are_none_or_far_are_refused() {
+async fn invalid_and_future_positions_are_rejected() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
-    let check = async |call: &str, after: &str, status: u16, says: &str| {
+    let check = async |call: &str, after: &str, status: u16, expected: &str| {
         let headers = [
             ("content-type", "application/json"),
             ("mesolith-after", after),
             ("mesolith-wait", "0secs"),
         ];
         let body = format!(r#"{{"type":"{call}"}}"#);
-        let answer = send(&address, request("POST", "/api/v1", &headers, body)).await;
-        assert_eq!(answer.status, status, "{call} after {after}");
-        assert!(answer.text().contains(says), "{}", answer.text());
+        let response = send(&address, request("POST", "/api/v1", &headers, body)).await;
+        assert_eq!(response.status, status, "{call} after {after}");
+        assert!(response.text().contains(expected), "{}", response.text());
     };
     check("SUBSCRIBE", "soon", 400, "not a valid 'Mesolith-After' position").await;
     check("SUBSCRIBE", "1000000", 503, "waiting for index 1000000").await;

@@ -10,14 +10,13 @@ use serde_json::json;
 use tonic::Code;
 
 use crate::world::agent::{Agent, hello, report};
-use crate::world::http::{Answer, get, post, request, send};
+use crate::world::http::{HttpResponse, get, post, request, send};
 use crate::world::scheduler::{Scheduler, info};
 use crate::world::{Cluster, DEADLINE, eventually};
 
-/// semantics 295
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_send_clients_to_the_leader() {
-    // clients outside may know masters by another name than these know one another by
+async fn followers_redirect_clients_to_the_leader() {
+    // The masters' public host name differs from their quorum address.
     let cluster = Cluster::start_with(3, &["--hostname=localhost"]).await;
     let address = cluster.leader().await;
     let leader = address.replace("127.0.0.1", "localhost");
@@ -26,8 +25,8 @@ async fn followers_send_clients_to_the_leader() {
         let location = |path: &'static str| {
             let follower = follower.clone();
             async move {
-                let answer = get(&follower, path).await;
-                (answer.status, answer.header("location").map(str::to_owned))
+                let response = get(&follower, path).await;
+                (response.status, response.header("location").map(str::to_owned))
             }
         };
         let knows = || async { location("/redirect").await == (307, Some(format!("//{leader}"))) };
@@ -38,14 +37,14 @@ async fn followers_send_clients_to_the_leader() {
         for path in ["/health", "/version", "/flags", "/metrics/snapshot", "/metrics"] {
             assert_eq!(location(path).await, (200, None), "{path}");
         }
-        // who asks this one all the same is told the truth
+        // A read that a follower serves names the real leader.
         let state = get_from(follower, "/state", "1").await.json();
         assert_eq!(state["leader"], format!("master@{address}"));
         assert_eq!(state["leader_info"]["hostname"], "localhost");
         let headers = [("content-type", "application/json"), ("mesolith-min-index", "1")];
-        let asked = request("POST", "/api/v1", &headers, r#"{"type":"GET_MASTER"}"#);
-        let told = &send(follower, asked).await.json()["get_master"]["master_info"];
-        assert_eq!(told["pid"], state["leader"]);
+        let get_master = request("POST", "/api/v1", &headers, r#"{"type":"GET_MASTER"}"#);
+        let received = &send(follower, get_master).await.json()["get_master"]["master_info"];
+        assert_eq!(received["pid"], state["leader"]);
         let (_, _, first) = Agent::try_connect(follower, hello("cpus:1")).await;
         let Some(to_agent::Message::NotLeader(elsewhere)) = first else { panic!("{first:?}") };
         assert_eq!(elsewhere.leader, address);
@@ -53,20 +52,19 @@ async fn followers_send_clients_to_the_leader() {
     }
 }
 
-/// GET with a header that says which entry the answer is to know of.
-async fn get_from(address: &str, path: &str, min_index: &str) -> Answer {
+/// Sends a GET with `Mesolith-Min-Index`.
+async fn get_from(address: &str, path: &str, min_index: &str) -> HttpResponse {
     let headers = [("mesolith-min-index", min_index), ("mesolith-wait", "30secs")];
     send(address, request("GET", path, &headers, "")).await
 }
 
-fn index(answer: &Answer) -> u64 {
-    let index = answer.header("mesolith-index").and_then(|index| index.parse().ok());
-    index.unwrap_or_else(|| panic!("no index: {answer:?}"))
+fn index(response: &HttpResponse) -> u64 {
+    let index = response.header("mesolith-index").and_then(|index| index.parse().ok());
+    index.unwrap_or_else(|| panic!("no index: {response:?}"))
 }
 
-/// gaps 33
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_names_an_index_is_answered_by_any_master() {
+async fn any_master_serves_reads_with_a_minimum_index() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     for weight in [2.0, 3.0, 4.0] {
@@ -77,13 +75,13 @@ async fn who_names_an_index_is_answered_by_any_master() {
         assert_eq!(written.status, 200, "{}", written.text());
         let min = index(&written).to_string();
         for master in cluster.masters.iter().map(|it| &it.address) {
-            let answer = get_from(master, "/weights", &min).await;
-            assert_eq!((answer.status, answer.json()), (200, weights.clone()), "at {master}");
-            assert!(index(&answer) >= index(&written), "at {master}");
+            let response = get_from(master, "/weights", &min).await;
+            assert_eq!((response.status, response.json()), (200, weights.clone()), "at {master}");
+            assert!(index(&response) >= index(&written), "at {master}");
             let headers = [("content-type", "application/json"), ("mesolith-min-index", &*min)];
             let read = request("POST", "/api/v1", &headers, r#"{"type":"GET_WEIGHTS"}"#);
-            let answer = send(master, read).await;
-            let found = &answer.json()["get_weights"]["weight_infos"][0]["weight"];
+            let response = send(master, read).await;
+            let found = &response.json()["get_weights"]["weight_infos"][0]["weight"];
             assert_eq!(found, weight, "at {master}");
             let write = send(master, request("POST", "/api/v1", &headers, update.clone())).await;
             assert_eq!(write.status, if *master == leader { 200 } else { 307 }, "at {master}");
@@ -91,9 +89,8 @@ async fn who_names_an_index_is_answered_by_any_master() {
     }
 }
 
-/// gaps 33
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_read_says_how_far_its_master_is() {
+async fn every_read_carries_its_index() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let paths = [
@@ -112,24 +109,22 @@ async fn every_read_says_how_far_its_master_is() {
     ];
     for master in cluster.masters.iter().map(|it| &it.address) {
         for path in paths {
-            let answer = get_from(master, path, "1").await;
-            assert_eq!(answer.status, 200, "{path} at {master}");
-            assert!(index(&answer) >= 1, "{path} at {master}");
+            let response = get_from(master, path, "1").await;
+            assert_eq!(response.status, 200, "{path} at {master}");
+            assert!(index(&response) >= 1, "{path} at {master}");
         }
         assert_eq!(get_from(master, "/state", "soon").await.status, 400);
         let never = u64::MAX.to_string();
         let headers = [("mesolith-min-index", never.as_str()), ("mesolith-wait", "0secs")];
-        let answer = send(master, request("GET", "/state", &headers, "")).await;
-        assert_eq!(answer.status, 503);
-        assert!(answer.text().contains(&never), "{}", answer.text());
+        let response = send(master, request("GET", "/state", &headers, "")).await;
+        assert_eq!(response.status, 503);
+        assert!(response.text().contains(&never), "{}", response.text());
     }
-    assert_eq!(get(&leader, "/state").await.status, 200, "whoever names none asks the leader");
+    assert_eq!(get(&leader, "/state").await.status, 200, "the leader needs no index");
 }
 
-/// semantics 248; gaps 1
-/// gaps 40, 42
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_forgotten_when_the_leader_is_lost() {
+async fn tasks_and_updates_survive_failover() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&first, info("survivor")).await;
@@ -138,7 +133,7 @@ async fn nothing_is_forgotten_when_the_leader_is_lost() {
     scheduler.launch(&offer, "t1").await;
     let launch = agent.launch().await;
     agent.report(&launch, TaskState::TaskRunning).await;
-    let told = scheduler.update().await;
+    let received = scheduler.update().await;
 
     cluster.stop(&first).await;
     while scheduler.next().await.is_some() {}
@@ -149,7 +144,7 @@ async fn nothing_is_forgotten_when_the_leader_is_lost() {
     back["id"] = json!({"value": scheduler.framework_id});
     let mut scheduler = Scheduler::subscribe(&second, back).await;
     let again = scheduler.update().await;
-    assert_eq!(again["uuid"], told["uuid"], "what was not acknowledged is told again");
+    assert_eq!(again["uuid"], received["uuid"], "what is unacknowledged is resent");
     let hello = Hello {
         cluster_id: agent.welcome.cluster_id.clone(),
         agent_id: agent.id.clone(),
@@ -165,16 +160,15 @@ async fn nothing_is_forgotten_when_the_leader_is_lost() {
     let acknowledged = returned.next().await;
     assert!(matches!(acknowledged, Some(to_agent::Message::Acknowledge(_))), "{acknowledged:?}");
     scheduler.accepted(json!({"type": "RECONCILE", "reconcile": {"tasks": []}})).await;
-    let answer = scheduler.update().await;
+    let response = scheduler.update().await;
     assert_eq!(
-        (&answer["state"], &answer["task_id"]["value"]),
+        (&response["state"], &response["task_id"]["value"]),
         (&json!("TASK_RUNNING"), &json!("t1"))
     );
 }
 
-/// gaps 14
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_launch_that_its_agent_never_got_is_sent_again() {
+async fn an_undelivered_launch_is_resent_after_failover() {
     let mut cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
     let mut scheduler = Scheduler::subscribe(&first, info("patient")).await;
@@ -195,7 +189,7 @@ async fn a_launch_that_its_agent_never_got_is_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
+async fn a_wiped_master_is_rejected_until_it_is_replaced() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let lost = cluster.masters.iter().map(|it| it.address.clone()).find(|it| *it != leader);
@@ -205,12 +199,12 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
             rpc::channel(leader, &rpc::ConnectOptions::default()).expect("an address"),
         )
     };
-    let status = quorum(&leader).show(ShowRequest {}).await.expect("an answer").into_inner();
+    let status = quorum(&leader).show(ShowRequest {}).await.expect("a response").into_inner();
     let node_id = status.members.iter().find(|it| it.address == lost).expect("a member").node_id;
     cluster.stop(&lost).await;
 
     let refused = cluster.start_blank(&lost, &[]).await.end().await;
-    let text = refused.expect_err("it forgot what it promised").to_string();
+    let text = refused.expect_err("it has lost its Raft state").to_string();
     assert!(text.contains("--join") && text.contains(&status.cluster_id), "{text}");
 
     let _joining = cluster.start_blank(&lost, &["--join"]).await;
@@ -219,7 +213,7 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
         address: lost.clone(),
         node_id,
     };
-    // On a busy machine the two that are left may not hear of each other in time: then it is asked for again.
+    // On a busy machine the two remaining masters may miss a heartbeat, so the change is retried.
     let deadline = Instant::now() + DEADLINE;
     let changed = loop {
         match quorum(&cluster.leader().await).change(replace.clone()).await {
@@ -234,9 +228,9 @@ async fn a_master_that_lost_its_directory_is_refused_until_it_is_replaced() {
     eventually("the new member to follow", follows).await;
 }
 
-/// An operator who heard no answer asks again, whoever leads by then: it is done once.
+/// A retry after a lost response is applied once, even by another leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_with_a_key_is_carried_out_once() {
+async fn a_call_with_an_idempotency_key_is_applied_once() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let agent = Agent::connect(&leader, hello("cpus:4;mem:1024")).await;
@@ -248,23 +242,23 @@ async fn a_call_with_a_key_is_carried_out_once() {
     let reserve = json!({"type": "RESERVE_RESOURCES", "reserve_resources": reserve}).to_string();
     let teardown = json!({"type": "TEARDOWN", "teardown": framework}).to_string();
     let deadline = Instant::now() + DEADLINE;
-    let ask = async |cluster: &Cluster, key: &str, body: &str| loop {
+    let call_with_key = async |cluster: &Cluster, key: &str, body: &str| loop {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
         let call = request("POST", "/api/v1", &headers, body.to_owned());
-        let answer = send(&cluster.leader().await, call).await;
-        // On a busy machine leaders are lost that nobody has stopped.
-        if ![307, 503].contains(&answer.status) || Instant::now() > deadline {
-            break (answer.status, answer.header("mesolith-operation").map(str::to_owned));
+        let response = send(&cluster.leader().await, call).await;
+        // On a busy machine, leadership can change spontaneously.
+        if ![307, 503].contains(&response.status) || Instant::now() > deadline {
+            break (response.status, response.header("mesolith-operation").map(str::to_owned));
         }
     };
-    let first = ask(&cluster, "a", &reserve).await;
+    let first = call_with_key(&cluster, "a", &reserve).await;
     assert_eq!((first.0, first.1.is_some()), (202, true));
-    assert_eq!(ask(&cluster, "a", &reserve).await, first);
-    assert_eq!(ask(&cluster, "b", &teardown).await.0, 200);
+    assert_eq!(call_with_key(&cluster, "a", &reserve).await, first);
+    assert_eq!(call_with_key(&cluster, "b", &teardown).await.0, 200);
     cluster.stop(&leader).await;
-    assert_eq!(ask(&cluster, "a", &reserve).await, first, "at another leader");
-    assert_eq!(ask(&cluster, "b", &teardown).await.0, 200, "it is over because of this call");
-    assert_eq!(ask(&cluster, "c", &teardown).await.0, 400, "and of no other");
+    assert_eq!(call_with_key(&cluster, "a", &reserve).await, first, "at another leader");
+    assert_eq!(call_with_key(&cluster, "b", &teardown).await.0, 200, "this call removed it");
+    assert_eq!(call_with_key(&cluster, "c", &teardown).await.0, 400, "another key is another call");
     let leader = cluster.leader().await;
     let agents = post(&leader, "/api/v1", r#"{"type":"GET_AGENTS"}"#).await.json();
     let awaited = &agents["get_agents"]["recovered_agents"][0]["resources"];

@@ -38,9 +38,8 @@ fn an_empty_array_does_not_match_recorded_entries() {
     check_shape("state", &json!({"tasks": [{}]}), &json!({"tasks": []}));
 }
 
-/// semantics 287
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn views_have_the_shape_of_real_ones() {
+async fn views_have_the_shape_of_mesos_recordings() {
     let cluster = Cluster::start(1).await;
     let address = cluster.leader().await;
     let completed = Scheduler::subscribe(&address, info("completed")).await;

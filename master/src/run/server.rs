@@ -254,7 +254,7 @@ async fn serve_http(
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
-    let handle = service_fn(move |mut request: Request<Incoming>| {
+    let service = service_fn(move |mut request: Request<Incoming>| {
         let (services, handoff) = (services.clone(), handoff.clone());
         request.extensions_mut().insert(peer);
         let (active, is_allowed) =
@@ -273,7 +273,7 @@ async fn serve_http(
             Ok::<_, Infallible>(response.map(|body| boxed(body.map_err(hold))))
         })
     });
-    if let Err(error) = builder.serve_connection(TokioIo::new(stream), handle).await {
+    if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
         tracing::debug!(error, "connection closed with an error");
     }
 }

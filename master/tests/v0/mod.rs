@@ -221,7 +221,7 @@ async fn unreachable_and_stalled_schedulers_do_not_affect_others() {
         data: vec![0; 1 << 20].into(),
     };
     for _ in 0..100 {
-        agent.say(from_agent::Message::ExecutorMessage(message.clone())).await;
+        agent.send(from_agent::Message::ExecutorMessage(message.clone())).await;
     }
     eventually("the disconnection", || async {
         frameworks(&address).await[0]["connected"] == false

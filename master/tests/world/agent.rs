@@ -21,7 +21,7 @@ pub(crate) struct Agent {
     updates: u8,
 }
 
-/// What an agent with these resources says at first.
+/// Builds the first Hello of an agent with these resources.
 pub(crate) fn hello(resources: &str) -> Hello {
     let capability =
         |it: agent_info::capability::Type| agent_info::Capability { r#type: Some(it as i32) };
@@ -48,44 +48,43 @@ pub(crate) fn hello(resources: &str) -> Hello {
 }
 
 impl Agent {
-    /// Says hello, and gives the first answer.
+    /// Sends a Hello, and returns the first response.
     pub(crate) async fn try_connect(
         address: &str,
         hello: Hello,
     ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {
-        Self::try_connect_by(&rpc::ConnectOptions::default(), address, hello).await
+        Self::try_connect_with(&rpc::ConnectOptions::default(), address, hello).await
     }
 
-    /// The same as somebody who may have to prove who he is.
-    pub(crate) async fn try_connect_by(
-        way: &rpc::ConnectOptions,
+    /// Like [`Self::try_connect`], with credentials or TLS.
+    pub(crate) async fn try_connect_with(
+        options: &rpc::ConnectOptions,
         address: &str,
         hello: Hello,
     ) -> (mpsc::Sender<FromAgent>, Streaming<ToAgent>, Option<to_agent::Message>) {
-        let mut client = rpc::agents_client(rpc::channel(address, way).expect("an address"));
+        let mut client = rpc::agents_client(rpc::channel(address, options).expect("an address"));
         let (sender, receiver) = mpsc::channel(64);
         let hello = FromAgent { message: Some(from_agent::Message::Hello(hello)) };
-        sender.send(hello).await.expect("room");
-        let answers = client.session(ReceiverStream::new(receiver)).await;
-        let mut answers = answers.expect("a session").into_inner();
-        let first = tokio::time::timeout(DEADLINE, answers.message()).await.expect("in time");
-        let first = first.expect("an answer").and_then(|first| first.message);
-        (sender, answers, first)
+        sender.send(hello).await.expect("capacity");
+        let responses = client.session(ReceiverStream::new(receiver)).await;
+        let mut responses = responses.expect("a session").into_inner();
+        let first = tokio::time::timeout(DEADLINE, responses.message()).await.expect("in time");
+        let first = first.expect("a response").and_then(|first| first.message);
+        (sender, responses, first)
     }
 
-    /// Says hello, and waits to be welcome.
+    /// Sends a Hello, and waits for the Welcome.
     pub(crate) async fn connect(address: &str, hello: Hello) -> Self {
         let (sender, receiver, first) = Self::try_connect(address, hello).await;
         let Some(to_agent::Message::Welcome(welcome)) = first else { panic!("{first:?}") };
         Self { id: welcome.agent_id.clone(), welcome, sender, receiver, updates: 0 }
     }
 
-    /// Sends a message.
-    pub(crate) async fn say(&self, message: from_agent::Message) {
+    pub(crate) async fn send(&self, message: from_agent::Message) {
         self.sender.send(FromAgent { message: Some(message) }).await.expect("a session");
     }
 
-    /// The next directive; pings are answered, totals of resources passed over.
+    /// Returns the next directive. Responds to pings, and skips resource and drain updates.
     pub(crate) async fn next(&mut self) -> Option<to_agent::Message> {
         loop {
             match self.any().await? {
@@ -95,15 +94,14 @@ impl Agent {
         }
     }
 
-    /// The number of the newest directive that tells its resources, after which they hold a
-    /// reservation.
+    /// Returns the number of the next resource update that contains a reservation.
     pub(crate) async fn reserved(&mut self) -> u64 {
         loop {
-            match self.any().await.expect("the stream goes on") {
-                to_agent::Message::Resources(told)
-                    if told.total.iter().any(|it| !it.reservations.is_empty()) =>
+            match self.any().await.expect("the stream stays open") {
+                to_agent::Message::Resources(update)
+                    if update.total.iter().any(|it| !it.reservations.is_empty()) =>
                 {
-                    return told.index;
+                    return update.index;
                 }
                 _ => {}
             }
@@ -114,13 +112,13 @@ impl Agent {
         loop {
             let next = tokio::time::timeout(DEADLINE, self.receiver.message()).await;
             match next.expect("a directive in time").ok()??.message? {
-                to_agent::Message::Ping(_) => self.say(from_agent::Message::Pong(Pong {})).await,
+                to_agent::Message::Ping(_) => self.send(from_agent::Message::Pong(Pong {})).await,
                 other => return Some(other),
             }
         }
     }
 
-    /// The next directive, which must be a launch.
+    /// Returns the next directive, which must be a launch.
     pub(crate) async fn launch(&mut self) -> Launch {
         match self.next().await {
             Some(to_agent::Message::Launch(launch)) => *launch,
@@ -128,7 +126,7 @@ impl Agent {
         }
     }
 
-    /// The next directive, which must be the launch of a group.
+    /// Returns the next directive, which must be a group launch.
     pub(crate) async fn launch_group(&mut self) -> LaunchGroup {
         match self.next().await {
             Some(to_agent::Message::LaunchGroup(launch)) => *launch,
@@ -154,11 +152,11 @@ impl Agent {
         };
         let latest_state = status.state;
         let update = Update { framework_id, status: Some(status), latest_state };
-        self.say(from_agent::Message::Update(update)).await;
+        self.send(from_agent::Message::Update(update)).await;
     }
 }
 
-/// What an agent reports of a task that it took.
+/// Builds the reregistration report of a launched task.
 pub(crate) fn report(launch: &Launch, state: TaskState) -> TaskReport {
     let framework = launch.framework.as_ref().and_then(|it| it.id.clone()).expect("an id");
     TaskReport {
@@ -169,7 +167,7 @@ pub(crate) fn report(launch: &Launch, state: TaskState) -> TaskReport {
     }
 }
 
-/// A version 4 UUID made of a number.
+/// Builds a version 4 UUID from a number.
 fn uuid(number: u8) -> Vec<u8> {
     let mut bytes = vec![number; 16];
     bytes[6] = 0x40 | number & 0x0f;

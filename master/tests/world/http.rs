@@ -7,15 +7,15 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// An answer, whole.
+/// A buffered response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -30,7 +30,7 @@ impl Answer {
     }
 }
 
-/// Sends a request over a connection of its own, and gives the answer before its body.
+/// Sends a request on a new connection, and returns the response without reading its body.
 pub(crate) async fn open(
     address: &str,
     request: Request<Full<Bytes>>,
@@ -45,35 +45,33 @@ pub(crate) async fn open(
     sender.send_request(request).await
 }
 
-/// Sends a request and reads the answer whole.
-pub(crate) async fn send(address: &str, request: Request<Full<Bytes>>) -> Answer {
-    let response = open(address, request).await.expect("an answer");
+/// Sends a request and reads the whole response.
+pub(crate) async fn send(address: &str, request: Request<Full<Bytes>>) -> HttpResponse {
+    let response = open(address, request).await.expect("a response");
     let (parts, body) = response.into_parts();
     let body = body.collect().await.expect("a body").to_bytes();
-    Answer { status: parts.status.as_u16(), headers: parts.headers, body }
+    HttpResponse { status: parts.status.as_u16(), headers: parts.headers, body }
 }
 
-/// GET.
-pub(crate) async fn get(address: &str, path: &str) -> Answer {
+pub(crate) async fn get(address: &str, path: &str) -> HttpResponse {
     send(address, request("GET", path, &[], "")).await
 }
 
-/// GET from a master that may not be there.
-pub(crate) async fn try_get(address: &str, path: &str) -> Option<Answer> {
+/// Sends a GET to a master that may be down.
+pub(crate) async fn try_get(address: &str, path: &str) -> Option<HttpResponse> {
     drop(TcpStream::connect(address).await.ok()?);
     let response = open(address, request("GET", path, &[], "")).await.ok()?;
     let (parts, body) = response.into_parts();
     let body = body.collect().await.ok()?.to_bytes();
-    Some(Answer { status: parts.status.as_u16(), headers: parts.headers, body })
+    Some(HttpResponse { status: parts.status.as_u16(), headers: parts.headers, body })
 }
 
-/// POST of JSON.
-pub(crate) async fn post(address: &str, path: &str, body: &str) -> Answer {
+/// Sends a POST with a JSON body.
+pub(crate) async fn post(address: &str, path: &str, body: &str) -> HttpResponse {
     send(address, request("POST", path, &[("content-type", "application/json")], body.to_owned()))
         .await
 }
 
-/// A request.
 pub(crate) fn request(
     method: &str,
     path: &str,

@@ -15,10 +15,10 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// How long anything may take that should happen soon.
+/// The timeout of every wait.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Masters that run.
+/// Running masters.
 pub(crate) struct Cluster {
     pub(crate) masters: Vec<Running>,
 }
@@ -37,7 +37,7 @@ struct Flags {
     config: Config,
 }
 
-/// A port below those that outgoing connections get: whoever restarts a master finds it free again.
+/// Binds a port below the ephemeral range, so that it is still free when a master restarts.
 async fn listen() -> TcpListener {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = std::process::id() as u16;
@@ -56,7 +56,7 @@ impl Cluster {
         Self::start_with(size, &[]).await
     }
 
-    /// The same with more flags.
+    /// Like [`Self::start`], with additional flags.
     pub(crate) async fn start_with(size: usize, flags: &[&str]) -> Self {
         let mut listeners = Vec::new();
         for _ in 0..size {
@@ -72,13 +72,13 @@ impl Cluster {
         Self { masters: masters.collect() }
     }
 
-    /// Address of the master that serves, once one does.
+    /// Waits for a serving leader, and returns its address.
     pub(crate) async fn leader(&self) -> String {
         let deadline = Instant::now() + DEADLINE;
         loop {
             for master in &self.masters {
-                let answer = http::try_get(&master.address, "/state-summary").await;
-                if answer.is_some_and(|answer| answer.status == 200) {
+                let response = http::try_get(&master.address, "/state-summary").await;
+                if response.is_some_and(|response| response.status == 200) {
                     return master.address.clone();
                 }
             }
@@ -87,7 +87,7 @@ impl Cluster {
         }
     }
 
-    /// Starts the master at `address`, stopped before, on a directory that knows nothing.
+    /// Starts a stopped master at `address` with an empty directory.
     pub(crate) async fn start_blank(&self, address: &str, flags: &[&str]) -> Running {
         let listener = TcpListener::bind(address).await.expect("its port is free again");
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -96,7 +96,7 @@ impl Cluster {
         Running::start(listener, address.to_owned(), dir, &list.join(","), flags)
     }
 
-    /// Stops a master that is alone, and starts it again after a `change` to its directory.
+    /// Restarts a single master after a `change` to its directory.
     pub(crate) async fn restart(&mut self, flags: &[&str], change: impl FnOnce(&Path)) {
         let master = self.masters.remove(0);
         let (address, dir) = (master.address.clone(), master.stop().await);
@@ -106,7 +106,7 @@ impl Cluster {
         self.masters.push(Running::start(listener, address, dir, &list, flags));
     }
 
-    /// Stops the master at `address`, as a crash would for the others.
+    /// Stops the master at `address`. To its peers this looks like a crash.
     pub(crate) async fn stop(&mut self, address: &str) {
         let at = self.masters.iter().position(|it| it.address == address).expect("known");
         self.masters.remove(at).stop().await;
@@ -114,7 +114,7 @@ impl Cluster {
 }
 
 impl Running {
-    /// Its work directory.
+    /// Returns the work directory.
     pub(crate) fn dir(&self) -> &Path {
         self.dir.path()
     }
@@ -148,12 +148,12 @@ impl Running {
         Self { address, dir, stop: Some(stop), task }
     }
 
-    /// How it ends by itself.
+    /// Waits until the master exits by itself.
     pub(crate) async fn end(self) -> Result<(), master::RunError> {
         self.task.await.expect("no panic")
     }
 
-    /// Gives its directory.
+    /// Stops the master, and returns its directory.
     async fn stop(mut self) -> TempDir {
         drop(self.stop.take());
         self.task.await.expect("no panic").expect("a clean end");
@@ -168,7 +168,7 @@ pub(crate) async fn eventually<F: Future<Output = bool>>(
 ) {
     let deadline = Instant::now() + DEADLINE;
     while !condition().await {
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

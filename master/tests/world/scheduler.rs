@@ -7,20 +7,20 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::DEADLINE;
-use super::http::{Answer, open, post, request, send};
+use super::http::{HttpResponse, open, post, request, send};
 
 /// A subscribed framework.
 pub(crate) struct Scheduler {
     pub(crate) address: String,
     pub(crate) stream_id: String,
     pub(crate) framework_id: String,
-    /// How it proves who it is, if it does.
+    /// The `Authorization` header, if any.
     authorization: Option<&'static str>,
     body: Incoming,
     skipped: VecDeque<Value>,
 }
 
-/// A framework with one role and the usual capabilities.
+/// Builds a `FrameworkInfo` with one role and the usual capabilities.
 pub(crate) fn info(name: &str) -> Value {
     json!({"user": "nobody", "name": name, "roles": ["test"], "failover_timeout": 60.0,
         "capabilities": [{"type": "MULTI_ROLE"}, {"type": "PARTITION_AWARE"},
@@ -41,7 +41,7 @@ impl Scheduler {
         let id = &event["subscribed"]["framework_id"]["value"];
         scheduler.framework_id = id.as_str().expect("an id").to_owned();
         let event = scheduler.next().await.expect("an event");
-        assert_eq!(event["type"], "HEARTBEAT", "semantics 56: {event}");
+        assert_eq!(event["type"], "HEARTBEAT", "{event}");
         scheduler
     }
 
@@ -50,7 +50,7 @@ impl Scheduler {
         Self::watch_with(address, &[]).await
     }
 
-    /// The same from a position on.
+    /// Opens an operator's event stream after a position.
     pub(crate) async fn watch_after(address: &str, position: &str) -> Self {
         let wait = ("mesolith-wait", "30secs");
         Self::watch_with(address, &[("mesolith-after", position), wait]).await
@@ -59,7 +59,7 @@ impl Scheduler {
     async fn watch_with(address: &str, headers: &[(&str, &str)]) -> Self {
         let headers = [&[("content-type", "application/json")], headers].concat();
         let request = request("POST", "/api/v1", &headers, r#"{"type":"SUBSCRIBE"}"#);
-        let response = open(address, request).await.expect("an answer");
+        let response = open(address, request).await.expect("a response");
         assert_eq!(response.status(), 200);
         Self {
             address: address.to_owned(),
@@ -71,12 +71,12 @@ impl Scheduler {
         }
     }
 
-    /// Sends SUBSCRIBE, and opens the stream whatever it says.
+    /// Sends SUBSCRIBE, and returns the stream without checking its first event.
     pub(crate) async fn try_subscribe(address: &str, info: Value) -> Self {
         Self::subscribe_as(None, address, info).await
     }
 
-    /// The same as somebody who proves who he is.
+    /// Like [`Self::try_subscribe`], with an `Authorization` header.
     pub(crate) async fn subscribe_as(
         authorization: Option<&'static str>,
         address: &str,
@@ -90,7 +90,7 @@ impl Scheduler {
             vec![("content-type", "application/json"), ("accept", "application/json")];
         headers.extend(authorization.map(|it| ("authorization", it)));
         let request = request("POST", "/api/v1/scheduler", &headers, call.to_string());
-        let response = open(address, request).await.expect("an answer");
+        let response = open(address, request).await.expect("a response");
         assert_eq!(response.status(), 200);
         let stream_id = response.headers()["mesos-stream-id"].to_str().expect("text").to_owned();
         Self {
@@ -103,7 +103,7 @@ impl Scheduler {
         }
     }
 
-    /// The next event; none when the stream ends. One chunk is exactly one record.
+    /// Returns the next event, or `None` at the end of the stream. One chunk is exactly one record.
     pub(crate) async fn next(&mut self) -> Option<Value> {
         if let Some(skipped) = self.skipped.pop_front() {
             return Some(skipped);
@@ -111,7 +111,7 @@ impl Scheduler {
         self.read().await
     }
 
-    /// A chunk comes in pieces if it straddles two reads of the socket, but no piece is of two chunks.
+    /// A chunk may span several frames, but no frame spans two chunks.
     async fn read(&mut self) -> Option<Value> {
         let mut chunk = Vec::new();
         loop {
@@ -128,7 +128,7 @@ impl Scheduler {
         }
     }
 
-    /// The next event of this type; others are kept for later.
+    /// Returns the next event of this type, and buffers the others.
     pub(crate) async fn expect(&mut self, r#type: &str) -> Value {
         let kept = self.skipped.iter().position(|event| event["type"] == r#type);
         if let Some(event) = kept.and_then(|at| self.skipped.remove(at)) {
@@ -144,18 +144,18 @@ impl Scheduler {
         }
     }
 
-    /// The next status update.
+    /// Returns the next status update.
     pub(crate) async fn update(&mut self) -> Value {
         self.expect("UPDATE").await["update"]["status"].take()
     }
 
-    /// The next offer.
+    /// Returns the next offer.
     pub(crate) async fn offer(&mut self) -> Value {
         self.expect("OFFERS").await["offers"]["offers"][0].take()
     }
 
     /// Makes a call over this stream.
-    pub(crate) async fn call(&self, mut call: Value) -> Answer {
+    pub(crate) async fn call(&self, mut call: Value) -> HttpResponse {
         call["framework_id"] = json!({"value": self.framework_id});
         let mut headers = vec![
             ("content-type", "application/json"),
@@ -167,8 +167,8 @@ impl Scheduler {
 
     /// Makes a call that must be accepted.
     pub(crate) async fn accepted(&self, call: Value) {
-        let answer = self.call(call.clone()).await;
-        assert_eq!((answer.status, answer.text().as_str()), (202, ""), "{call}");
+        let response = self.call(call.clone()).await;
+        assert_eq!((response.status, response.text().as_str()), (202, ""), "{call}");
     }
 
     /// Launches a task on an offer.
@@ -193,7 +193,7 @@ impl Scheduler {
     }
 }
 
-/// A call of the operator API.
-pub(crate) async fn operator(address: &str, call: &Value) -> Answer {
+/// Sends an operator API call.
+pub(crate) async fn operator(address: &str, call: &Value) -> HttpResponse {
     post(address, "/api/v1", &call.to_string()).await
 }

@@ -20,7 +20,7 @@ pub(crate) fn read(master: &Master, parts: &Parts, body: &[u8]) -> Result<Change
         caller: caller::operator(parts),
         permissions: caller::permissions(master, parts),
         idempotency_key: call(parts, body),
-        precondition: snapshot(&parts.headers)?,
+        precondition: if_match(&parts.headers)?,
     })
 }
 
@@ -31,7 +31,7 @@ fn call(parts: &Parts, body: &[u8]) -> Option<Tag> {
 }
 
 /// Parses `If-Match`. Returns `None` if the request is unconditional.
-fn snapshot(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
+fn if_match(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
     let Some(value) = headers.get(IF_MATCH).filter(|value| *value != "*") else { return Ok(None) };
     let tag = value.to_str().ok().and_then(|text| text.strip_prefix('"')?.strip_suffix('"'));
     let tag = tag.filter(|tag| !tag.contains('"'));
@@ -56,7 +56,7 @@ mod tests {
 
     fn check(if_match: &str, expected: Result<Option<&str>, ()>) {
         let headers = [(IF_MATCH, HeaderValue::from_str(if_match).expect("a value"))];
-        let found = snapshot(&headers.into_iter().collect()).map_err(drop);
+        let found = super::if_match(&headers.into_iter().collect()).map_err(drop);
         assert_eq!(found, expected.map(|tag| tag.map(Tag::from)), "{if_match}");
     }
 

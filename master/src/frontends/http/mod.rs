@@ -71,11 +71,11 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Incoming>) -> R
 }
 
 /// Replaces the body of a response to HEAD with its length.
-fn strip_body(handle: &mut Response<Body>) {
-    if let Some(length) = handle.body().size_hint().exact() {
-        handle.headers_mut().insert(CONTENT_LENGTH, length.into());
+fn strip_body(response: &mut Response<Body>) {
+    if let Some(length) = response.body().size_hint().exact() {
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
     }
-    *handle.body_mut() = body::empty();
+    *response.body_mut() = body::empty();
 }
 
 async fn dispatch(
