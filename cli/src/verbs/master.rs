@@ -27,6 +27,9 @@ pub(crate) struct Master {
     config: master::Config,
 
     #[command(flatten)]
+    options: master::Options,
+
+    #[command(flatten)]
     lifeline: Lifeline,
 
     #[command(flatten)]
@@ -35,7 +38,7 @@ pub(crate) struct Master {
 
 impl Master {
     pub(super) fn problems(&self) -> Vec<anyhow::Error> {
-        master::check(&self.config).into_iter().map(Into::into).collect()
+        master::check_with(&self.config, &self.options).into_iter().map(Into::into).collect()
     }
 
     /// What is off and on by default.
@@ -50,8 +53,10 @@ impl Master {
 
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         disable_huge_pages();
-        daemon::run(&self.lifeline, |shutdown| master::run(self.config, shutdown))
-            .context("cannot run the master")
+        daemon::run(&self.lifeline, |shutdown| {
+            master::run_with(self.config, self.options, shutdown)
+        })
+        .context("cannot run the master")
     }
 }
 

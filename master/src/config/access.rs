@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use protocol::access::OperatorFlags;
 
 /// Flags for credentials and access control lists.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct AccessFlags {
     /// JSON file with the principals that can authenticate, reloaded on SIGHUP:
@@ -43,27 +43,15 @@ pub struct AccessFlags {
     #[arg(long, help_heading = "Authentication and authorization", alias = "v0_trust_client_hosts", env = "MESOLITH_V0_TRUST_CLIENT_HOSTS",
           default_value_t = false, default_missing_value = "true", num_args = 0..=1,
           require_equals = true, action = clap::ArgAction::Set)]
+    #[serde(skip)]
     pub v0_trust_client_hosts: bool,
     /// Connect back to a v0 scheduler only at the IP address that its messages come from
     #[arg(long, help_heading = "Network", alias = "require_peer_address_ip_match", env = "LIBPROCESS_REQUIRE_PEER_ADDRESS_IP_MATCH",
           value_parser = clap::builder::BoolishValueParser::new())]
+    #[serde(skip)]
     pub require_peer_address_ip_match: bool,
     /// Operator authentication and ACLs.
     #[command(flatten)]
+    #[serde(serialize_with = "super::listing::operators")]
     pub operators: OperatorFlags,
-}
-
-impl AccessFlags {
-    /// Returns the entries for `/flags`.
-    pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let flags = [
-            ("credentials", path(&self.credentials)),
-            ("credential", path(&self.credential)),
-            ("authenticate_http_frameworks", Some(self.authenticate_http_frameworks.to_string())),
-            ("authenticate_agents", Some(self.authenticate_agents.to_string())),
-        ];
-        let own = flags.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        own.chain(self.operators.shown())
-    }
 }

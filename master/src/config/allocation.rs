@@ -7,7 +7,7 @@ use statemachine::{Settings, Sorter};
 use super::minimums::OfferMinimums;
 
 /// Allocator flags. The journal does not record them, so a query about the past must repeat them.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct AllocationFlags {
     /// Minimum size of an offer, as alternatives separated by '|'. Empty: no minimum
     #[arg(
@@ -17,6 +17,7 @@ pub struct AllocationFlags {
         env = "MESOLITH_MIN_ALLOCATABLE_RESOURCES",
         default_value = "cpus:0.01|mem:32"
     )]
+    #[serde(serialize_with = "super::listing::text")]
     pub min_allocatable_resources: OfferMinimums,
     /// Order in which roles receive offers: lowest dominant share first, or weighted random
     #[arg(
@@ -48,15 +49,18 @@ pub struct AllocationFlags {
         env = "MESOLITH_FAIR_SHARING_EXCLUDED_RESOURCE_NAMES",
         value_delimiter = ','
     )]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fair_sharing_excluded_resource_names: Vec<String>,
     /// Fault domain of this master. All masters must be in the same region:
     /// {"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
+    #[serde(serialize_with = "super::listing::domain")]
     pub domain: Option<DomainInfo>,
 }
 
 /// A sorter, by its Mesos name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 #[allow(missing_docs, reason = "documented on the state machine's Sorter")]
 pub enum SorterName {
     Drf,
@@ -69,12 +73,6 @@ impl From<SorterName> for Sorter {
             SorterName::Drf => Self::Drf,
             SorterName::Random => Self::Random,
         }
-    }
-}
-
-impl SorterName {
-    pub(crate) fn text(self) -> String {
-        format!("{self:?}").to_lowercase()
     }
 }
 

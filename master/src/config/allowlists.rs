@@ -1,6 +1,7 @@
 //! `--roles` and `--whitelist`: the roles that frameworks may use and the agents that are offered.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -12,13 +13,14 @@ use statemachine::Role;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Flags that restrict roles and agents.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct AllowlistFlags {
     /// Comma-separated roles that frameworks may subscribe to, besides `*`. Default: all
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_ROLES", value_delimiter = ',', value_parser = parse_role)]
     pub roles: Option<Vec<Role>>,
     /// File with the hostnames of the agents to offer, one per line. Changes apply within seconds. Default: all agents
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_WHITELIST", value_name = "PATH")]
+    #[serde(serialize_with = "super::listing::optional_text")]
     pub whitelist: Option<Whitelist>,
 }
 
@@ -35,6 +37,12 @@ impl FromStr for Whitelist {
     fn from_str(text: &str) -> Result<Self, String> {
         let path = text.strip_prefix("file://").unwrap_or(text).to_owned();
         Ok(Self { hosts: Reloadable::new(read_hosts(&path)?), path })
+    }
+}
+
+impl fmt::Display for Whitelist {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.path)
     }
 }
 
@@ -61,13 +69,6 @@ impl AllowlistFlags {
                 _ => {}
             }
         }
-    }
-
-    /// Returns the entries for `/flags`.
-    pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let names = |roles: &Vec<Role>| roles.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let roles = self.roles.iter().map(move |roles| ("roles", names(roles).join(",")));
-        roles.chain(self.whitelist.iter().map(|it| ("whitelist", it.path.clone())))
     }
 }
 

@@ -8,7 +8,7 @@ use statemachine::Retention;
 use super::milliseconds;
 
 /// Retention flags for completed frameworks and tasks. The leader's values apply, and followers prune with it.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct HistoryFlags {
     /// Maximum number of completed frameworks to retain
     #[arg(
@@ -49,21 +49,6 @@ impl HistoryFlags {
             completed_task_age_ms: self.max_completed_task_age.map(milliseconds),
         }
     }
-
-    /// Returns the entries for `/flags`.
-    pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let tasks = self.max_completed_tasks_per_framework.to_string();
-        let values = [
-            ("max_completed_frameworks", Some(self.max_completed_frameworks.to_string())),
-            ("max_completed_tasks_per_framework", Some(tasks)),
-            (
-                "max_completed_framework_age",
-                self.max_completed_framework_age.map(duration_text::format),
-            ),
-            ("max_completed_task_age", self.max_completed_task_age.map(duration_text::format)),
-        ];
-        values.into_iter().filter_map(|(name, value)| Some((name, value?)))
-    }
 }
 
 #[cfg(test)]
@@ -88,7 +73,7 @@ mod tests {
             ..Retention::default()
         };
         assert_eq!(config.settings().retention, expected);
-        let shown = config.flags();
-        assert!(shown.contains(&("max_completed_task_age", "1days".to_owned())), "{shown:?}");
+        let listed = crate::config::listing::list(&config);
+        assert_eq!(listed["max_completed_task_age"], "1days");
     }
 }

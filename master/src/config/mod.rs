@@ -1,4 +1,6 @@
 //! The master's flags, with Mesos's names where they exist.
+//!
+//! [`Config`] is released and cannot gain fields. New flags belong in [`Options`].
 
 pub(crate) mod clock;
 
@@ -8,7 +10,6 @@ use std::time::Duration;
 
 use protocol::duration_text;
 use protocol::tls::TlsFlags;
-use protocol::v1::DomainInfo;
 use statemachine::Settings;
 use statemachine::cluster::FeatureLevel;
 
@@ -17,8 +18,10 @@ mod address;
 mod allocation;
 mod allowlists;
 mod history;
+pub(crate) mod listing;
 mod minimums;
 mod modules;
+mod options;
 mod quorum;
 mod rates;
 mod removal;
@@ -33,6 +36,7 @@ pub use allocation::AllocationFlags;
 pub use allowlists::{AllowlistFlags, Whitelist};
 pub use history::HistoryFlags;
 pub use minimums::{OfferMinimums, OfferMinimumsError, quantities};
+pub use options::Options;
 pub use quorum::QuorumError;
 pub(crate) use rates::Rate;
 pub use rates::{RateLimits, RateLimitsError};
@@ -43,7 +47,7 @@ pub use work_dir::existing_journal;
 pub use zookeeper::ZooKeeperFlags;
 
 /// Master configuration. Every flag can also be set in the environment, as `MESOLITH_<FLAG>`.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct Config {
     /// IP address to listen on; use :: for IPv6
@@ -57,6 +61,7 @@ pub struct Config {
     pub hostname: Option<String>,
     /// Advertise the system's host name if --hostname is not set
     #[arg(long, help_heading = "Network", env = "MESOLITH_HOSTNAME_LOOKUP")]
+    #[serde(skip)]
     pub hostname_lookup: bool,
     /// IP address advertised to clients and peers. Default: --ip, or a detected address of this
     /// host if --ip is a wildcard
@@ -99,6 +104,7 @@ pub struct Config {
     /// Keep the cluster at or below this feature level, so that an upgrade can be rolled back. Default: the latest level
     #[arg(long, alias = "max_feature_level", env = "MESOLITH_MAX_FEATURE_LEVEL", value_name = "LEVEL",
           value_parser = parse_feature_level, help_heading = "Quorum")]
+    #[serde(skip)]
     pub max_feature_level: Option<FeatureLevel>,
     /// Display name of the cluster
     #[arg(long, env = "MESOLITH_CLUSTER")]
@@ -135,6 +141,7 @@ pub struct Config {
     pub require_agent_domain: bool,
     /// Role weights, as comma-separated role=weight
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_WEIGHTS")]
+    #[serde(serialize_with = "listing::optional_text")]
     pub weights: Option<Weights>,
     /// Allow frameworks whose user is root. Does not restrict the user in a task's command
     #[arg(long, help_heading = "Authentication and authorization", alias = "root_submissions", env = "MESOLITH_ROOT_SUBMISSIONS",
@@ -161,6 +168,7 @@ pub struct Config {
         env = "MESOLITH_AGENT_REMOVAL_RATE_LIMIT",
         value_name = "COUNT/TIME"
     )]
+    #[serde(serialize_with = "listing::optional_text")]
     pub agent_removal_rate_limit: Option<RemovalRate>,
     /// Maximum percentage of agents to mark unreachable after a failover. If more fail to
     /// reregister, none is marked
@@ -172,6 +180,7 @@ pub struct Config {
         value_name = "PERCENT",
         default_value = "100%"
     )]
+    #[serde(serialize_with = "listing::text")]
     pub recovery_agent_removal_limit: RemovalShare,
     /// Scheduler call rate and queue capacity per principal:
     /// {"limits":[{"principal":"batch","qps":50,"capacity":100}]}
@@ -182,6 +191,7 @@ pub struct Config {
         env = "MESOLITH_RATE_LIMITS",
         value_name = "JSON"
     )]
+    #[serde(serialize_with = "listing::optional_text")]
     pub rate_limits: Option<RateLimits>,
     /// Maximum number of operator event subscribers; beyond it the oldest is disconnected
     #[arg(
@@ -208,12 +218,14 @@ pub struct Config {
     pub modules: ModuleFlags,
     /// TLS flags.
     #[command(flatten)]
+    #[serde(serialize_with = "listing::tls")]
     pub tls: TlsFlags,
     /// Journal flags.
     #[command(flatten)]
     pub journal: JournalFlags,
     /// Leader publication for `zk://` clients.
     #[command(flatten)]
+    #[serde(skip_serializing_if = "ZooKeeperFlags::is_unused")]
     pub zookeeper: ZooKeeperFlags,
 }
 
@@ -256,69 +268,6 @@ impl Config {
     /// Returns the path of the log file that is served as `/master/log`.
     pub(crate) fn served_log(&self) -> Option<PathBuf> {
         self.external_log_file.clone().or_else(|| self.own_log())
-    }
-
-    /// Returns the flags and their values under their Mesos names, for `/flags` and `GET_FLAGS`.
-    pub(crate) fn flags(&self) -> Vec<(&'static str, String)> {
-        let mut flags = vec![
-            ("agent_ping_timeout", duration_text::format(self.agent_ping_timeout)),
-            ("agent_reregister_timeout", duration_text::format(self.agent_reregister_timeout)),
-            ("allocation_interval", duration_text::format(self.allocation_interval)),
-            ("filter_gpu_resources", self.allocation.filter_gpu_resources.to_string()),
-            ("framework_sorter", self.allocation.framework_sorter.text()),
-            ("ip", self.ip.to_string()),
-            ("join", self.join.to_string()),
-            ("masters", self.masters.join(",")),
-            ("max_agent_ping_timeouts", self.max_agent_ping_timeouts.to_string()),
-            (
-                "max_operator_event_stream_subscribers",
-                self.max_operator_event_stream_subscribers.to_string(),
-            ),
-            ("min_allocatable_resources", self.allocation.min_allocatable_resources.to_string()),
-            ("port", self.port.to_string()),
-            ("publish_per_framework_metrics", self.publish_per_framework_metrics.to_string()),
-            ("recovery_agent_removal_limit", self.recovery_agent_removal_limit.to_string()),
-            ("registry_max_agent_age", duration_text::format(self.registry_max_agent_age)),
-            ("registry_max_agent_count", self.registry_max_agent_count.to_string()),
-            ("require_agent_domain", self.require_agent_domain.to_string()),
-            ("role_sorter", self.allocation.role_sorter.text()),
-            ("root_submissions", self.root_submissions.to_string()),
-            ("work_dir", self.work_dir.display().to_string()),
-        ];
-        let unshared = self.allocation.fair_sharing_excluded_resource_names.join(",");
-        let domain =
-            |it: &DomainInfo| String::from_utf8_lossy(&protocol::json::to_vec(it)).into_owned();
-        let path = |path: &PathBuf| path.display().to_string();
-        let optional = [
-            ("domain", self.allocation.domain.as_ref().map(domain)),
-            (
-                "fair_sharing_excluded_resource_names",
-                Some(unshared).filter(|names| !names.is_empty()),
-            ),
-            (
-                "agent_removal_rate_limit",
-                self.agent_removal_rate_limit.map(|rate| rate.to_string()),
-            ),
-            ("cluster", self.cluster.clone()),
-            ("external_log_file", self.external_log_file.as_ref().map(path)),
-            ("log_dir", self.log_dir.as_ref().map(path)),
-            ("hostname", self.hostname.clone()),
-            ("advertise_ip", self.advertise_ip.map(|ip| ip.to_string())),
-            ("advertise_port", self.advertise_port.map(|port| port.to_string())),
-            ("offer_timeout", self.offer_timeout.map(duration_text::format)),
-            ("rate_limits", self.rate_limits.as_ref().map(ToString::to_string)),
-            ("weights", self.weights.as_ref().map(ToString::to_string)),
-        ];
-        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        flags.extend(self.allowlists.flags());
-        flags.extend(self.history.flags());
-        flags.extend(self.access.flags());
-        flags.extend(self.modules.flags());
-        flags.extend(self.tls.shown());
-        flags.extend(self.journal.flags());
-        flags.extend(self.zookeeper.flags());
-        flags.sort_unstable();
-        flags.into_iter().map(|(name, value)| (name, protocol::redact::redacted(value))).collect()
     }
 }
 

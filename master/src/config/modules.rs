@@ -3,9 +3,10 @@
 use modules::{LoadError, ManifestFlags};
 
 /// The manifests and the allocator. `replay what-if` takes these flags too.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct AllocatorModuleFlags {
     #[command(flatten)]
+    #[serde(serialize_with = "super::listing::manifests")]
     pub manifests: ManifestFlags,
     /// Allocator: the built-in one, or the name of a module
     #[arg(
@@ -27,7 +28,7 @@ impl AllocatorModuleFlags {
 }
 
 /// Module selection. Mesos's default names select the built-in implementations.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct ModuleFlags {
     #[command(flatten)]
     pub allocation: AllocatorModuleFlags,
@@ -97,19 +98,5 @@ impl ModuleFlags {
             );
         }
         self.allocation.manifests.check(&selected)
-    }
-
-    /// Returns the flags as `/flags` shows them.
-    pub(super) fn flags(&self) -> Vec<(&'static str, String)> {
-        let mut flags = self.allocation.manifests.shown();
-        flags.extend([
-            ("allocator", self.allocation.allocator.clone()),
-            ("authenticators", self.authenticators.clone()),
-            ("authorizers", self.authorizers.clone()),
-            ("hooks", self.hooks.join(",")),
-            ("http_authenticators", self.http_authenticators.join(",")),
-            ("http_framework_authenticators", self.http_framework_authenticators.join(",")),
-        ]);
-        flags
     }
 }

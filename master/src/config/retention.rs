@@ -8,7 +8,7 @@ use journal::Retention;
 use protocol::{duration_text, size_text};
 
 /// The flags that configure the journal.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct JournalFlags {
     /// Prune history segments older than this duration. No limit by default.
     #[arg(long, help_heading = "Journal", alias = "journal_max_age",
@@ -125,29 +125,6 @@ impl JournalFlags {
             ..journal::Config::new(dir, node)
         }
     }
-
-    /// Returns the entries for `/flags`.
-    pub(super) fn flags(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let values = [
-            (
-                "journal_prune_on_low_space",
-                self.journal_prune_on_low_space.map(|it| it.to_string()),
-            ),
-            ("journal_min_free_bytes", self.journal_min_free_bytes.map(|it| it.to_string())),
-            ("raft_heartbeat_interval", Some(duration_text::format(self.raft_heartbeat_interval))),
-            ("raft_election_timeout", Some(duration_text::format(self.raft_election_timeout))),
-            ("journal_max_age", self.journal_max_age.map(duration_text::format)),
-            ("journal_max_bytes", self.journal_max_bytes.map(|bytes| bytes.to_string())),
-            (
-                "journal_archive_dir",
-                self.journal_archive_dir.as_ref().map(|dir| dir.display().to_string()),
-            ),
-            ("journal_segment_bytes", Some(self.journal_segment_bytes.to_string())),
-            ("journal_snapshot_bytes", Some(self.journal_snapshot_bytes.to_string())),
-            ("journal_snapshot_entries", Some(self.journal_snapshot_entries.to_string())),
-        ];
-        values.into_iter().filter_map(|(name, value)| Some((name, value?)))
-    }
 }
 
 #[cfg(test)]
@@ -187,9 +164,9 @@ mod tests {
         let retention = config.journal.settings(Path::new("d"), 1).retention;
         let max_age = Some(Duration::from_secs(14 * 86_400));
         assert_eq!(retention, Retention { max_age, max_bytes: Some(100) });
-        let shown = config.flags();
-        assert!(shown.contains(&("journal_max_bytes", "100".to_owned())), "{shown:?}");
-        assert!(shown.contains(&("journal_max_age", "2weeks".to_owned())), "{shown:?}");
+        let listed = crate::config::listing::list(&config);
+        assert_eq!(listed["journal_max_bytes"], "100");
+        assert_eq!(listed["journal_max_age"], "2weeks");
         parse(&["--journal-snapshot-entries=0"]).expect_err("zero entries");
     }
 }

@@ -6,7 +6,7 @@ use protocol::duration_text;
 use protocol::reloadable::Reloadable;
 
 /// Where the leader is published for `zk://` clients.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct ZooKeeperFlags {
     /// Publish the leader in ZooKeeper for clients that use zk:// URLs, such as zk://host1:2181,host2:2181/mesos, with
     /// an optional user:password@ before the hosts. With --quorum, new masters also find one another there
@@ -17,6 +17,7 @@ pub struct ZooKeeperFlags {
         hide_env_values = true,
         value_name = "URL"
     )]
+    #[serde(serialize_with = "super::listing::optional_text")]
     pub zk: Option<zookeeper::Url>,
     /// ZooKeeper session timeout. It does not affect the failover time
     #[arg(long, help_heading = "ZooKeeper", alias = "zk_session_timeout", env = "MESOLITH_ZK_SESSION_TIMEOUT",
@@ -28,16 +29,12 @@ pub struct ZooKeeperFlags {
     pub quorum: Option<u8>,
     /// The initial members, once they have been found in ZooKeeper.
     #[arg(skip)]
+    #[serde(skip)]
     pub(crate) discovered: Reloadable<Vec<String>>,
 }
 
 impl ZooKeeperFlags {
-    /// Returns the entries for `/flags`, without credentials.
-    pub(super) fn flags(&self) -> Vec<(&'static str, String)> {
-        let Some(url) = &self.zk else { return Vec::new() };
-        let timeout = duration_text::format(self.zk_session_timeout);
-        let mut flags = vec![("zk", url.to_string()), ("zk_session_timeout", timeout)];
-        flags.extend(self.quorum.map(|quorum| ("quorum", quorum.to_string())));
-        flags
+    pub(super) fn is_unused(&self) -> bool {
+        self.zk.is_none()
     }
 }

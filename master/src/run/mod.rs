@@ -2,31 +2,30 @@
 
 mod capacity;
 mod discovery;
+mod error;
 pub(crate) mod server;
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use journal::{Identity, Journal, OpenError};
-use protocol::access::CredentialsError;
+use journal::{Identity, Journal};
 use protocol::rpc::ConnectOptions;
-use protocol::tls::TlsError;
 use protocol_server::daemon::{CancellationToken, run_until};
 use protocol_server::security::{Security, Sources};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
 
+pub use self::error::{Error, RunError};
+use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
-use crate::auth::{Access, AccessError};
 use crate::config::clock;
-use crate::config::{Config, QuorumError, existing_journal};
+use crate::config::{Config, Options, existing_journal};
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{Shell, WINDOW_BATCHES, inbox, lead};
-use crate::quorum::bootstrap::{self, FormError};
+use crate::quorum::bootstrap;
 use crate::quorum::features::{FeatureGate, fence_directory};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::{Reader, Replica};
@@ -48,47 +47,6 @@ use crate::telemetry::counters::Counters;
 /// The listen backlog.
 const BACKLOG: u32 = 1024;
 
-/// Why a master could not run.
-#[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    /// The list of initial members is invalid.
-    #[error(transparent)]
-    Quorum(#[from] QuorumError),
-    /// The port cannot be bound.
-    #[error("cannot listen on {address}")]
-    Listen {
-        /// The listen address.
-        address: SocketAddr,
-        /// The system error.
-        #[source]
-        source: io::Error,
-    },
-    /// The TLS configuration is invalid.
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    /// The authentication configuration is invalid.
-    #[error(transparent)]
-    Access(#[from] AccessError),
-    /// A module cannot be loaded.
-    #[error(transparent)]
-    Module(#[from] modules::LoadError),
-    /// Threads cannot be created.
-    #[error("cannot start the journal's threads")]
-    Threads(#[source] io::Error),
-    /// The data directory cannot be used.
-    #[error("cannot open the journal")]
-    Journal(#[source] OpenError),
-    /// This master cannot join the quorum.
-    #[error(transparent)]
-    Form(#[from] FormError),
-}
-
-impl From<CredentialsError> for RunError {
-    fn from(error: CredentialsError) -> Self {
-        Self::Access(error.into())
-    }
-}
-
 /// Runs a master until `shutdown` completes.
 ///
 /// # Errors
@@ -107,21 +65,51 @@ pub async fn run_on(
     config: Config,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), RunError> {
-    run_until(shutdown, |stop| boxed(listener, config, stop)).await
+    run_until(shutdown, |stop| boxed(listener, config, Options::default(), stop)).await
+}
+
+/// Like [`run`], with options other than the defaults.
+///
+/// # Errors
+/// As [`run`], or the options are invalid.
+pub async fn run_with(
+    config: Config,
+    options: Options,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    run_on_with(listen(&config)?, config, options, shutdown).await
+}
+
+/// Like [`run_on`], with options other than the defaults.
+///
+/// # Errors
+/// As [`run_with`].
+pub async fn run_on_with(
+    listener: TcpListener,
+    config: Config,
+    options: Options,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    if let Some(problem) = options.problems(&config).into_iter().next() {
+        return Err(Error::Options(problem));
+    }
+    Ok(run_until(shutdown, |stop| boxed(listener, config, options, stop)).await?)
 }
 
 #[inline(never)]
 fn boxed(
     listener: TcpListener,
     config: Config,
+    options: Options,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), RunError>> {
-    Box::pin(run_master(listener, config, stop))
+    Box::pin(run_master(listener, config, options, stop))
 }
 
 async fn run_master(
     listener: TcpListener,
     mut config: Config,
+    options: Options,
     stop: CancellationToken,
 ) -> Result<(), RunError> {
     if let Ok(address) = listener.local_addr() {
@@ -141,6 +129,7 @@ async fn run_master(
     }
     config.journal.check_timing().map_err(RunError::Journal)?;
     let (config, threads) = (Arc::new(config), RaftRuntime::start().map_err(RunError::Threads)?);
+    let options = Arc::new(options);
     let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
     let access = Access::new(&config.access, &config.modules, Arc::clone(&security))?;
     let modules = MasterModules::start(&config.modules)?;
@@ -173,7 +162,7 @@ async fn run_master(
         () = reloads => Ok(()),
         () = config.allowlists.watch() => Ok(()),
         () = quorum_auth.run() => Ok(()),
-        failed = join_and_serve((&config, &threads), (&connect_options, access, modules), identity, (join_state, join_updates), &services) => failed,
+        failed = join_and_serve((&config, &options, &threads), (&connect_options, access, modules), identity, (join_state, join_updates), &services) => failed,
     };
     served.abort();
     // The port is free only after the aborted task has ended.
@@ -194,6 +183,12 @@ pub fn check(config: &Config) -> Vec<RunError> {
     problems.extend(config.founders().err().filter(|_| !config.join).map(RunError::from));
     problems.extend(config.journal.check_timing().err().map(RunError::Journal));
     problems
+}
+
+/// Like [`check`], and also validates `options`.
+pub fn check_with(config: &Config, options: &Options) -> Vec<Error> {
+    let problems = options.problems(config).into_iter().map(Error::Options);
+    check(config).into_iter().map(Error::Run).chain(problems).collect()
 }
 
 fn security_sources(config: &Config) -> Sources {
@@ -218,7 +213,7 @@ fn listen(config: &Config) -> Result<TcpListener, RunError> {
 
 /// Joins the quorum, starts serving clients, and leads when elected.
 async fn join_and_serve(
-    (config, threads): (&Arc<Config>, &RaftRuntime),
+    (config, options, threads): (&Arc<Config>, &Arc<Options>, &RaftRuntime),
     (connect_options, access, modules): (&ConnectOptions, Access, MasterModules),
     mut identity: Identity,
     (join_state, mut join_updates): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
@@ -244,7 +239,8 @@ async fn join_and_serve(
         return Err(error.into());
     }
     join_state.send_replace(JoinState::Open(Box::new(journal.clone())));
-    let tasks = start((config, access, modules), journal.clone(), (committed, counters), services);
+    let tasks =
+        start((config, options, access, modules), journal.clone(), (committed, counters), services);
     bootstrap::form((config, connect_options), &journal, assignment).await?;
     Box::pin(tasks).await;
     Ok(())
@@ -252,7 +248,7 @@ async fn join_and_serve(
 
 /// Starts the leader and effect tasks. The future completes when they end.
 fn start(
-    (config, access, modules): (&Arc<Config>, Access, MasterModules),
+    (config, options, access, modules): (&Arc<Config>, &Arc<Options>, Access, MasterModules),
     journal: Journal,
     (committed, counters): (Reader, Counters),
     services: &Services,
@@ -278,6 +274,7 @@ fn start(
     let fencing = fence_directory(committed.clone(), config.work_dir.clone());
     let master = Arc::new(Master {
         config: config.clone(),
+        options: options.clone(),
         queries: Queries::of_master(config, &journal, committed.clone()),
         journal,
         leadership,

@@ -1,6 +1,6 @@
 //! State shared by all parts of a running master.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
-use crate::config::Config;
+use crate::config::{Config, Options, listing};
 use crate::leader::{Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
@@ -31,6 +31,7 @@ use crate::telemetry::counters::Counters;
 #[derive(Debug)]
 pub(crate) struct Master {
     pub(crate) config: Arc<Config>,
+    pub(crate) options: Arc<Options>,
     pub(crate) journal: Journal,
     pub(crate) leadership: LeadershipWatch,
     pub(crate) committed: Reader,
@@ -98,6 +99,13 @@ impl Master {
         }
         let done = self.journal.mend(corrupt).await;
         done.inspect_err(|error| tracing::error!(%error, "cannot repair journal history")).is_ok()
+    }
+
+    /// Returns the flags and their values, for `/flags` and `GET_FLAGS`.
+    pub(crate) fn flags(&self) -> BTreeMap<String, String> {
+        let mut flags = listing::list(&*self.config);
+        flags.append(&mut listing::list(&*self.options));
+        flags
     }
 
     /// Returns this master's `MasterInfo`.

@@ -178,10 +178,7 @@ fn write(
             mesos: build_info::version(),
             mesolith_version: env!("CARGO_PKG_VERSION"),
         }),
-        Endpoint::Flags => {
-            let flags: BTreeMap<_, _> = master.config.flags().into_iter().collect();
-            to_vec(&serde_json::json!({ "flags": flags }))
-        }
+        Endpoint::Flags => to_vec(&serde_json::json!({ "flags": master.flags() })),
         Endpoint::MetricsSnapshot => {
             let metrics = metrics::snapshot(master, permissions);
             to_vec(&metrics.values().collect::<BTreeMap<_, _>>())
@@ -244,7 +241,7 @@ fn page(query: &str) -> Page {
 
 fn host(master: &Master, permissions: &Permissions) -> Host {
     let flags =
-        if permissions.may(Action::ViewFlags, None) { master.config.flags() } else { Vec::new() };
+        if permissions.may(Action::ViewFlags, None) { master.flags() } else { BTreeMap::new() };
     Host {
         version: protocol::API_VERSION,
         started: seconds(master.started),
@@ -254,7 +251,7 @@ fn host(master: &Master, permissions: &Permissions) -> Host {
         leader: leader_info::info(master),
         cluster: master.config.cluster.clone(),
         domain: master.config.allocation.domain.clone(),
-        flags: flags.into_iter().collect(),
+        flags,
     }
 }
 

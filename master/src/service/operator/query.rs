@@ -124,8 +124,8 @@ fn cluster_view(state: &State, permissions: &Permissions, r#type: Type) -> Optio
 }
 
 fn flags(master: &Master) -> GetFlags {
-    let flag = |(name, value): (&str, String)| Flag { name: name.to_owned(), value: Some(value) };
-    GetFlags { flags: master.config.flags().into_iter().map(flag).collect() }
+    let flag = |(name, value)| Flag { name, value: Some(value) };
+    GetFlags { flags: master.flags().into_iter().map(flag).collect() }
 }
 
 /// Lists roles with their four standard scalar resources, as Mesos does.

@@ -25,7 +25,7 @@ pub(crate) struct Host {
     pub(crate) leader: Option<MasterInfo>,
     pub(crate) cluster: Option<String>,
     pub(crate) domain: Option<DomainInfo>,
-    pub(crate) flags: BTreeMap<&'static str, String>,
+    pub(crate) flags: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
@@ -56,7 +56,7 @@ struct StateFields<'a> {
     cluster: Option<&'a str>,
     log_dir: &'a str,
     external_log_file: &'a str,
-    flags: &'a BTreeMap<&'static str, String>,
+    flags: &'a BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
