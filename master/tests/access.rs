@@ -224,7 +224,7 @@ async fn the_quorum_is_protected_without_a_shared_credential() {
         )
     };
     for principal in [None, Some("ops"), Some("mesolith-peer")] {
-        let error = client(principal).call_as(Frame::default()).await.expect_err("not a peer");
+        let error = client(principal).ask(Frame::default()).await.expect_err("not a peer");
         assert_eq!(error.code(), Unauthenticated, "{principal:?}");
     }
     let members = client(None).show(ShowRequest {}).await.expect("readable").into_inner().members;

@@ -247,9 +247,9 @@ impl Listener {
         while newest > renderer.past.index && !self.sender.is_closed() {
             let (master, sender) = (self.master.clone(), self.sender.clone());
             let render = move || (renderer.send_history(&master, newest, &sender), renderer);
-            let rendered;
-            (rendered, renderer) = tokio::task::spawn_blocking(render).await.map_err(|_| Ended)?;
-            let Err(error) = rendered else { continue };
+            let result;
+            (result, renderer) = tokio::task::spawn_blocking(render).await.map_err(|_| Ended)?;
+            let Err(error) = result else { continue };
             if !self.master.repair(&error, &mut repaired).await {
                 tracing::warn!(%error, to = newest, "cannot read journal history for an operator subscription");
                 return Err(Ended);
