@@ -13,7 +13,7 @@ from unittest import SkipTest
 
 from cluster import new_directory, remove_cgroups
 
-from scenarios.faults import end
+from scenarios.faults import kill_namespaces
 
 TOOLS = {"dockerd": "docker.io", "busybox": "busybox-static", "ip": "iproute2", "java": "default-jre-headless"}
 
@@ -28,7 +28,7 @@ def run(mesolith: str, _: random.Random) -> None:
     try:
         status = process.wait()
     finally:
-        end(process)
+        kill_namespaces(process)
         remove_cgroups(Path(directory).name + "*")
     assert status == 0, f"status {status}; files are kept in {directory}"
     shutil.rmtree(directory)
