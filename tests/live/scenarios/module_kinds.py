@@ -15,7 +15,7 @@ from cluster import free_ports, is_running, kill
 from daemons import TIMEOUT, cli, start, wait, workspace
 from modules import EXAMPLES, PROBE, environment, get, module_pid, status
 
-from scenarios.lend import ABLE, Watcher
+from scenarios.lend import CAPABILITIES, Watcher
 
 
 class Testbed:
@@ -72,7 +72,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         agent = bed.start("agent", *flags)
         wait("the agent", lambda: get(bed.master, "/slaves", token="ops")["slaves"])
         check_access(bed)
-        with Watcher([bed.master], capabilities=ABLE) as client:
+        with Watcher([bed.master], capabilities=CAPABILITIES) as client:
             check_launch(bed, client)
             check_oversubscription(client)
             check_failures(bed, client)
@@ -143,8 +143,8 @@ def check_oversubscription(client: Watcher) -> None:
     for attempt in range(20):
         name = f"revocable-{attempt}"
         with client.changed:
-            client.wait("revocable resources", lambda: client.lent, TIMEOUT)
-            _, offer = client.lent.popitem()
+            client.wait("revocable resources", lambda: client.revocable_offers, TIMEOUT)
+            _, offer = client.revocable_offers.popitem()
             assert 0 < offer["resources"][0]["scalar"]["value"] <= 1.7, offer
             client.run(name, "sleep 600", resources=offer["resources"], agent_id=offer["agent_id"])
             client.queue.remove(name)
