@@ -2,39 +2,39 @@
 
 use statemachine::cluster::FeatureLevel;
 
-use crate::client::{Habit, Upkeep};
+use crate::client::{Behavior, QuorumOperator};
 use crate::cluster::Node;
-use crate::happening::{Happening, Place};
 use crate::plan::Action;
+use crate::sim_event::{Endpoint, SimEvent};
 use crate::world::World;
 
-/// How long a crashing scheduler stays away.
-const AWAY_MS: u64 = 1_500;
+/// How long a crashing scheduler stays down.
+const DOWN_MS: u64 = 1_500;
 
-/// Takes one step of the plan, and plans the next; after the last, everything heals.
+/// Runs one step of the plan and schedules the next. After the last step, all faults heal.
 pub fn step(world: &mut World, number: usize) {
     if let Some(step) = number.checked_sub(1).and_then(|at| world.plan.steps.get(at)).copied() {
-        world.nature.note(format_args!("{:?}", step.action));
+        world.env.note(format_args!("{:?}", step.action));
         act(world, step.action);
     }
     match world.plan.steps.get(number) {
-        Some(next) => world.nature.after(next.after_ms, Happening::Act(number + 1)),
-        None => world.nature.after(2_000, Happening::Calm),
+        Some(next) => world.env.after(next.after_ms, SimEvent::Act(number + 1)),
+        None => world.env.after(2_000, SimEvent::HealAll),
     }
 }
 
-/// What a scheduler does of itself.
-pub fn habit(world: &mut World, number: u8) {
-    let crashing = world.schedulers[usize::from(number)].habit == Habit::Crashing;
-    if crashing && !world.nature.calm && world.nature.dice.chance(60) {
-        crash_scheduler(world, number, AWAY_MS);
+/// Applies a scheduler's spontaneous behaviour.
+pub fn behavior(world: &mut World, number: u8) {
+    let crashing = world.schedulers[usize::from(number)].behavior == Behavior::Crashing;
+    if crashing && !world.env.healed && world.env.rng.chance(60) {
+        crash_scheduler(world, number, DOWN_MS);
     }
 }
 
 /// Restores the backup. Schedulers restart, so that no response from the lost history reaches them later.
 pub fn restore(world: &mut World) {
-    if world.quorum.restore(&mut world.nature) {
-        world.upkeep = Upkeep::default();
+    if world.quorum.restore(&mut world.env) {
+        world.quorum_operator = QuorumOperator::default();
         for number in 0..world.plan.shape.schedulers {
             crash_scheduler(world, number, 500);
         }
@@ -56,8 +56,8 @@ fn act(world: &mut World, action: Action) {
         | Action::FlipBits { .. } => to_master(world, action),
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {
-            world.quorum.back_up(&world.nature);
-            world.nature.after(after_ms, Happening::Restore);
+            world.quorum.back_up(&world.env);
+            world.env.after(after_ms, SimEvent::Restore);
         }
         Action::IsolateLeader { .. }
         | Action::CutOneWay { .. }
@@ -82,7 +82,7 @@ fn act(world: &mut World, action: Action) {
         | Action::RemoveMaster { .. }
         | Action::ReplaceMaster { .. }
         | Action::HandOver { .. } => {
-            world.upkeep.act(action, &mut world.quorum, &mut world.nature);
+            world.quorum_operator.act(action, &mut world.quorum, &mut world.env);
         }
         Action::DrainAgent { .. }
         | Action::DeactivateAgent { .. }
@@ -91,7 +91,7 @@ fn act(world: &mut World, action: Action) {
         | Action::SetQuota { .. }
         | Action::WeighRole { .. } => {
             let leader = world.quorum.leader().map(|leader| leader.id);
-            world.operator.act(action, leader, &mut world.nature);
+            world.operator.act(action, leader, &mut world.env);
         }
     }
 }
@@ -109,44 +109,44 @@ fn to_master(world: &mut World, action: Action) {
     else {
         return to_leading(world, action);
     };
-    let masters = &world.nature.masters;
+    let masters = &world.env.masters;
     let Some(id) = masters.get(usize::from(pick) % masters.len().max(1)).copied() else { return };
     let master = &mut world.quorum.masters[usize::from(id)];
     match action {
         Action::CrashMaster { down_ms, .. } => crash_master(world, id, down_ms),
         Action::PauseMaster { for_ms, .. } => {
-            let until = world.nature.now + for_ms;
-            // a shorter one does not end a longer one, for which its timers have been put off already
-            let mut faults = world.nature.executor.faults(id);
+            let until = world.env.now + for_ms;
+            // A shorter pause must not end a longer one, for which the timers are already postponed.
+            let mut faults = world.env.executor.faults(id);
             faults.paused_until = faults.paused_until.max(until);
         }
-        Action::SetClock { ahead_ms, .. } => world.nature.executor.faults(id).ahead_ms = ahead_ms,
+        Action::SetClock { ahead_ms, .. } => world.env.executor.faults(id).ahead_ms = ahead_ms,
         Action::FillDisk { for_ms, .. } if master.up => {
             master.fill_disk(for_ms);
         }
         Action::SlowDisk { for_ms, .. } => {
-            world.nature.executor.faults(id).slow_until = world.nature.now + for_ms;
+            world.env.executor.faults(id).slow_until = world.env.now + for_ms;
         }
         Action::SlowFsync { sync_ms, .. } => {
-            world.nature.executor.faults(id).sync_ms = sync_ms.into();
+            world.env.executor.faults(id).sync_ms = sync_ms.into();
         }
         Action::TearWrite { .. } => master.tear_write(),
-        Action::HoldFeatureLevel { level, for_ms, .. } if world.nature.now == 0 => {
+        Action::HoldFeatureLevel { level, for_ms, .. } if world.env.now == 0 => {
             master.set_max_level(
                 u32::from(level).try_into().unwrap_or(FeatureLevel::LATEST),
-                &mut world.nature,
+                &mut world.env,
             );
-            world.nature.after(for_ms, Happening::Upgrade(id));
+            world.env.after(for_ms, SimEvent::Upgrade(id));
         }
         Action::FlipBits { down_ms, .. } => {
             crash_master(world, id, down_ms);
-            world.quorum.flip(id, &mut world.nature);
+            world.quorum.flip(id, &mut world.env);
         }
         _ => {}
     }
 }
 
-/// What happens to the leader, or to all masters.
+/// Applies a fault to the leader or to all masters.
 fn to_leading(world: &mut World, action: Action) {
     match action {
         Action::CrashLeader { down_ms } => {
@@ -155,7 +155,7 @@ fn to_leading(world: &mut World, action: Action) {
             }
         }
         Action::CrashMasters { down_ms } => {
-            for id in world.nature.masters.clone() {
+            for id in world.env.masters.clone() {
                 crash_master(world, id, down_ms);
             }
         }
@@ -164,13 +164,13 @@ fn to_leading(world: &mut World, action: Action) {
 }
 
 fn to_network(world: &mut World, action: Action) {
-    let all = world.places();
+    let all = world.endpoints();
     match action {
         Action::IsolateLeader { for_ms } => {
             let Some(id) = world.quorum.leader().map(|leader| leader.id) else { return };
-            let others = world.nature.masters.iter().filter(|other| **other != id);
-            let others = others.copied().map(Place::Master).collect();
-            cut(world, (vec![Place::Master(id)], others), true, for_ms);
+            let others = world.env.masters.iter().filter(|other| **other != id);
+            let others = others.copied().map(Endpoint::Master).collect();
+            cut(world, (vec![Endpoint::Master(id)], others), true, for_ms);
         }
         Action::CutOneWay { from, to, for_ms } => {
             let from = all[usize::from(from) % all.len()];
@@ -178,33 +178,33 @@ fn to_network(world: &mut World, action: Action) {
             cut(world, (vec![from], vec![to]), false, for_ms);
         }
         Action::Isolate { pick, for_ms } => {
-            let place = all[usize::from(pick) % all.len()];
-            let others = all.into_iter().filter(|other| *other != place).collect();
-            cut(world, (vec![place], others), true, for_ms);
+            let endpoint = all[usize::from(pick) % all.len()];
+            let others = all.into_iter().filter(|other| *other != endpoint).collect();
+            cut(world, (vec![endpoint], others), true, for_ms);
         }
         Action::Flap { pick, for_ms } => {
-            let place = all[usize::from(pick) % all.len()];
-            flap(world, place, world.nature.now + for_ms);
+            let endpoint = all[usize::from(pick) % all.len()];
+            flap(world, endpoint, world.env.now + for_ms);
         }
         Action::BreakStream { pick } => {
-            let sessions = world.nature.network.whole(|_| true);
+            let sessions = world.env.network.open_streams(|_| true);
             let session = sessions.get(usize::from(pick) % sessions.len().max(1)).copied();
             if let Some(session) = session {
-                world.nature.break_stream(session);
+                world.env.break_stream(session);
             }
         }
         _ => {}
     }
 }
 
-/// Cuts a node off for a moment, and again a moment later, until then.
-pub fn flap(world: &mut World, place: Place, until: u64) {
-    if world.nature.now < until && !world.nature.calm {
-        let others = world.places().into_iter().filter(|other| *other != place).collect();
-        let for_ms = world.nature.dice.between(50, 500);
-        cut(world, (vec![place], others), true, for_ms);
-        let again_ms = for_ms + world.nature.dice.between(50, 500);
-        world.nature.after(again_ms, Happening::Flap(place, until));
+/// Partitions a node briefly and repeatedly, until `until`.
+pub fn flap(world: &mut World, endpoint: Endpoint, until: u64) {
+    if world.env.now < until && !world.env.healed {
+        let others = world.endpoints().into_iter().filter(|other| *other != endpoint).collect();
+        let for_ms = world.env.rng.between(50, 500);
+        cut(world, (vec![endpoint], others), true, for_ms);
+        let again_ms = for_ms + world.env.rng.between(50, 500);
+        world.env.after(again_ms, SimEvent::Flap(endpoint, until));
     }
 }
 
@@ -221,20 +221,20 @@ fn to_agent(world: &mut World, action: Action) {
     if !agent.up {
         return;
     }
-    let nature = &mut world.nature;
+    let env = &mut world.env;
     let down_ms = match action {
         Action::CrashAgent { down_ms, .. } => {
-            agent.crash(nature);
+            agent.crash(env);
             down_ms
         }
         Action::RebootAgent { down_ms, .. } => {
-            agent.reboot(nature);
+            agent.reboot(env);
             down_ms
         }
-        Action::RetireAgent { .. } => return agent.retire(nature),
-        _ => return agent.crash_executor(nature),
+        Action::RetireAgent { .. } => return agent.retire(env),
+        _ => return agent.crash_executor(env),
     };
-    nature.after(down_ms, Happening::Start(Place::Agent(number)));
+    env.after(down_ms, SimEvent::Start(Endpoint::Agent(number)));
 }
 
 fn to_scheduler(world: &mut World, action: Action) {
@@ -252,16 +252,16 @@ fn to_scheduler(world: &mut World, action: Action) {
     if !scheduler.up {
         return;
     }
-    let nature = &mut world.nature;
+    let env = &mut world.env;
     match action {
-        Action::TakeOver { .. } => scheduler.take_over(nature),
-        Action::Teardown { .. } => scheduler.teardown(nature),
-        Action::Kill { .. } => scheduler.kill(nature),
-        Action::ShutdownExecutor { .. } => scheduler.shutdown_executor(nature),
-        Action::Reconcile { .. } => scheduler.reconcile(nature),
+        Action::TakeOver { .. } => scheduler.take_over(env),
+        Action::Teardown { .. } => scheduler.teardown(env),
+        Action::Kill { .. } => scheduler.kill(env),
+        Action::ShutdownExecutor { .. } => scheduler.shutdown_executor(env),
+        Action::Reconcile { .. } => scheduler.reconcile(env),
         Action::Suppress { for_ms, .. } => {
-            scheduler.suppress(nature);
-            nature.after(for_ms, Happening::Revive(number));
+            scheduler.suppress(env);
+            env.after(for_ms, SimEvent::Revive(number));
         }
         _ => {}
     }
@@ -270,21 +270,26 @@ fn to_scheduler(world: &mut World, action: Action) {
 fn crash_master(world: &mut World, id: Node, down_ms: u64) {
     let master = &mut world.quorum.masters[usize::from(id)];
     if master.up {
-        master.crash(&mut world.nature);
-        world.nature.after(down_ms, Happening::Start(Place::Master(id)));
+        master.crash(&mut world.env);
+        world.env.after(down_ms, SimEvent::Start(Endpoint::Master(id)));
     }
 }
 
 fn crash_scheduler(world: &mut World, number: u8, down_ms: u64) {
     let scheduler = &mut world.schedulers[usize::from(number)];
     if scheduler.up {
-        scheduler.crash(&mut world.nature);
-        world.nature.after(down_ms, Happening::Start(Place::Scheduler(number)));
+        scheduler.crash(&mut world.env);
+        world.env.after(down_ms, SimEvent::Start(Endpoint::Scheduler(number)));
     }
 }
 
-fn cut(world: &mut World, (from, to): (Vec<Place>, Vec<Place>), both_ways: bool, for_ms: u64) {
-    let cut = world.nature.network.cut(from, to, both_ways);
-    world.nature.after(for_ms, Happening::Mend(cut));
-    world.nature.break_streams(|network, client, master| !network.connects(client, master));
+fn cut(
+    world: &mut World,
+    (from, to): (Vec<Endpoint>, Vec<Endpoint>),
+    both_ways: bool,
+    for_ms: u64,
+) {
+    let cut = world.env.network.cut(from, to, both_ways);
+    world.env.after(for_ms, SimEvent::HealPartition(cut));
+    world.env.break_streams(|network, client, master| !network.connects(client, master));
 }

@@ -11,10 +11,10 @@ use futures::channel::oneshot;
 use futures::future::LocalBoxFuture;
 use journal::runtime::Simulator;
 
-use crate::agenda::Agenda;
 use crate::bug::Bug;
 use crate::cluster::{EPOCH_MS, Node};
-use crate::dice::Dice;
+use crate::event_queue::EventQueue;
+use crate::rng::Rng;
 
 /// Scheduling rounds within one virtual millisecond that count as a livelock.
 const ROUNDS_MAX: usize = 100_000;
@@ -43,9 +43,9 @@ pub struct Executor {
     tasks: RefCell<BTreeMap<TaskId, (LocalBoxFuture<'static, ()>, Waker)>>,
     /// Ordered by id, because tokio's `watch` channel wakes its receivers in random order.
     ready: Arc<Mutex<BTreeSet<TaskId>>>,
-    timers: RefCell<Agenda<oneshot::Sender<()>>>,
+    timers: RefCell<EventQueue<oneshot::Sender<()>>>,
     faults: RefCell<BTreeMap<Node, HostFaults>>,
-    dice: RefCell<Dice>,
+    rng: RefCell<Rng>,
     bug: Option<Bug>,
 }
 
@@ -69,7 +69,7 @@ impl Executor {
             ready: Arc::default(),
             timers: RefCell::default(),
             faults: RefCell::default(),
-            dice: RefCell::new(Dice::new(!seed)),
+            rng: RefCell::new(Rng::new(!seed)),
             bug,
         }
     }
@@ -141,7 +141,7 @@ impl Simulator for Executor {
     }
 
     fn random(&self) -> u64 {
-        self.dice.borrow_mut().roll()
+        self.rng.borrow_mut().next_u64()
     }
 
     fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
@@ -159,10 +159,10 @@ impl Simulator for Executor {
     }
 
     fn disk_latency(&self) -> Duration {
-        let (faults, mut dice) = (*self.faults(self.current.get()), self.dice.borrow_mut());
-        let delay_ms = match dice.below(100) {
-            _ if faults.slow_until > self.now_ms.get() => dice.between(50, 1_000),
-            0..15 => dice.between(5, 150),
+        let (faults, mut rng) = (*self.faults(self.current.get()), self.rng.borrow_mut());
+        let delay_ms = match rng.below(100) {
+            _ if faults.slow_until > self.now_ms.get() => rng.between(50, 1_000),
+            0..15 => rng.between(5, 150),
             _ => 1,
         };
         Duration::from_millis(faults.sync_ms + delay_ms)

@@ -5,24 +5,24 @@
 //! A [`Plan`] determines a run: the same plan gives the same trace, byte for byte.
 
 pub mod act;
-pub mod agenda;
 pub mod bug;
 pub mod client;
 pub mod cluster;
-pub mod dice;
+pub mod environment;
+pub mod event_queue;
 pub mod executor;
-pub mod happening;
 pub mod invariants;
-pub mod nature;
 pub mod network;
 pub mod plan;
+pub mod rng;
 pub mod run;
 pub mod shrink;
+pub mod sim_event;
 pub mod trace;
 pub mod world;
 
 pub use bug::Bug;
-pub use dice::Dice;
 pub use invariants::Violation;
 pub use plan::{Action, Plan, PlanError, STEPS_MAX, Shape, Step};
+pub use rng::Rng;
 pub use run::{Outcome, run};

@@ -11,7 +11,7 @@ use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
 use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink};
 
-/// That of `mesolith`.
+/// The same allocator as in `mesolith`.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -77,8 +77,8 @@ fn main() -> ExitCode {
     let options = Options::parse();
     let outcome = match &options.plan {
         _ if options.bugs => Ok(hunt(&options)),
-        Some(path) => one(path, &options),
-        None => many(&options),
+        Some(path) => run_plan_file(path, &options),
+        None => run_seeds(&options),
     };
     match outcome {
         Ok(0) => ExitCode::SUCCESS,
@@ -93,17 +93,17 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints one line. Whoever has read enough closes the pipe, and the rest need not be run.
+/// Prints one line. Exits if the reader has closed the pipe.
 #[expect(clippy::exit, reason = "nothing is left to clean up")]
-fn say(line: std::fmt::Arguments<'_>) {
+fn print_line(line: std::fmt::Arguments<'_>) {
     if let Err(error) = writeln!(io::stdout(), "{line}") {
         let is_closed = error.kind() == io::ErrorKind::BrokenPipe;
-        // 141 is what shells say of a program that SIGPIPE ended
+        // 141 is the shell's status for a process that SIGPIPE killed.
         std::process::exit(if is_closed { 141 } else { 2 });
     }
 }
 
-/// Looks for every planted bug; how many were not found.
+/// Searches for every planted bug. Returns how many were not found.
 fn hunt(options: &Options) -> u64 {
     let started = Instant::now();
     let mut missed = 0;
@@ -114,35 +114,37 @@ fn hunt(options: &Options) -> u64 {
         let name = format!("{bug:?}");
         let Some(caught) = hunt.catch() else {
             missed += 1;
-            say(format_args!("{name:28} not found in {} seeds", hunt.seeds));
+            print_line(format_args!("{name:28} not found in {} seeds", hunt.seeds));
             continue;
         };
         let seeds = caught.seed.wrapping_sub(hunt.seed) + 1;
         let (took, simulated_s) = (caught.took.as_secs_f64(), caught.simulated_ms / 1000);
         let what = caught.violation.invariant;
         let odd = if caught.is_expected(**bug) { "" } else { "  (unexpected invariant)" };
-        say(format_args!("{name:28} {seeds:3} seeds {simulated_s:6} s {took:7.2} s  {what}{odd}"));
+        print_line(format_args!(
+            "{name:28} {seeds:3} seeds {simulated_s:6} s {took:7.2} s  {what}{odd}"
+        ));
     }
     let (all, took) = (bugs.len() as u64, started.elapsed().as_secs_f64());
-    say(format_args!("{} of {all} planted bugs found in {took:.0} s", all - missed));
+    print_line(format_args!("{} of {all} planted bugs found in {took:.0} s", all - missed));
     missed
 }
 
-/// Runs a plan from a file; how many violations there were.
-fn one(path: &Path, options: &Options) -> Result<u64, PlanError> {
+/// Runs a plan from a file. Returns the number of violations.
+fn run_plan_file(path: &Path, options: &Options) -> Result<u64, PlanError> {
     let plan = Plan::read(path)?;
-    let mut sum = Sum::default();
+    let mut totals = Totals::default();
     let outcome = run(&plan, options.bug, options.trace);
-    outcome.trace.iter().for_each(|line| say(format_args!("{line}")));
+    outcome.trace.iter().for_each(|line| print_line(format_args!("{line}")));
     report(&plan, &outcome);
-    sum.add(&outcome);
-    sum.print();
-    Ok(sum.violations)
+    totals.add(&outcome);
+    totals.print();
+    Ok(totals.violations)
 }
 
-/// Runs seeds; how many violations there were. The plan of each is left as a file, shrunk.
-fn many(options: &Options) -> Result<u64, PlanError> {
-    let first = options.seed.unwrap_or_else(fresh);
+/// Runs seeds, and saves the shrunk plan of each failure. Returns the number of violations.
+fn run_seeds(options: &Options) -> Result<u64, PlanError> {
+    let first = options.seed.unwrap_or_else(seed_from_clock);
     let shape = Shape {
         masters: options.masters,
         agents: options.agents,
@@ -152,53 +154,53 @@ fn many(options: &Options) -> Result<u64, PlanError> {
     if let Some(path) = &options.write {
         return Plan::generate(first, shape).write(path).map(|()| 0);
     }
-    say(format_args!("seeds from {first}, {shape:?}"));
-    let mut sum = Sum::default();
-    let enough = |sum: &Sum| match options.hours {
-        Some(hours) => sum.started.elapsed() >= Duration::from_secs_f64(hours * 3600.0),
-        None => sum.runs >= options.seeds,
+    print_line(format_args!("seeds from {first}, {shape:?}"));
+    let mut totals = Totals::default();
+    let enough = |totals: &Totals| match options.hours {
+        Some(hours) => totals.started.elapsed() >= Duration::from_secs_f64(hours * 3600.0),
+        None => totals.runs >= options.seeds,
     };
-    while !enough(&sum) {
-        let seed = first.wrapping_add(sum.runs);
+    while !enough(&totals) {
+        let seed = first.wrapping_add(totals.runs);
         let plan = Plan::generate(seed, shape);
         let outcome = run(&plan, options.bug, options.trace);
-        outcome.trace.iter().for_each(|line| say(format_args!("{line}")));
+        outcome.trace.iter().for_each(|line| print_line(format_args!("{line}")));
         report(&plan, &outcome);
-        sum.add(&outcome);
+        totals.add(&outcome);
         if outcome.violation.is_some() {
             let path = PathBuf::from(format!("failure-{seed}.json"));
             shrink(&plan, options.bug, options.shrink).write(&path)?;
             let bug = options.bug.map(|bug| format!(" --bug {bug:?}")).unwrap_or_default();
-            say(format_args!(
+            print_line(format_args!(
                 "to replay: cargo run --release -p proptests -- --trace --plan {}{bug}",
                 path.display()
             ));
         }
     }
-    sum.print();
-    Ok(sum.violations)
+    totals.print();
+    Ok(totals.violations)
 }
 
 fn report(plan: &Plan, outcome: &Outcome) {
     if let Some(violation) = &outcome.violation {
-        say(format_args!("seed {}: {violation}", plan.seed));
+        print_line(format_args!("seed {}: {violation}", plan.seed));
     }
 }
 
-fn fresh() -> u64 {
+fn seed_from_clock() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.map_or(0, |elapsed| elapsed.as_nanos() as u64 >> 10 << 10)
 }
 
-/// How long this process has kept a processor busy; none where the kernel does not say.
-fn busy() -> Option<Duration> {
+/// Returns this process's CPU time, if the kernel reports it.
+fn cpu_time() -> Option<Duration> {
     let spent = std::fs::read_to_string("/proc/self/schedstat").ok()?;
     spent.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }
 
-/// All runs together.
+/// The totals over all runs.
 #[derive(Debug)]
-struct Sum {
+struct Totals {
     started: Instant,
     runs: u64,
     violations: u64,
@@ -207,7 +209,7 @@ struct Sum {
     simulated_ms: u64,
 }
 
-impl Default for Sum {
+impl Default for Totals {
     fn default() -> Self {
         Self {
             started: Instant::now(),
@@ -220,7 +222,7 @@ impl Default for Sum {
     }
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, outcome: &Outcome) {
         self.runs += 1;
         self.violations += u64::from(outcome.violation.is_some());
@@ -230,9 +232,9 @@ impl Sum {
     }
 
     fn print(&self) {
-        let spent = busy().unwrap_or_else(|| self.started.elapsed()).as_secs_f64();
+        let spent = cpu_time().unwrap_or_else(|| self.started.elapsed()).as_secs_f64();
         let simulated = self.simulated_ms as f64 / 1000.0;
-        say(format_args!(
+        print_line(format_args!(
             "{} runs, {} events, {} launches, {simulated:.0} simulated s in {spent:.1} CPU s ({:.0} per s), \
              {} violations",
             self.runs,

@@ -7,26 +7,26 @@ use statemachine::Session;
 
 use crate::cluster::Node;
 use crate::executor::lock;
-use crate::happening::{End, Life, Place};
+use crate::sim_event::{End, Endpoint, Generation};
 
 /// A stream between a client and a master.
 #[derive(Clone, Debug)]
 pub struct Stream {
-    /// Who opened it, in which life.
-    pub client: (Place, Life),
-    /// To which master, in which life.
-    pub master: (Node, Life),
-    /// Nothing more gets through.
+    /// The client and its generation.
+    pub client: (Endpoint, Generation),
+    /// The master and its generation.
+    pub master: (Node, Generation),
+    /// Whether it delivers no more messages.
     pub broken: bool,
     ended: [bool; 2],
     arrival: [u64; 2],
 }
 
-/// Messages from one side to the other are lost.
+/// A partition that drops messages from one side to the other.
 #[derive(Clone, Debug)]
 struct Cut {
-    from: Vec<Place>,
-    to: Vec<Place>,
+    from: Vec<Endpoint>,
+    to: Vec<Endpoint>,
     both_ways: bool,
 }
 
@@ -40,8 +40,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// A new stream.
-    pub fn open(&mut self, client: (Place, Life), master: (Node, Life)) -> Session {
+    /// Opens a stream.
+    pub fn open(&mut self, client: (Endpoint, Generation), master: (Node, Generation)) -> Session {
         self.sessions += 1;
         let session = Session(self.sessions);
         let stream = Stream { client, master, broken: false, ended: [false; 2], arrival: [0; 2] };
@@ -49,13 +49,13 @@ impl Network {
         session
     }
 
-    /// The stream, while either end knows of it.
+    /// Returns the stream, until both ends have closed it.
     pub fn stream(&self, session: Session) -> Option<&Stream> {
         self.streams.get(&session)
     }
 
-    /// When a message sent now reaches `end` after `delay_ms`, behind all sent before it; none if
-    /// nothing gets through any more.
+    /// Returns when a message reaches `end`: at `at_ms`, or after all earlier messages. Returns `None` if the stream
+    /// delivers no more.
     pub fn arrival(&mut self, session: Session, end: End, at_ms: u64) -> Option<u64> {
         let stream = self.streams.get_mut(&session)?;
         if stream.broken || stream.ended[index(end)] {
@@ -64,8 +64,8 @@ impl Network {
         Some(stream.follow(end, at_ms))
     }
 
-    /// Breaks a stream; when its ends notice, given that each could at these times. None if it is
-    /// broken already.
+    /// Breaks a stream, and returns when each end detects that, no earlier than `at_ms`. Returns `None` if it was
+    /// already broken.
     pub fn break_stream(&mut self, session: Session, at_ms: [u64; 2]) -> Option<[u64; 2]> {
         let stream = self.streams.get_mut(&session).filter(|stream| !stream.broken)?;
         stream.broken = true;
@@ -73,52 +73,54 @@ impl Network {
         Some([stream.follow(End::Client, client), stream.follow(End::Master, master)])
     }
 
-    /// One end has noticed; whether that is news. The stream is forgotten once both have.
+    /// Closes one end, and returns the stream unless that end was already closed. The stream is removed once both ends
+    /// are closed.
     pub fn end(&mut self, session: Session, end: End) -> Option<Stream> {
         let stream = self.streams.get_mut(&session)?;
-        let news = !std::mem::replace(&mut stream.ended[index(end)], true);
+        let was_open = !std::mem::replace(&mut stream.ended[index(end)], true);
         let copy = stream.clone();
         if stream.ended == [true; 2] {
             self.streams.remove(&session);
         }
-        news.then_some(copy)
+        was_open.then_some(copy)
     }
 
-    /// Whether this end of the stream still listens.
+    /// Returns whether this end of the stream is still open.
     pub fn listens(&self, session: Session, end: End) -> bool {
         self.streams.get(&session).is_some_and(|stream| !stream.ended[index(end)])
     }
 
-    /// The streams that are not broken and for which `which` holds.
-    pub fn whole(&self, which: impl Fn(&Stream) -> bool) -> Vec<Session> {
-        let whole = self.streams.iter().filter(|(_, stream)| !stream.broken && which(stream));
-        whole.map(|(session, _)| *session).collect()
+    /// Returns the unbroken streams for which `which` holds.
+    pub fn open_streams(&self, which: impl Fn(&Stream) -> bool) -> Vec<Session> {
+        let open_streams =
+            self.streams.iter().filter(|(_, stream)| !stream.broken && which(stream));
+        open_streams.map(|(session, _)| *session).collect()
     }
 
-    /// Loses everything from one side to the other; the name to mend it by.
-    pub fn cut(&mut self, from: Vec<Place>, to: Vec<Place>, both_ways: bool) -> u64 {
+    /// Creates a partition, and returns its ID.
+    pub fn cut(&mut self, from: Vec<Endpoint>, to: Vec<Endpoint>, both_ways: bool) -> u64 {
         self.cuts_made += 1;
         lock(&self.cuts.0).insert(self.cuts_made, Cut { from, to, both_ways });
         self.cuts_made
     }
 
-    /// Mends a cut.
-    pub fn mend(&mut self, cut: u64) {
+    /// Heals a partition.
+    pub fn heal(&mut self, cut: u64) {
         lock(&self.cuts.0).remove(&cut);
     }
 
-    /// Mends all cuts.
-    pub fn mend_all(&mut self) {
+    /// Heals all partitions.
+    pub fn heal_all(&mut self) {
         lock(&self.cuts.0).clear();
     }
 
-    /// Whether messages get through in both directions.
-    pub fn connects(&self, one: Place, other: Place) -> bool {
+    /// Returns whether messages are delivered in both directions.
+    pub fn connects(&self, one: Endpoint, other: Endpoint) -> bool {
         !self.blocks(one, other) && !self.blocks(other, one)
     }
 
-    /// Whether messages in this direction are lost.
-    pub fn blocks(&self, from: Place, to: Place) -> bool {
+    /// Returns whether messages in this direction are dropped.
+    pub fn blocks(&self, from: Endpoint, to: Endpoint) -> bool {
         self.cuts.blocks(from, to)
     }
 }
@@ -128,7 +130,7 @@ impl Network {
 pub(crate) struct Cuts(Arc<Mutex<BTreeMap<u64, Cut>>>);
 
 impl Cuts {
-    pub(crate) fn blocks(&self, from: Place, to: Place) -> bool {
+    pub(crate) fn blocks(&self, from: Endpoint, to: Endpoint) -> bool {
         lock(&self.0).values().any(|cut| {
             cut.from.contains(&from) && cut.to.contains(&to)
                 || cut.both_ways && cut.from.contains(&to) && cut.to.contains(&from)
@@ -155,7 +157,7 @@ fn index(end: End) -> usize {
 mod tests {
     use super::*;
 
-    const CLIENT: (Place, Life) = (Place::Agent(1), 1);
+    const CLIENT: (Endpoint, Generation) = (Endpoint::Agent(1), 1);
 
     #[test]
     fn a_stream_keeps_its_order_and_ends_once() {
@@ -177,11 +179,11 @@ mod tests {
     #[test]
     fn cuts_have_a_direction() {
         let mut network = Network::default();
-        let (a, b) = (Place::Master(0), Place::Master(1));
+        let (a, b) = (Endpoint::Master(0), Endpoint::Master(1));
         let cut = network.cut(vec![a], vec![b], false);
         assert!(network.blocks(a, b));
         assert!(!network.blocks(b, a));
-        network.mend(cut);
+        network.heal(cut);
         assert!(!network.blocks(a, b));
         network.cut(vec![a], vec![b], true);
         assert!(network.blocks(b, a));

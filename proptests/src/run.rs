@@ -12,20 +12,20 @@ use crate::plan::{Plan, Shape};
 use crate::trace::Trace;
 use crate::world::World;
 
-/// Virtual time within which all schedulers reach their goals once all faults are over, besides what tasks take.
+/// Virtual time within which all schedulers reach their goals once all faults have ended, excluding task run time.
 const FINISH_MS: u64 = 240_000;
-/// What each task that an agent has to run may add to that.
+/// The time that each task of an agent may add to that.
 const TASK_MS: u64 = 3_000;
-/// Virtual time within which nothing is left once all schedulers have gone.
+/// Virtual time within which the cluster is empty once all schedulers have left.
 const LEAVE_MS: u64 = 60_000;
 
 /// Virtual time within which a leader serves and all members catch up once the faults are over.
 const RECOVER_MS: u64 = 30_000;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The first invariant that broke, if one did.
+    /// The first violation, if any.
     pub violation: Option<Violation>,
     /// Virtual milliseconds.
     pub simulated_ms: u64,
@@ -41,8 +41,7 @@ pub struct Outcome {
     pub trace: Vec<String>,
 }
 
-/// Carries out `plan`, with a planted fault if there is one; `keep` the trace or only its
-/// fingerprint.
+/// Runs `plan`, with a planted bug if there is one. `keep` retains the trace rather than only its fingerprint.
 pub fn run(plan: &Plan, bug: Option<Bug>, keep: bool) -> Outcome {
     run_until(plan, bug, keep, u64::MAX)
 }
@@ -52,26 +51,26 @@ pub(crate) fn run_until(plan: &Plan, bug: Option<Bug>, keep: bool, end_ms: u64) 
     statemachine::mutation::plant(bug.and_then(Bug::mutation));
     agent_core::testing::plant(bug.map(Bug::name));
     let mut world = World::new(plan, bug, Trace::new(keep));
-    let lived = panic::catch_unwind(AssertUnwindSafe(|| live(&mut world, end_ms)));
-    if lived.is_err() {
-        // whoever runs many seeds wants to know which it was; the panic itself has been printed
-        world.nature.oracle.fail("nothing panics", format!("after {} ms", world.nature.now));
+    let result = panic::catch_unwind(AssertUnwindSafe(|| simulate(&mut world, end_ms)));
+    if result.is_err() {
+        // Report the panic as a violation, so that its seed is named. Its message is already printed.
+        world.env.oracle.fail("nothing panics", format!("after {} ms", world.env.now));
     }
     for master in &mut world.quorum.masters {
-        master.crash(&mut world.nature);
+        master.crash(&mut world.env);
     }
     journal::runtime::install(None);
     outcome(world)
 }
 
-fn live(world: &mut World, end_ms: u64) -> Option<()> {
+fn simulate(world: &mut World, end_ms: u64) -> Option<()> {
     let phase = |world: &mut World, limit_ms: u64, done: &dyn Fn(&World) -> bool| {
-        let limit_ms = world.nature.now.saturating_add(limit_ms).min(end_ms);
-        until(world, |world| done(world) || world.nature.now > limit_ms);
-        (world.nature.now <= end_ms).then(|| done(world))
+        let limit_ms = world.env.now.saturating_add(limit_ms).min(end_ms);
+        until(world, |world| done(world) || world.env.now > limit_ms);
+        (world.env.now <= end_ms).then(|| done(world))
     };
-    phase(world, u64::MAX, &|world| world.nature.calm)?;
-    let committed = world.nature.oracle.committed();
+    phase(world, u64::MAX, &|world| world.env.healed)?;
+    let committed = world.env.oracle.committed();
     let is_recovered = |world: &World| {
         let quorum = &world.quorum;
         let mut staying = quorum
@@ -84,40 +83,40 @@ fn live(world: &mut World, end_ms: u64) -> Option<()> {
     if !phase(world, RECOVER_MS, &is_recovered)? {
         let masters: Vec<_> =
             world.quorum.masters.iter().map(|it| (it.term(), it.applied())).collect();
-        world.nature.oracle.fail(
+        world.env.oracle.fail(
             "the quorum recovers once all faults are over",
             format!("leading terms and applied entries: {masters:?}"),
         );
     }
     if !phase(world, FINISH_MS + work_ms(world.plan.shape), &is_finished)? {
         let text = unfinished(world);
-        world.nature.oracle.fail("everything finishes once all faults are over", text);
+        world.env.oracle.fail("everything finishes once all faults are over", text);
     }
     for scheduler in &mut world.schedulers {
         scheduler.leaving = true;
     }
     if !phase(world, LEAVE_MS, &is_empty)? {
         let text = left_over(world);
-        world.nature.oracle.fail("nothing is left when all frameworks are removed", text);
+        world.env.oracle.fail("nothing is left when all frameworks are removed", text);
     }
     Some(())
 }
 
-/// What all tasks take, if agents run them one by one.
+/// Returns the run time of all tasks if agents run them one by one.
 fn work_ms(shape: Shape) -> u64 {
     let tasks = u64::from(shape.schedulers) * u64::from(shape.tasks);
     TASK_MS * tasks / u64::from(shape.agents).max(1)
 }
 
-/// Goes on until `done` or a violation. Looks only now and then: `done` may be slow.
+/// Steps until `done` or a violation. `done` may be slow, so it is polled at intervals.
 fn until(world: &mut World, done: impl Fn(&World) -> bool) {
-    let mut look_at = 0;
-    while world.nature.oracle.violation.is_none() {
-        if world.nature.now >= look_at {
+    let mut poll_at = 0;
+    while world.env.oracle.violation.is_none() {
+        if world.env.now >= poll_at {
             if done(world) {
                 return;
             }
-            look_at = world.nature.now + 100;
+            poll_at = world.env.now + 100;
         }
         if !world.step() {
             return;
@@ -126,16 +125,16 @@ fn until(world: &mut World, done: impl Fn(&World) -> bool) {
 }
 
 fn is_finished(world: &World) -> bool {
-    let state = world.nature.oracle.state();
+    let state = world.env.oracle.state();
     !state.tasks.values().any(|task| is_waiting(state, task))
-        && kept(state).next().is_none()
+        && reservations(state).next().is_none()
         && state.operations.values().all(|it| !is_reachable(state, it.agent))
         && world.schedulers.iter().all(crate::client::Scheduler::is_done)
-        && world.upkeep.is_done()
+        && world.quorum_operator.is_done()
 }
 
-/// What is still reserved on agents that can be reached: who reserves gives it back in the end.
-fn kept(state: &State) -> impl Iterator<Item = &Resource> {
+/// Returns the dynamic reservations on reachable agents, which their schedulers must eventually release.
+fn reservations(state: &State) -> impl Iterator<Item = &Resource> {
     let agents = state.agents.values().filter(|agent| agent.is_reachable());
     let resources = agents.flat_map(|agent| agent.total.iter());
     resources.filter(|resource| resource.dynamic_reservation().is_some())
@@ -145,7 +144,7 @@ fn is_reachable(state: &State, agent: AgentId) -> bool {
     state.agents.get(&agent).is_some_and(|agent| agent.is_reachable())
 }
 
-/// Whether an update is on its way: one whose agent is gone is sent again only to a new stream.
+/// Returns whether an update is in flight. One whose agent is gone is resent only on a new stream.
 fn is_waiting(state: &State, task: &Task) -> bool {
     task.pending.is_some() && state.agents.get(&task.agent).is_some_and(|it| it.is_active())
 }
@@ -153,19 +152,20 @@ fn is_waiting(state: &State, task: &Task) -> bool {
 fn unfinished(world: &World) -> String {
     let missing = world.schedulers.iter().filter(|scheduler| !scheduler.is_done());
     let missing = missing.map(|it| format!("scheduler {} lacks {}", it.number, it.missing()));
-    let state = world.nature.oracle.state();
+    let state = world.env.oracle.state();
     let pending = state.tasks.values().filter(|task| is_waiting(state, task));
     let pending = pending.map(|task| format!("{:?} waits for an acknowledgement", task.key));
     let leader = world.quorum.leader().map(|leader| leader.id);
-    let kept = kept(state).map(|resource| format!("{resource} is still reserved"));
+    let reservations = reservations(state).map(|resource| format!("{resource} is still reserved"));
     let operations = state.operations.keys();
     let operations = operations.map(|key| format!("operation {} is still pending", key.operation));
-    let texts: Vec<_> = missing.chain(pending).chain(kept).chain(operations).take(5).collect();
+    let texts: Vec<_> =
+        missing.chain(pending).chain(reservations).chain(operations).take(5).collect();
     format!("leader {leader:?}; {}", texts.join("; "))
 }
 
 fn is_empty(world: &World) -> bool {
-    let state = world.nature.oracle.state();
+    let state = world.env.oracle.state();
     let quiet = |agent: &crate::client::Agent| {
         agent.tasks() == 0 && agent.containers.running() == 0 && agent.executors() == 0
     };
@@ -177,7 +177,7 @@ fn is_empty(world: &World) -> bool {
 }
 
 fn left_over(world: &World) -> String {
-    let state = world.nature.oracle.state();
+    let state = world.env.oracle.state();
     let agents = world.agents.iter().map(|agent| {
         let (tasks, running) = (agent.tasks(), agent.containers.running());
         format!(
@@ -197,14 +197,14 @@ fn left_over(world: &World) -> String {
 }
 
 fn outcome(world: World) -> Outcome {
-    let nature = world.nature;
+    let env = world.env;
     Outcome {
-        simulated_ms: nature.now,
-        events: nature.oracle.events,
-        launches: nature.oracle.launches.count(),
-        lines: nature.trace.count(),
-        fingerprint: nature.trace.fingerprint(),
-        violation: nature.oracle.violation,
-        trace: nature.trace.into_lines(),
+        simulated_ms: env.now,
+        events: env.oracle.events,
+        launches: env.oracle.launches.count(),
+        lines: env.trace.count(),
+        fingerprint: env.trace.fingerprint(),
+        violation: env.oracle.violation,
+        trace: env.trace.into_lines(),
     }
 }

@@ -4,8 +4,8 @@ use crate::bug::Bug;
 use crate::plan::Plan;
 use crate::run::run;
 
-/// The smallest plan found within `runs` runs that breaks the same invariant as `plan` does: steps
-/// are left out, half of them at first and single ones at last.
+/// Returns the smallest plan found within `runs` runs that violates the same invariant as `plan`. It removes half of
+/// the steps at first, and single steps at last.
 pub fn shrink(plan: &Plan, bug: Option<Bug>, runs: usize) -> Plan {
     let Some(broken) = run(plan, bug, false).violation else { return plan.clone() };
     let mut smallest = plan.clone();
@@ -28,7 +28,7 @@ pub fn shrink(plan: &Plan, bug: Option<Bug>, runs: usize) -> Plan {
     smallest
 }
 
-/// The plan without some steps; the others keep their time.
+/// Removes some steps; the others keep their times.
 fn without(plan: &Plan, at: usize, count: usize) -> Plan {
     let mut smaller = plan.clone();
     let end = (at + count).min(smaller.steps.len());

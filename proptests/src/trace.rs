@@ -11,7 +11,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// An empty record; `keep` its lines, or only their fingerprint.
+    /// Creates an empty trace. `keep` retains its lines rather than only their fingerprint.
     pub fn new(keep: bool) -> Self {
         Self { lines: keep.then(Vec::new), fingerprint: 0xcbf2_9ce4_8422_2325, count: 0 }
     }
@@ -28,17 +28,17 @@ impl Trace {
         }
     }
 
-    /// FNV-1a over all lines.
+    /// Returns the FNV-1a hash of all lines.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
 
-    /// How many lines there were.
+    /// Returns the number of lines.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// The lines, if they were kept.
+    /// Returns the lines, if they were kept.
     pub fn into_lines(self) -> Vec<String> {
         self.lines.unwrap_or_default()
     }

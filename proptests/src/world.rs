@@ -5,25 +5,25 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
-use crate::client::{Agent, Operator, Scheduler, Upkeep};
+use crate::client::{Agent, Operator, QuorumOperator, Scheduler};
 use crate::cluster::Quorum;
-use crate::happening::{End, Happening, Place, Request, ToClient};
-use crate::nature::Nature;
+use crate::environment::Environment;
 use crate::plan::Plan;
+use crate::sim_event::{End, Endpoint, Request, SimEvent, ToClient};
 use crate::trace::Trace;
 
-/// How long an offer stands.
+/// The offer timeout.
 pub const OFFER_TIMEOUT_MS: u64 = 8_000;
-/// How long an agent may be away.
+/// How long an agent may be disconnected.
 pub const AGENT_TIMEOUT_MS: u64 = 15_000;
-/// How long a new leader waits for the frameworks of the last one.
+/// How long a new leader waits for frameworks to resubscribe.
 pub const RECONNECT_TIMEOUT_MS: u64 = 5_000;
 
-/// The cluster and what surrounds it.
+/// The cluster and its environment.
 #[derive(Debug)]
 pub struct World {
-    /// Time, chance, network, oracle.
-    pub nature: Nature,
+    /// Time, randomness, network and oracle.
+    pub env: Environment,
     /// The masters.
     pub quorum: Quorum,
     /// The agents.
@@ -32,32 +32,32 @@ pub struct World {
     pub schedulers: Vec<Scheduler>,
     /// The operator.
     pub operator: Operator,
-    /// Who looks after the masters.
-    pub upkeep: Upkeep,
+    /// The operator of the quorum.
+    pub quorum_operator: QuorumOperator,
     pub(crate) plan: Plan,
 }
 
 impl World {
-    /// The world that a plan begins with: nothing runs, everything is about to start.
+    /// Creates the initial world of a plan, in which all processes are about to start.
     pub fn new(plan: &Plan, bug: Option<Bug>, trace: Trace) -> Self {
-        let mut nature = Nature::new(plan, settings(), bug, trace);
+        let mut env = Environment::new(plan, settings(), bug, trace);
         let shape = plan.shape;
         let agents = (0..shape.agents).map(|number| {
-            let (cpus, mem) = (nature.dice.between(3, 8), nature.dice.between(1024, 4096));
+            let (cpus, mem) = (env.rng.between(3, 8), env.rng.between(1024, 4096));
             Agent::new(number, &format!("cpus:{cpus};mem:{mem};disk:1000;ports:[31000-31100]"))
         });
         let agents = agents.collect();
         let schedulers = (0..shape.schedulers)
-            .map(|number| Scheduler::new(number, shape.tasks, &mut nature))
+            .map(|number| Scheduler::new(number, shape.tasks, &mut env))
             .collect();
-        let quorum = Quorum::new(shape.masters, &mut nature);
+        let quorum = Quorum::new(shape.masters, &mut env);
         let mut world = Self {
-            nature,
+            env,
             quorum,
             agents,
             schedulers,
             operator: Operator::default(),
-            upkeep: Upkeep::default(),
+            quorum_operator: QuorumOperator::default(),
             plan: plan.clone(),
         };
         world.start_all();
@@ -65,264 +65,260 @@ impl World {
     }
 
     fn start_all(&mut self) {
-        for place in self.places() {
-            let delay_ms = self.nature.dice.between(1, 200);
-            self.nature.after(delay_ms, Happening::Start(place));
+        for endpoint in self.endpoints() {
+            let delay_ms = self.env.rng.between(1, 200);
+            self.env.after(delay_ms, SimEvent::Start(endpoint));
         }
-        self.nature.after(0, Happening::Act(0));
-        self.nature.after(0, Happening::Operate);
+        self.env.after(0, SimEvent::Act(0));
+        self.env.after(0, SimEvent::Operate);
     }
 
-    /// Every process and machine that there is.
-    pub fn places(&self) -> Vec<Place> {
-        let masters = self.nature.masters.iter().copied().map(Place::Master);
-        let agents = (0..self.plan.shape.agents).map(Place::Agent);
-        let schedulers = (0..self.plan.shape.schedulers).map(Place::Scheduler);
+    /// Returns all processes and hosts.
+    pub fn endpoints(&self) -> Vec<Endpoint> {
+        let masters = self.env.masters.iter().copied().map(Endpoint::Master);
+        let agents = (0..self.plan.shape.agents).map(Endpoint::Agent);
+        let schedulers = (0..self.plan.shape.schedulers).map(Endpoint::Scheduler);
         masters.chain(agents).chain(schedulers).collect()
     }
 
-    /// Lets the next thing happen; false if there is none.
+    /// Handles the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
-        let Some(next_ms) = self.nature.agenda.next_at() else { return false };
-        self.nature.now = self.nature.executor.advance(next_ms);
-        self.quorum.run(&mut self.nature);
-        if self.nature.now < next_ms {
+        let Some(next_ms) = self.env.event_queue.next_at() else { return false };
+        self.env.now = self.env.executor.advance(next_ms);
+        self.quorum.run(&mut self.env);
+        if self.env.now < next_ms {
             return true;
         }
-        let Some((at_ms, happening)) = self.nature.agenda.take_next() else { return false };
-        if let Some(master) = master_of(&happening) {
-            let until = self.nature.executor.faults(master).paused_until;
+        let Some((at_ms, sim_event)) = self.env.event_queue.take_next() else { return false };
+        if let Some(master) = master_of(&sim_event) {
+            let until = self.env.executor.faults(master).paused_until;
             if until > at_ms {
-                self.nature.agenda.plan(until, happening);
+                self.env.event_queue.plan(until, sim_event);
                 return true;
             }
         }
-        self.happen(happening);
-        self.quorum.run(&mut self.nature);
+        self.dispatch(sim_event);
+        self.quorum.run(&mut self.env);
         true
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Act(step) => act::step(self, step),
-            Happening::Calm => self.calm(),
-            Happening::Start(place) => self.start(place),
-            Happening::Mend(cut) => self.nature.network.mend(cut),
-            Happening::Flap(place, until) => act::flap(self, place, until),
-            Happening::Beat(place, life) => self.beat(place, life),
-            Happening::Operate => {
+    fn dispatch(&mut self, sim_event: SimEvent) {
+        match sim_event {
+            SimEvent::Act(step) => act::step(self, step),
+            SimEvent::HealAll => self.heal_all(),
+            SimEvent::Start(endpoint) => self.start(endpoint),
+            SimEvent::HealPartition(cut) => self.env.network.heal(cut),
+            SimEvent::Flap(endpoint, until) => act::flap(self, endpoint, until),
+            SimEvent::Tick(endpoint, generation) => self.tick(endpoint, generation),
+            SimEvent::Operate => {
                 let leader = self.quorum.leader().map(|leader| leader.id);
-                self.operator.beat(leader, &mut self.nature);
-                self.upkeep.beat(&mut self.quorum, &mut self.nature);
-                self.quorum.check_level(&mut self.nature);
-                if self.quorum.is_settled(&self.nature) {
-                    self.look();
+                self.operator.tick(leader, &mut self.env);
+                self.quorum_operator.tick(&mut self.quorum, &mut self.env);
+                self.quorum.check_level(&mut self.env);
+                if self.quorum.is_settled(&self.env) {
+                    self.check_liveness();
                 }
             }
-            Happening::Revive(number) => {
+            SimEvent::Revive(number) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
-                scheduler.revive(&mut self.nature);
+                scheduler.revive(&mut self.env);
             }
-            Happening::Tell(session, message) => self.tell(session, message),
-            Happening::Ended(session, end) => self.ended(session, end),
-            Happening::Answer { scheduler, life, call, taken } => {
+            SimEvent::ToStream(session, message) => self.send_to_client(session, message),
+            SimEvent::Ended(session, end) => self.ended(session, end),
+            SimEvent::Response { scheduler, generation, call, accepted } => {
                 let scheduler = &mut self.schedulers[usize::from(scheduler)];
-                if scheduler.up && scheduler.life == life {
-                    scheduler.answered(call, taken, &mut self.nature);
+                if scheduler.up && scheduler.generation == generation {
+                    scheduler.answered(call, accepted, &mut self.env);
                 }
             }
-            Happening::Container(agent, id, event) => {
-                self.agents[usize::from(agent)].process(&id, event, &mut self.nature);
+            SimEvent::Container(agent, id, event) => {
+                self.agents[usize::from(agent)].process(&id, event, &mut self.env);
             }
-            Happening::Ask { master, request } => self.ask(master, *request),
-            Happening::FromAgent { master, session, message } => {
-                self.quorum.masters[usize::from(master)].receive(
-                    session,
-                    *message,
-                    &mut self.nature,
-                );
+            SimEvent::Ask { master, request } => self.ask(master, *request),
+            SimEvent::FromAgent { master, session, message } => {
+                self.quorum.masters[usize::from(master)].receive(session, *message, &mut self.env);
             }
-            Happening::Read { master, known } => {
-                self.quorum.masters[usize::from(master)].read(known, &self.nature);
+            SimEvent::Read { master, known } => {
+                self.quorum.masters[usize::from(master)].read(known, &self.env);
             }
-            Happening::Upgrade(master) => {
+            SimEvent::Upgrade(master) => {
                 self.quorum.masters[usize::from(master)]
-                    .set_max_level(FeatureLevel::LATEST, &mut self.nature);
+                    .set_max_level(FeatureLevel::LATEST, &mut self.env);
             }
-            Happening::Restore => act::restore(self),
+            SimEvent::Restore => act::restore(self),
         }
     }
 
-    /// A client asks one of the masters for the state.
+    /// Sends a read to one of the masters.
     fn read(&mut self) {
-        let Some(master) = self.nature.dice.pick(&self.nature.masters).copied() else { return };
-        let (delay_ms, known) = (self.nature.delay_ms(), self.nature.oracle.reads.known());
-        self.nature.after(delay_ms, Happening::Read { master, known });
+        let Some(master) = self.env.rng.pick(&self.env.masters).copied() else { return };
+        let (delay_ms, known) = (self.env.delay_ms(), self.env.oracle.reads.known());
+        self.env.after(delay_ms, SimEvent::Read { master, known });
     }
 
     fn ask(&mut self, master: u8, mut request: Request) {
         let master = &mut self.quorum.masters[usize::from(master)];
         if let Some(call) = &mut request.call {
-            let streams = &self.nature.oracle.streams;
+            let streams = &self.env.oracle.streams;
             call.is_late = streams.is_replaced(call.framework, request.session);
         }
         if master.up {
-            self.nature.note(format_args!("master {} receives {request}", master.id));
-            master.ask(request, &mut self.nature);
+            self.env.note(format_args!("master {} receives {request}", master.id));
+            master.ask(request, &mut self.env);
         }
     }
 
-    fn start(&mut self, place: Place) {
-        let nature = &mut self.nature;
-        match place {
-            Place::Master(id) => {
+    fn start(&mut self, endpoint: Endpoint) {
+        let env = &mut self.env;
+        match endpoint {
+            Endpoint::Master(id) => {
                 let master = &mut self.quorum.masters[usize::from(id)];
-                if !master.up && nature.masters.contains(&id) {
-                    master.start(nature);
+                if !master.up && env.masters.contains(&id) {
+                    master.start(env);
                 }
             }
-            Place::Agent(number) => {
+            Endpoint::Agent(number) => {
                 let agent = &mut self.agents[usize::from(number)];
                 if !agent.up {
-                    agent.start(nature);
+                    agent.start(env);
                 }
             }
-            Place::Scheduler(number) => {
+            Endpoint::Scheduler(number) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
                 if !scheduler.up {
-                    scheduler.start(nature);
+                    scheduler.start(env);
                 }
             }
         }
     }
 
-    fn beat(&mut self, place: Place, life: u32) {
-        match place {
-            Place::Master(id) => {
+    fn tick(&mut self, endpoint: Endpoint, generation: u32) {
+        match endpoint {
+            Endpoint::Master(id) => {
                 let master = &mut self.quorum.masters[usize::from(id)];
-                if master.up && master.life == life {
-                    master.beat(&mut self.nature);
+                if master.up && master.generation == generation {
+                    master.tick(&mut self.env);
                 }
             }
-            Place::Agent(number) => {
+            Endpoint::Agent(number) => {
                 let agent = &mut self.agents[usize::from(number)];
-                if agent.up && agent.life == life {
-                    agent.beat(&mut self.nature);
+                if agent.up && agent.generation == generation {
+                    agent.tick(&mut self.env);
                 }
             }
-            Place::Scheduler(number) => {
+            Endpoint::Scheduler(number) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
-                if scheduler.up && scheduler.life == life {
-                    scheduler.beat(&mut self.nature);
-                    act::habit(self, number);
+                if scheduler.up && scheduler.generation == generation {
+                    scheduler.tick(&mut self.env);
+                    act::behavior(self, number);
                     self.read();
                 }
             }
         }
     }
 
-    /// Looks at what a leader that decides undisturbed must have brought about.
-    fn look(&mut self) {
-        let now = self.nature.now;
-        self.nature.oracle.waited(now);
+    /// Checks the invariants that require a stable leader.
+    fn check_liveness(&mut self) {
+        let now = self.env.now;
+        self.env.oracle.waited(now);
         for scheduler in &self.schedulers {
-            if let Some(offer) = scheduler.unheard(self.nature.oracle.state(), &self.nature) {
+            if let Some(offer) = scheduler.undelivered_offer(self.env.oracle.state(), &self.env) {
                 let text = format!("scheduler {} did not receive offer {offer}", scheduler.number);
-                self.nature.oracle.fail("outstanding offers are delivered", text);
+                self.env.oracle.fail("outstanding offers are delivered", text);
             }
         }
     }
 
-    fn tell(&mut self, session: statemachine::Session, message: ToClient) {
-        let nature = &mut self.nature;
-        if !nature.network.listens(session, End::Client) {
+    fn send_to_client(&mut self, session: statemachine::Session, message: ToClient) {
+        let env = &mut self.env;
+        if !env.network.listens(session, End::Client) {
             return;
         }
-        let Some(stream) = nature.network.stream(session) else { return };
-        let (place, life) = stream.client;
-        nature.note(format_args!("{place:?} receives {message} on {session}"));
-        match place {
-            Place::Agent(number) => {
+        let Some(stream) = env.network.stream(session) else { return };
+        let (endpoint, generation) = stream.client;
+        env.note(format_args!("{endpoint:?} receives {message} on {session}"));
+        match endpoint {
+            Endpoint::Agent(number) => {
                 let agent = &mut self.agents[usize::from(number)];
-                if agent.up && agent.life == life {
-                    agent.hear(session, message, nature);
+                if agent.up && agent.generation == generation {
+                    agent.receive_message(session, message, env);
                 }
             }
-            Place::Scheduler(number) => {
+            Endpoint::Scheduler(number) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
-                if scheduler.up && scheduler.life == life {
-                    scheduler.hear(session, message, nature);
+                if scheduler.up && scheduler.generation == generation {
+                    scheduler.receive_message(session, message, env);
                 }
             }
-            Place::Master(_) => {}
+            Endpoint::Master(_) => {}
         }
     }
 
     fn ended(&mut self, session: statemachine::Session, end: End) {
-        let Some(stream) = self.nature.network.end(session, end) else { return };
-        let nature = &mut self.nature;
+        let Some(stream) = self.env.network.end(session, end) else { return };
+        let env = &mut self.env;
         match (end, stream.client) {
             (End::Master, _) => {
-                let (id, life) = stream.master;
+                let (id, generation) = stream.master;
                 let master = &mut self.quorum.masters[usize::from(id)];
-                if master.up && master.life == life {
-                    master.ended(session, nature);
+                if master.up && master.generation == generation {
+                    master.ended(session, env);
                 }
             }
-            (End::Client, (Place::Agent(number), life)) => {
+            (End::Client, (Endpoint::Agent(number), generation)) => {
                 let agent = &mut self.agents[usize::from(number)];
-                if agent.up && agent.life == life {
-                    agent.ended(session, nature);
+                if agent.up && agent.generation == generation {
+                    agent.ended(session, env);
                 }
             }
-            (End::Client, (Place::Scheduler(number), life)) => {
+            (End::Client, (Endpoint::Scheduler(number), generation)) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
-                if scheduler.up && scheduler.life == life {
-                    scheduler.ended(session, nature);
+                if scheduler.up && scheduler.generation == generation {
+                    scheduler.ended(session, env);
                 }
             }
-            (End::Client, (Place::Master(_), _)) => {}
+            (End::Client, (Endpoint::Master(_), _)) => {}
         }
     }
 
-    /// All faults are over.
-    fn calm(&mut self) {
-        self.nature.note(format_args!("calm"));
-        self.nature.calm = true;
-        self.nature.network.mend_all();
-        self.quorum.calm();
-        let now = self.nature.now;
+    /// Ends all faults.
+    fn heal_all(&mut self) {
+        self.env.note(format_args!("calm"));
+        self.env.healed = true;
+        self.env.network.heal_all();
+        self.quorum.heal_all();
+        let now = self.env.now;
         for master in &mut self.quorum.masters {
             master.fill_disk(0);
-            master.set_max_level(FeatureLevel::LATEST, &mut self.nature);
-            let mut faults = self.nature.executor.faults(master.id);
+            master.set_max_level(FeatureLevel::LATEST, &mut self.env);
+            let mut faults = self.env.executor.faults(master.id);
             faults.slow_until = 0;
             if faults.paused_until > now {
-                // it goes on from now, with all that was put off, and is not yet settled
-                let is_its = |it: &Happening| master_of(it) == Some(master.id);
-                self.nature.agenda.bring_forward(faults.paused_until, now, is_its);
+                // It resumes now with its postponed events, and is not yet stable.
+                let is_for_master = |it: &SimEvent| master_of(it) == Some(master.id);
+                self.env.event_queue.bring_forward(faults.paused_until, now, is_for_master);
                 faults.paused_until = now;
             }
         }
-        for place in self.places() {
-            self.start(place);
+        for endpoint in self.endpoints() {
+            self.start(endpoint);
         }
     }
 }
 
-/// The master whose doing this is; it waits while that one is paused.
-fn master_of(happening: &Happening) -> Option<u8> {
-    match happening {
-        Happening::Beat(Place::Master(id), _) => Some(*id),
-        Happening::FromAgent { master, .. }
-        | Happening::Ask { master, .. }
-        | Happening::Read { master, .. } => Some(*master),
+/// Returns the master that handles an event, which is postponed while that master is paused.
+fn master_of(sim_event: &SimEvent) -> Option<u8> {
+    match sim_event {
+        SimEvent::Tick(Endpoint::Master(id), _) => Some(*id),
+        SimEvent::FromAgent { master, .. }
+        | SimEvent::Ask { master, .. }
+        | SimEvent::Read { master, .. } => Some(*master),
 
         _ => None,
     }
 }
 
-/// The leader's flags, with time-outs short enough for all of them to fire in a run.
+/// Returns the leader's flags, with timeouts short enough for all of them to fire in a run.
 fn settings() -> Settings {
     Settings {
         agent_reregister_timeout_ms: AGENT_TIMEOUT_MS,

@@ -10,7 +10,7 @@ use crate::runtime;
 use crate::types::machine::Machine;
 use crate::types::raft::{LogId, StoredMembership};
 
-/// A machine and how far it is.
+/// A state machine with its last applied entry and membership.
 pub(crate) struct AppliedState {
     pub(crate) machine: Box<dyn Machine>,
     pub(crate) applied: Option<LogId>,
@@ -19,8 +19,8 @@ pub(crate) struct AppliedState {
 
 type Job = Box<dyn FnOnce(&mut AppliedState) + Send>;
 
-/// A handle on the thread; clones share it. The thread ends when the last is gone. Callers wait for
-/// their answers, so that no more jobs wait than there are callers.
+/// A handle on the thread, which exits when the last clone is dropped. Callers wait for their results, so the number of
+/// callers bounds the queue.
 #[derive(Clone)]
 pub(crate) struct Applier {
     jobs: mpsc::Sender<Job>,
@@ -44,21 +44,21 @@ impl Applier {
         Ok(applier)
     }
 
-    /// Runs `job` on the thread, after those that were sent before.
+    /// Runs `job` on the thread, after the jobs that are already queued.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut AppliedState) -> T + Send + 'static,
     ) -> io::Result<T> {
-        let gone = || io::Error::other("the state machine thread panicked");
+        let panicked = || io::Error::other("the state machine thread panicked");
         if runtime::is_simulated() {
-            return self.state.lock().map(|mut state| job(&mut state)).map_err(|_| gone());
+            return self.state.lock().map(|mut state| job(&mut state)).map_err(|_| panicked());
         }
         let (sender, receiver) = oneshot::channel();
         let job: Job = Box::new(move |state| {
-            // nobody waits any more when the caller was cancelled
+            // The receiver is gone if the caller was cancelled.
             let _ = sender.send(job(state));
         });
-        self.jobs.send(job).map_err(|_| gone())?;
-        receiver.await.map_err(|_| gone())
+        self.jobs.send(job).map_err(|_| panicked())?;
+        receiver.await.map_err(|_| panicked())
     }
 }

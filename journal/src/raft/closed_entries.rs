@@ -15,8 +15,8 @@ use crate::types::error::Report;
 /// Entries sent for a repair fill at most half a frame.
 const BYTES_MAX: usize = MAX_FRAME_BYTES / 2;
 
-/// Answers one request of a peer's [`Peer::ask`](crate::Peer::ask) while the journal in `dir` is not open: it may ask for
-/// entries that are committed, and have those of the closed files. None if it asks for anything else. Reads files.
+/// Handles a [`Peer::ask`](crate::Peer::ask) request for committed entries from the segments in `dir` while the journal
+/// is not open. Returns `None` for any other request. Blocks on file reads.
 pub fn serve_closed_entries(dir: &Path, identity: &Identity, request: &[u8]) -> Option<Bytes> {
     let Ok(PeerRequest::Entries { start, end }) = opened(identity, request) else { return None };
     Some(to_bytes(&match history::read_batch(dir, start..end) {
@@ -25,7 +25,7 @@ pub fn serve_closed_entries(dir: &Path, identity: &Identity, request: &[u8]) -> 
     }))
 }
 
-/// As many entries as fit into a frame, and at least one.
+/// Builds a response with as many entries as fit into a frame, and at least one.
 pub(crate) fn answer(entries: Vec<Entry>) -> PeerResponse {
     let mut bytes = 0;
     let fit = entries.into_iter().take_while(|entry| {

@@ -11,67 +11,67 @@ use crate::runtime;
 use crate::storage::identity::Identity;
 use crate::types::raft::{TypeConfig, Vote};
 
-/// How long a leader's last word counts: a leader tries a member that is away twice a second.
-const COUNTS_FOR: Duration = Duration::from_secs(2);
+/// How long a leader's last message is valid. A leader retries an unreachable member twice a second.
+const VALID_FOR: Duration = Duration::from_secs(2);
 
-/// The leader's last word. A member whose disk is full takes part in nothing, and the leader talks to it
-/// all the same; one that hears nobody follows nobody. Clones share it.
+/// The last message from a leader. A member with a full disk takes no part in Raft, but still receives the leader's
+/// messages; a member that receives none has no leader. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderContact(Arc<Mutex<ContactState>>);
 
 #[derive(Debug, Default)]
 struct ContactState {
     members: Vec<MemberStatus>,
-    /// Term and number of the leader, and when it was heard.
+    /// The leader's term and node ID, and when its last message arrived.
     leader: Option<(u64, u64, Instant)>,
 }
 
 impl LeaderContact {
-    /// Number and address of the leader, if one was heard lately.
+    /// Returns the leader's node ID and address, if it sent a message recently.
     pub fn leader(&self) -> Option<(u64, String)> {
-        let known = self.lock();
-        let (_, node, at) = known.leader?;
-        let member = known.members.iter().find(|member| member.node == node);
-        let member = member.filter(|_| runtime::elapsed(at) < COUNTS_FOR)?;
+        let state = self.lock();
+        let (_, node, at) = state.leader?;
+        let member = state.members.iter().find(|member| member.node == node);
+        let member = member.filter(|_| runtime::elapsed(at) < VALID_FOR)?;
         Some((node, member.address.clone()))
     }
 
-    /// Whether any leader was heard lately.
-    pub(crate) fn any_lately(&self) -> bool {
-        self.lock().leader.is_some_and(|(_, _, at)| runtime::elapsed(at) < COUNTS_FOR)
+    /// Returns whether any leader sent a message recently.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.lock().leader.is_some_and(|(_, _, at)| runtime::elapsed(at) < VALID_FOR)
     }
 
-    /// Everyone, as of the last run.
+    /// Returns the members as of the last Raft instance.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
         self.lock().members.clone()
     }
 
-    /// A run is over, in which these were the members.
+    /// Records the members of a Raft instance that has stopped.
     pub(crate) fn remember(&self, members: Vec<MemberStatus>) {
         self.lock().members = members;
     }
 
-    /// Takes note of a question that cannot be answered.
-    pub(crate) fn ask(&self, identity: &Identity, request: &[u8]) {
-        if let Ok(PeerRequest::Append(append)) = opened(identity, request) {
-            self.note(&append.vote);
+    /// Records the sender of a request that cannot be served.
+    pub(crate) fn record_request(&self, identity: &Identity, request: &[u8]) {
+        if let Ok(PeerRequest::Append(record_append)) = opened(identity, request) {
+            self.note(&record_append.vote);
         }
     }
 
-    /// Takes note of an append that cannot be taken.
-    pub(crate) fn append(&self, identity: &Identity, request: &[u8]) {
-        if let Ok(append) = opened::<AppendEntriesRequest<TypeConfig>>(identity, request) {
-            self.note(&append.vote);
+    /// Records the sender of an append that cannot be accepted.
+    pub(crate) fn record_append(&self, identity: &Identity, request: &[u8]) {
+        if let Ok(record_append) = opened::<AppendEntriesRequest<TypeConfig>>(identity, request) {
+            self.note(&record_append.vote);
         }
     }
 
-    /// Takes note of who sent an append.
+    /// Records the sender of an append.
     pub(crate) fn note(&self, vote: &Vote) {
         let (term, node) = (vote.leader_id.term, vote.leader_id.voted_for);
-        let mut known = self.lock();
-        // what an earlier leader sends late says nothing
-        if vote.committed && known.leader.is_none_or(|(newest, _, _)| newest <= term) {
-            known.leader = Some((term, node, runtime::now()));
+        let mut state = self.lock();
+        // Ignore delayed messages from an earlier leader.
+        if vote.committed && state.leader.is_none_or(|(newest, _, _)| newest <= term) {
+            state.leader = Some((term, node, runtime::now()));
         }
     }
 
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_leader_of_the_newest_term_counts_once_it_is_elected() {
+    fn the_elected_leader_of_the_newest_term_is_reported() {
         let heard = LeaderContact::default();
         let member = |node: u64| MemberStatus {
             node,

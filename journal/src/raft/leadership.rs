@@ -20,31 +20,31 @@ use crate::types::raft::TypeConfig;
 /// Delay before an unconfirmed leader asks its quorum again.
 const CONFIRM_RETRY: Duration = Duration::from_millis(5);
 
-/// Who leads, as this node knows it.
+/// The current leader, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// This node, in `term`. Everything up to its own term's first entry is applied, and a quorum
-    /// has confirmed it since: it may decide.
+    /// This node leads in `term` and may propose: the term's first entry is applied, and a majority has confirmed the
+    /// leadership since.
     Leader {
-        /// What proposals are made with.
+        /// The term to pass with proposals.
         term: u64,
     },
-    /// Another node.
+    /// Another node leads.
     Follower {
-        /// Its number and address.
+        /// The leader's node ID and address.
         leader: (u64, String),
     },
-    /// Nobody, as far as this node knows: an election goes on, or a quorum cannot be reached.
+    /// No leader is known: an election is in progress, or no majority is reachable.
     Electing,
-    /// The journal does not run; the text says why.
+    /// The journal is stopped, for the given reason.
     Stopped(String),
 }
 
-/// Why a run is over.
+/// Why a Raft instance ended.
 pub(crate) enum ExitReason {
-    /// openraft stopped; the text says why.
+    /// openraft stopped, for the given reason.
     Failed(String),
-    /// It led in a term that takes no more proposals.
+    /// This node led in a term that accepts no more proposals.
     TermOver,
 }
 
@@ -169,7 +169,7 @@ async fn as_follower(
         return (Leadership::Electing, "an election for a higher term has started");
     };
     // openraft keeps naming a dead leader until another is elected.
-    if core.heard.any_lately() || run.server.elections.has_leader().await {
+    if core.heard.is_recent() || run.server.elections.has_leader().await {
         (
             Leadership::Follower { leader: (id, member.address.clone()) },
             "another member was elected",
@@ -179,11 +179,12 @@ async fn as_follower(
     }
 }
 
-/// Waits for a majority's acknowledgement and for this term's first entry to be applied. Returns when it asked.
+/// Waits for a majority's acknowledgement and for this term's first entry to be applied. Returns when the request was
+/// sent.
 async fn confirm(raft: &Raft, limit: Duration) -> Option<Instant> {
-    let asked = runtime::now();
+    let sent = runtime::now();
     let read = raft.ensure_linearizable(ReadPolicy::ReadIndex);
-    matches!(runtime::timeout(limit, read).await, Ok(Ok(_))).then_some(asked)
+    matches!(runtime::timeout(limit, read).await, Ok(Ok(_))).then_some(sent)
 }
 
 /// Returns whether a majority has acknowledged requests that were sent less than the read lease before `at`.

@@ -17,22 +17,22 @@ use crate::runtime;
 use crate::types::member::Member;
 use crate::types::raft::{StoredMembership, TypeConfig};
 
-/// Why the quorum was not changed.
+/// Why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Only the leader changes the quorum.
     #[error("this node is not the leader; the leader is {}", name(.0.as_ref()))]
     NotLeader(Option<(u64, String)>),
-    /// It led when it was asked, and no more when the change was made: the next leader may have it.
+    /// This node lost leadership during the change, which the next leader may still commit.
     #[error("this node lost leadership; the change may or may not have been committed")]
     Deposed,
-    /// The request makes no sense for the quorum as it is.
+    /// The request is invalid for the current membership.
     #[error("{0}")]
     Invalid(String),
-    /// The journal does not run.
+    /// The journal is stopped.
     #[error("the journal is stopped: {0}")]
     Stopped(String),
-    /// Not done within the time; it may still happen.
+    /// The change timed out; it may still complete.
     #[error("{0} within {1:?}")]
     TooLate(&'static str, Duration),
 }
@@ -51,8 +51,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Change = Result<(), ChangeError>;
 
-/// Forms the quorum. Every founding member may call it with the same members; it is done when the
-/// first entry is committed.
+/// Forms the quorum and waits until its first entry is committed. Every founding member may call this with the same
+/// members.
 pub(crate) async fn form(raft: &Raft, members: BTreeMap<u64, Member>) -> Change {
     match raft.initialize(members).await {
         Ok(()) => {}
@@ -65,7 +65,7 @@ pub(crate) async fn form(raft: &Raft, members: BTreeMap<u64, Member>) -> Change 
     formed.map(drop).map_err(|_| ChangeError::TooLate("the quorum did not form", CHANGE_TIMEOUT))
 }
 
-/// Asks a quorum whether this node leads, and waits until it has applied what it may read.
+/// Confirms leadership with a majority, and waits until the read index is applied.
 pub(crate) async fn read_index(raft: &Raft) -> Result<u64, ChangeError> {
     let read = raft.ensure_linearizable(ReadPolicy::ReadIndex);
     let read = runtime::timeout(READ_TIMEOUT, read).await;
@@ -76,7 +76,7 @@ pub(crate) async fn read_index(raft: &Raft) -> Result<u64, ChangeError> {
     }
 }
 
-/// Carries out a change, and owns up to it if it is not known what became of that.
+/// Runs a change, and reports [`ChangeError::Deposed`] if leadership is lost while its outcome is unknown.
 pub(crate) async fn settled(raft: &Raft, change: impl Future<Output = Change>) -> Change {
     let led = raft.is_leader();
     change.await.map_err(|error| match error {
@@ -87,14 +87,14 @@ pub(crate) async fn settled(raft: &Raft, change: impl Future<Output = Change>) -
 
 /// Adds a member: first as a learner, until it has caught up, then as a voter.
 pub(crate) async fn add(raft: &Raft, node: u64, member: Member) -> Change {
-    learn(raft, node, member).await?;
+    add_learner(raft, node, member).await?;
     change(raft, ChangeMembers::AddVoterIds(BTreeSet::from([node]))).await
 }
 
-/// Removes a member for good.
+/// Removes a member permanently.
 pub(crate) async fn remove(raft: &Raft, node: u64) -> Change {
-    let (voters, known) = members(raft);
-    if !known.contains_key(&node) {
+    let (voters, nodes_by_id) = members(raft);
+    if !nodes_by_id.contains_key(&node) {
         return Err(ChangeError::Invalid(format!("node {node} is not in the quorum")));
     }
     if !voters.contains(&node) {
@@ -104,36 +104,36 @@ pub(crate) async fn remove(raft: &Raft, node: u64) -> Change {
         return Err(ChangeError::Invalid(format!("node {node} is the only voter")));
     }
     change(raft, ChangeMembers::RemoveVoters(BTreeSet::from([node]))).await?;
-    forget(raft, node).await
+    remove_former_voter(raft, node).await
 }
 
-/// Puts `new` into the place of `old`, in one step, so that the number of voters never changes. May be asked for
-/// again when it is not known what became of it.
+/// Replaces `old` with `new` in one step, so that the number of voters never changes. May be retried when the outcome
+/// is unknown.
 pub(crate) async fn replace(raft: &Raft, old: u64, new: u64, member: Member) -> Change {
     let (mut voters, _) = members(raft);
-    let is_in = voters.remove(&old);
-    if !is_in && voters.contains(&new) {
-        return forget(raft, old).await;
+    let is_voter = voters.remove(&old);
+    if !is_voter && voters.contains(&new) {
+        return remove_former_voter(raft, old).await;
     }
-    if !is_in {
+    if !is_voter {
         return Err(ChangeError::Invalid(format!("node {old} is not a voter")));
     }
-    learn(raft, new, member).await?;
+    add_learner(raft, new, member).await?;
     voters.insert(new);
     change(raft, ChangeMembers::ReplaceAllVoters(voters)).await?;
-    forget(raft, old).await
+    remove_former_voter(raft, old).await
 }
 
-/// Who no longer votes is no learner either. It stays one when the leader that began the change was lost halfway.
-async fn forget(raft: &Raft, node: u64) -> Change {
-    let (voters, known) = members(raft);
-    if voters.contains(&node) || !known.contains_key(&node) {
+/// Removes a former voter, which stays a learner if the leader failed in the middle of a change.
+async fn remove_former_voter(raft: &Raft, node: u64) -> Change {
+    let (voters, nodes_by_id) = members(raft);
+    if voters.contains(&node) || !nodes_by_id.contains_key(&node) {
         return Ok(());
     }
     change(raft, ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await
 }
 
-/// Hands leadership to `node`. To hand it to oneself would end the term for nothing.
+/// Transfers leadership to `node`. A transfer to this node does nothing, since it would only end the term.
 pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> Change {
     let (voters, _) = members(raft);
     if !raft.is_leader() {
@@ -152,8 +152,8 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
     let term = raft.metrics().borrow_watched().current_term;
     core.transfer_term.store(term, Ordering::SeqCst);
     tracing::info!(term, to = node, "transferring leadership on request");
-    let asked = raft.trigger().transfer_leader(node).await;
-    asked.map_err(|error| ChangeError::Stopped(error.to_string()))?;
+    let requested = raft.trigger().transfer_leader(node).await;
+    requested.map_err(|error| ChangeError::Stopped(error.to_string()))?;
     let wait = raft.wait(Some(TRANSFER_TIMEOUT));
     let moved = wait.metrics(|metrics| metrics.current_leader == Some(node), "transfer").await;
     if moved.is_err() {
@@ -164,50 +164,51 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
         .map_err(|_| ChangeError::TooLate("leadership was not transferred", TRANSFER_TIMEOUT))
 }
 
-async fn learn(raft: &Raft, node: u64, member: Member) -> Change {
-    let (_, known) = members(raft);
-    match known.get(&node) {
-        Some(known) if *known != member => {
-            let what = format!("node {node} is already at {}", known.address);
-            return Err(ChangeError::Invalid(what));
+async fn add_learner(raft: &Raft, node: u64, member: Member) -> Change {
+    let (_, nodes_by_id) = members(raft);
+    match nodes_by_id.get(&node) {
+        Some(nodes_by_id) if *nodes_by_id != member => {
+            let message = format!("node {node} is already at {}", nodes_by_id.address);
+            return Err(ChangeError::Invalid(message));
         }
         _ => {}
     }
     let added = runtime::timeout(CHANGE_TIMEOUT, raft.add_learner(node, member, true)).await;
-    let late = ChangeError::TooLate("the new member did not catch up", CHANGE_TIMEOUT);
-    answer(added.map_err(|_| late)?)?;
+    let timed_out = ChangeError::TooLate("the new member did not catch up", CHANGE_TIMEOUT);
+    change_result(added.map_err(|_| timed_out)?)?;
     await_heartbeat(raft, node).await
 }
 
-/// Waits until a learner has answered a heartbeat sent from now on. As soon as it votes its word
-/// counts for the lease, and openraft refuses all proposals while a quorum's last word is old: a lone
-/// leader, which needed nobody's word before, would be out of its term at once.
+/// Waits until `node` has acknowledged a heartbeat sent after this call. Once it is a voter its acknowledgements count
+/// towards the lease, and openraft rejects all proposals while a majority's last acknowledgement is old. A single
+/// leader, which needed no acknowledgements before, would otherwise lose its term at once.
 async fn await_heartbeat(raft: &Raft, node: u64) -> Change {
-    let asked = runtime::now();
+    let requested = runtime::now();
     let triggered = raft.trigger().heartbeat().await;
     triggered.map_err(|error| ChangeError::Stopped(error.to_string()))?;
-    let heard = |metrics: &RaftMetrics<TypeConfig>| {
-        let answers = metrics.heartbeat.as_ref();
-        let answered = answers.and_then(|answers| answers.get(&node).copied().flatten());
-        answered.is_some_and(|at| at.elapsed() <= runtime::elapsed(asked))
+    let has_acknowledged = |metrics: &RaftMetrics<TypeConfig>| {
+        let acknowledgements = metrics.heartbeat.as_ref();
+        let acknowledged = acknowledgements
+            .and_then(|acknowledgements| acknowledgements.get(&node).copied().flatten());
+        acknowledged.is_some_and(|at| at.elapsed() <= runtime::elapsed(requested))
     };
     let wait = raft.wait(Some(CHANGE_TIMEOUT));
-    let heard = wait.metrics(heard, "a heartbeat response").await;
-    let late = ChangeError::TooLate("the new member did not respond", CHANGE_TIMEOUT);
-    heard.map(drop).map_err(|_| late)
+    let has_acknowledged = wait.metrics(has_acknowledged, "a heartbeat response").await;
+    let timed_out = ChangeError::TooLate("the new member did not respond", CHANGE_TIMEOUT);
+    has_acknowledged.map(drop).map_err(|_| timed_out)
 }
 
 async fn change(raft: &Raft, members: ChangeMembers<u64, Member>) -> Change {
     let changed = raft.change_membership(members, false);
     let changed = runtime::timeout(CHANGE_TIMEOUT, changed).await;
-    let late = ChangeError::TooLate("no majority committed the change", CHANGE_TIMEOUT);
-    answer(changed.map_err(|_| late)?)
+    let timed_out = ChangeError::TooLate("no majority committed the change", CHANGE_TIMEOUT);
+    change_result(changed.map_err(|_| timed_out)?)
 }
 
 type WriteResult =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-fn answer(written: WriteResult) -> Change {
+fn change_result(written: WriteResult) -> Change {
     match written {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
@@ -221,11 +222,11 @@ fn answer(written: WriteResult) -> Change {
 
 fn not_leader(raft: &Raft) -> ChangeError {
     let leader = raft.metrics().borrow_watched().current_leader;
-    let (_, known) = members(raft);
-    ChangeError::NotLeader(leader.and_then(|id| Some((id, known.get(&id)?.address.clone()))))
+    let (_, nodes_by_id) = members(raft);
+    ChangeError::NotLeader(leader.and_then(|id| Some((id, nodes_by_id.get(&id)?.address.clone()))))
 }
 
-/// Everyone, by number.
+/// Lists all members by node ID.
 pub(crate) fn list(membership: &StoredMembership) -> Vec<MemberStatus> {
     let membership = membership.membership();
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -239,13 +240,13 @@ pub(crate) fn list(membership: &StoredMembership) -> Vec<MemberStatus> {
     membership.nodes().map(member).collect()
 }
 
-/// Everyone, as openraft has it at this moment: its metrics are empty for a while after the start.
+/// Lists the members from openraft's state, because its metrics are empty for a while after startup.
 pub(crate) async fn now(raft: &Raft) -> Result<Vec<MemberStatus>, ChangeError> {
     let listed = raft.with_raft_state(|state| list(state.membership_state.effective())).await;
     listed.map_err(|error| ChangeError::Stopped(error.to_string()))
 }
 
-/// The voters, and everyone.
+/// Returns the voters and all members.
 fn members(raft: &Raft) -> (BTreeSet<u64>, BTreeMap<u64, Member>) {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();

@@ -17,25 +17,23 @@ use crate::types::format::MAX_PROPOSAL_BYTES;
 use crate::types::gate::{Sequence, TermGate};
 use crate::types::raft::{CallbackResponder, Payload, TypeConfig};
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// On a majority's disks, and applied here.
     Committed {
-        /// Where it stands in the journal.
+        /// The entry's index.
         index: u64,
     },
-    /// It will never be committed: this node does not lead in that term or no quorum answered it
-    /// lately, more than [`MAX_PROPOSALS_WAITING`] wait, or the payload exceeds
-    /// [`MAX_PROPOSAL_BYTES`]. Nor will any that was proposed later in the same term, since it may
-    /// have been decided on top of this one: the term is over, and if this node led in it, it stands
-    /// for election anew.
+    /// It will never be committed: this node does not lead in that term or has lost contact with a majority, more than
+    /// [`MAX_PROPOSALS_WAITING`] are queued, or the payload exceeds [`MAX_PROPOSAL_BYTES`]. Later proposals of the same
+    /// term may depend on this one, so they fail too: the term ends, and its leader starts a new election.
     NotAppended,
-    /// Leadership or the journal went before the answer came: it may or may not be committed.
+    /// Leadership was lost or the journal stopped first: it may or may not be committed.
     Unknown,
 }
 
-/// Proposals beyond this, that are queued but not yet taken by the journal, are refused.
+/// The maximum number of queued proposals. Further proposals are rejected.
 pub const MAX_PROPOSALS_WAITING: usize = 4096;
 /// Queues proposals; clones share the queue.
 #[derive(Clone)]
@@ -51,8 +49,8 @@ struct Proposal {
 }
 
 impl Proposals {
-    /// A queue whose proposals go to whichever run of openraft is current. `lease` is the length of openraft's
-    /// own leader lease.
+    /// Starts a queue that forwards proposals to the current Raft instance. `lease` is the length of openraft's own
+    /// leader lease.
     pub(crate) fn start(
         current: watch::Receiver<Option<RaftInstance>>,
         gate: TermGate,
@@ -65,7 +63,7 @@ impl Proposals {
 
     pub(crate) fn push(&self, term: u64, payload: Bytes, done: Completion) {
         let proposal = Proposal { term, payload, done };
-        let refused = if proposal.payload.len() > MAX_PROPOSAL_BYTES {
+        let rejected = if proposal.payload.len() > MAX_PROPOSAL_BYTES {
             proposal
         } else {
             match self.queue.try_send(proposal) {
@@ -74,7 +72,7 @@ impl Proposals {
             }
         };
         self.gate.close(term);
-        refused.done.call(Outcome::NotAppended);
+        rejected.done.call(Outcome::NotAppended);
     }
 }
 
@@ -94,7 +92,7 @@ async fn forward(
         let closing = gate.clone();
         let responder = CallbackResponder::new(move |result| {
             let outcome = outcome(&result);
-            if matches!(result, Err(ClientWriteError::ForwardToLeader(refusal)) if leads(&refusal))
+            if matches!(result, Err(ClientWriteError::ForwardToLeader(rejection)) if leads(&rejection))
             {
                 closing.close(term);
             }
@@ -102,7 +100,7 @@ async fn forward(
         });
         let payload = Payload { bytes: payload, ticket: Some(sequence.take(term)) };
         let write = raft.write(payload).with_leader(term).responder(responder);
-        // an error here drops the responder, which answers that the outcome is unknown
+        // An error here drops the responder, which reports an unknown outcome.
         let _ = write.await;
     }
 }
@@ -111,8 +109,8 @@ async fn forward(
 async fn await_quorum(raft: &Raft, lease: Duration) {
     let (until, mut metrics) = (runtime::now() + lease / 4, raft.metrics());
     let is_confirmed = |now: &RaftMetrics<TypeConfig>| {
-        let lately = now.last_quorum_acked.is_some_and(|at| at.elapsed() < lease / 4 * 3);
-        lately
+        let is_recent = now.last_quorum_acked.is_some_and(|at| at.elapsed() < lease / 4 * 3);
+        is_recent
             || now.state != ServerState::Leader
             || now.membership_config.membership().voter_ids().count() < 2
     };
@@ -125,9 +123,9 @@ async fn await_quorum(raft: &Raft, lease: Duration) {
     }
 }
 
-/// Whether the one who refused leads all the same.
-fn leads(refusal: &ForwardToLeader<TypeConfig>) -> bool {
-    matches!(refusal.reason, ForwardReason::LeaseExpired)
+/// Returns whether the node that rejected a proposal is still the leader.
+fn leads(rejection: &ForwardToLeader<TypeConfig>) -> bool {
+    matches!(rejection.reason, ForwardReason::LeaseExpired)
 }
 
 fn outcome(result: &ClientWriteResult<TypeConfig>) -> Outcome {
@@ -139,7 +137,7 @@ fn outcome(result: &ClientWriteResult<TypeConfig>) -> Outcome {
     }
 }
 
-/// Called exactly once, also when it is dropped.
+/// A callback that runs exactly once, even if it is dropped.
 pub(crate) struct Completion(Option<Box<dyn FnOnce(Outcome) + Send>>);
 
 impl Completion {
@@ -169,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_proposal_is_answered_once() {
+    fn every_proposal_completes_exactly_once() {
         let check = |act: fn(Completion), expected| {
             let (sender, receiver) = mpsc::channel();
             act(Completion::new(move |outcome| {

@@ -20,25 +20,25 @@ use crate::types::raft::RaftMembership;
 use crate::types::subject::Subjects;
 use crate::types::transport::{BoxFuture, TransportError};
 
-/// How long a member that starts asks its peers until one has answered with what is needed: they may start, too.
+/// How long a starting member retries its peers, which may be starting too.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause between two rounds of asking.
-const PAUSE: Duration = Duration::from_millis(200);
-/// How long one peer may take for one answer.
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
-/// So many missing entries are fetched at a time.
+/// The delay between two rounds of requests.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of missing entries that are fetched at a time.
 const MAX_MISSING: u64 = 10_000;
-/// More damaged entries than this in the tail are not mended one by one.
+/// The maximum number of corrupt tail entries that are repaired individually.
 const MAX_TAIL_ENTRIES: usize = 1000;
 
-/// Mends the files of one journal.
+/// Repairs the files of one journal.
 #[derive(Clone)]
 pub(crate) struct Repairer {
     pub(crate) dir: PathBuf,
     pub(crate) node: u64,
     pub(crate) network: Network,
     pub(crate) subjects: Subjects,
-    /// How long peers are asked again and again.
+    /// How long requests to peers are retried.
     pub(crate) retry_timeout: Duration,
 }
 
@@ -53,18 +53,19 @@ impl SegmentRepair for Repairer {
 }
 
 impl Repairer {
-    /// Writes the segment at `path` anew.
+    /// Rebuilds the segment at `path`.
     pub(crate) async fn segment(&self, path: &Path) -> Result<Segment, OpenError> {
         let (first, last) = history::range_in_name(path)
             .ok_or_else(|| OpenError::damaged(path, "the file name has no index range"))?;
-        self.written(path, first, last).await
+        self.rebuild_range(path, first, last).await
     }
 
-    /// Writes the first entries of a segment that is missing, whose path is that of all that is: much may be.
+    /// Rebuilds the start of a missing range. `path` names the whole range, which may be large.
     pub(crate) async fn missing(&self, path: &Path) -> Result<(), OpenError> {
         let (first, last) = history::range_in_name(path).unwrap_or_default();
-        let written = self.written(path, first, last.min(first + MAX_MISSING - 1)).await;
-        written.map(drop).map_err(|error| {
+        let rebuild_range =
+            self.rebuild_range(path, first, last.min(first + MAX_MISSING - 1)).await;
+        rebuild_range.map(drop).map_err(|error| {
             let why = match error {
                 OpenError::Damaged { what, .. } => what,
                 error => Report(&error).to_string(),
@@ -73,10 +74,15 @@ impl Repairer {
         })
     }
 
-    async fn written(&self, path: &Path, first: u64, last: u64) -> Result<Segment, OpenError> {
+    async fn rebuild_range(
+        &self,
+        path: &Path,
+        first: u64,
+        last: u64,
+    ) -> Result<Segment, OpenError> {
         let (tail, state) = copy_tail(&self.dir)?;
         let base = self.base(path, first, &state)?;
-        let mut entries = self.held(&tail, base, first..last + 1)?;
+        let mut entries = self.local_entries(&tail, base, first..last + 1)?;
         let (next, hash) = entries.last().map_or((first, base), |it| (it.index + 1, it.hash));
         if next <= last {
             let peers = self.peers(&tail, &state)?;
@@ -87,12 +93,12 @@ impl Repairer {
         Ok(segment)
     }
 
-    /// Writes the damaged entries of the tail anew.
+    /// Repairs the corrupt entries of the tail.
     pub(crate) async fn tail(&self, disk: &dyn Disk) -> Result<(), OpenError> {
         let (tail, state) = Tail::open(&self.dir, disk)?;
         let peers = self.peers(&tail, &state)?;
         for _ in 0..MAX_TAIL_ENTRIES {
-            let Some((index, base)) = first_damaged(&tail, &state)? else { return Ok(()) };
+            let Some((index, base)) = first_corrupt(&tail, &state)? else { return Ok(()) };
             let path = tail.path();
             let base = match base {
                 Some(base) => base,
@@ -106,7 +112,7 @@ impl Repairer {
         Err(OpenError::damaged(tail.path(), "too many entries are corrupt"))
     }
 
-    /// The hash that entry `first`, the first in a file, is chained to.
+    /// Returns the hash that entry `first`, the first in a file, is chained to.
     fn base(&self, path: &Path, first: u64, state: &TailState) -> Result<Hash, OpenError> {
         let Some(before) = first.checked_sub(1) else { return Ok(Hash::START) };
         let mut marks = [state.purged, state.closed].into_iter().flatten();
@@ -117,9 +123,9 @@ impl Repairer {
         history::hash_at(&self.dir, before)?.ok_or_else(|| OpenError::damaged(path, what()))
     }
 
-    /// The first entries of a range, as far as they are whole elsewhere in the directory and chained to `hash`: what peers
-    /// once gave overlaps with files that came back, and what was closed last may not have left the tail.
-    fn held(
+    /// Reads the longest prefix of a range that is intact elsewhere in the directory and chained to `hash`. Fetched
+    /// segments can overlap restored files, and the last closed entries may still be in the tail.
+    fn local_entries(
         &self,
         tail: &Tail,
         mut hash: Hash,
@@ -127,10 +133,10 @@ impl Repairer {
     ) -> Result<Vec<Entry>, OpenError> {
         let (mut held, mut next) = (Vec::new(), range.start);
         while next < range.end {
-            let mut more = history::held(&self.dir, next..range.end)?;
+            let mut more = history::read_unlisted(&self.dir, next..range.end)?;
             if more.is_empty() {
                 let left = tail.read(next..range.end).unwrap_or_default();
-                // where it ends earlier, it may not have been agreed on
+                // A tail that ends earlier may hold uncommitted entries.
                 let is_rest = left.last().is_some_and(|last| last.index + 1 == range.end);
                 more = if is_rest { left } else { Vec::new() };
             }
@@ -148,7 +154,7 @@ impl Repairer {
         Ok(others.map(|(node, member)| self.network.connect(*node, member)).collect())
     }
 
-    /// Asks one peer after another for entries that are chained to `base`.
+    /// Requests entries that are chained to `base` from each peer in turn.
     async fn fetch(
         &self,
         peers: &[Connection],
@@ -158,20 +164,20 @@ impl Repairer {
     ) -> Result<Vec<Entry>, OpenError> {
         let deadline = runtime::now() + self.retry_timeout;
         loop {
-            let mut refusal = "no other member is known".to_string();
+            let mut last_error = "no other member is known".to_string();
             for peer in peers {
                 match fetch_from(peer, base, range.clone()).await {
                     Ok(entries) => return Ok(entries),
-                    Err(error) => refusal = error.to_string(),
+                    Err(error) => last_error = error.to_string(),
                 }
             }
             if peers.is_empty() || runtime::now() >= deadline {
                 let (first, last) = range.into_inner();
                 let what =
-                    format!("cannot fetch entries {first} to {last} from any peer: {refusal}");
+                    format!("cannot fetch entries {first} to {last} from any peer: {last_error}");
                 return Err(OpenError::damaged(path, what));
             }
-            runtime::sleep(PAUSE).await;
+            runtime::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -185,7 +191,7 @@ async fn fetch_from(
     let (mut entries, mut hash) = (Vec::new(), base);
     while next <= last {
         let ask = PeerRequest::Entries { start: next, end: last + 1 };
-        let records = match peer.ask(&ask, ASK_TIMEOUT).await? {
+        let records = match peer.ask(&ask, REQUEST_TIMEOUT).await? {
             PeerResponse::Entries(records) => records,
             PeerResponse::Refused(why) => return Err(TransportError(why)),
             _ => return Err(TransportError("unexpected response type".into())),
@@ -209,9 +215,8 @@ async fn fetch_from(
     Ok(entries)
 }
 
-/// The first entry of the tail that cannot be read, and the hash it is chained to, if that is
-/// before it in the tail.
-fn first_damaged(tail: &Tail, state: &TailState) -> Result<Option<(u64, Option<Hash>)>, OpenError> {
+/// Returns the first unreadable entry of the tail, and the hash of its predecessor if that is in the tail.
+fn first_corrupt(tail: &Tail, state: &TailState) -> Result<Option<(u64, Option<Hash>)>, OpenError> {
     let Some((first, last)) = state.entries else { return Ok(None) };
     let mut base = None;
     for index in first..=last.index {
@@ -229,7 +234,7 @@ fn first_damaged(tail: &Tail, state: &TailState) -> Result<Option<(u64, Option<H
     Ok(None)
 }
 
-/// Who took part last, as far as the files tell: the tail, else a snapshot, else the history.
+/// Returns the latest membership in the tail, or else in a snapshot, or else in the segments.
 pub(crate) fn members(
     dir: &Path,
     tail: &Tail,

@@ -25,26 +25,26 @@ const MAX_APPLY_ENTRIES: usize = 256;
 
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
-/// The machine, and what openraft wants to know about it. Its thread outlives one run of openraft,
-/// so that the state need not be rebuilt when the journal recovers in place.
+/// The state machine as openraft uses it. Its thread outlives a Raft instance, so that the state need not be rebuilt
+/// when the journal restarts in place.
 #[derive(Clone)]
 pub(crate) struct Replica {
     pub(crate) applier: Applier,
     pub(crate) applied: Arc<watch::Sender<u64>>,
     pub(crate) snapshots: Snapshots,
     pub(crate) store: LogStore,
-    /// About how large segments are.
+    /// The approximate size of a segment.
     pub(crate) segment_bytes: u64,
     pub(crate) fault: Fault,
 }
 
 impl Replica {
-    /// Writes a snapshot of the state as it is now, unless the newest one is as new. openraft is
-    /// not asked to do it, since it would stop for good when the disk is full.
+    /// Writes a snapshot of the current state, unless one exists. This bypasses openraft, which would stop permanently
+    /// on a full disk.
     pub(crate) async fn take_snapshot(&self) -> io::Result<()> {
         let building = self.snapshots.building.acquire().await;
         let _one = building.map_err(io::Error::other)?;
-        let (source, applied, membership) = self.applier.run(freeze).await?;
+        let (source, applied, membership) = self.applier.run(capture).await?;
         let Some(applied) = applied else {
             return Ok(());
         };
@@ -59,28 +59,28 @@ impl Replica {
         let header = Header { mark, packed: true, membership };
         let write = move || snapshots.write(&header, &*source);
         let written = runtime::spawn_blocking(write).await.map_err(io::Error::other)??;
-        // a snapshot that is newer than the log on this disk would be taken for one of a peer
-        self.store.note_committed(applied);
+        // A snapshot that is newer than the log on disk would be mistaken for one from a peer.
+        self.store.record_committed(applied);
         self.store.flush().await?;
         let snapshots = self.snapshots.clone();
         let keep = runtime::spawn_blocking(move || snapshots.keep(written));
         keep.await.map_err(io::Error::other)?.map(drop)
     }
 
-    /// Closes what is known to be committed here before the snapshot at `mark` takes its place: so the archive has it.
+    /// Closes the committed entries that the snapshot at `mark` replaces, so that they are archived.
     async fn close_replaced(&self, mark: Mark) {
-        // it starts from one of its own, which replaces nothing
+        // Starting from a local snapshot replaces nothing.
         if self.snapshots.newest().is_some_and(|newest| newest.header.mark == mark) {
             return;
         }
-        // one leader wrote all entries of a term: those before a committed one are committed, too
+        // One leader wrote all entries of a term, so those before a committed entry are committed too.
         let is_of_term = self.store.last().is_some_and(|last| last.term == mark.term);
         let committed = if is_of_term { mark.index } else { *self.applied.borrow() };
         loop {
             match self.store.close(committed, self.segment_bytes, 1).await {
                 Ok(true) => {}
                 Ok(false) => break,
-                // the snapshot may be what mends it
+                // Continue: the snapshot may repair the cause.
                 Err(error) => {
                     tracing::error!(%error, "cannot archive the entries that a snapshot replaces");
                     break;
@@ -89,12 +89,12 @@ impl Replica {
         }
     }
 
-    async fn apply_some(&self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
-        let answer = |(entry, responder): EntryResponder<TypeConfig>| {
+    async fn apply_batch(&self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
+        let with_response = |(entry, responder): EntryResponder<TypeConfig>| {
             let blank = matches!(entry.payload, EntryPayload::Blank);
             (entry, responder.map(|responder| (responder, ApplyResponse { blank })))
         };
-        let (entries, answers): (Vec<_>, Vec<_>) = entries.into_iter().map(answer).unzip();
+        let (entries, responses): (Vec<_>, Vec<_>) = entries.into_iter().map(with_response).unzip();
         let apply = move |applier: &mut AppliedState| {
             let result = entries.into_iter().try_for_each(|entry| apply(applier, entry));
             applier.machine.publish();
@@ -108,7 +108,7 @@ impl Replica {
             self.fault.report_machine(index, &error);
             io::Error::other(error)
         })?;
-        for (responder, applied) in answers.into_iter().flatten() {
+        for (responder, applied) in responses.into_iter().flatten() {
             responder.send(applied);
         }
         Ok(())
@@ -117,7 +117,7 @@ impl Replica {
 
 type CapturedState = (Box<dyn SnapshotSource>, Option<LogId>, StoredMembership);
 
-fn freeze(applier: &mut AppliedState) -> CapturedState {
+fn capture(applier: &mut AppliedState) -> CapturedState {
     (applier.machine.snapshot(), applier.applied, applier.membership.clone())
 }
 
@@ -160,13 +160,13 @@ impl RaftStateMachine<TypeConfig> for Replica {
     {
         let mut chunks = entries.ready_chunks(MAX_APPLY_ENTRIES);
         while let Some(chunk) = chunks.next().await {
-            self.apply_some(chunk.into_iter().collect::<io::Result<_>>()?).await?;
+            self.apply_batch(chunk.into_iter().collect::<io::Result<_>>()?).await?;
         }
         Ok(())
     }
 
-    /// Forced, when openraft found entries purged and no snapshot: then building fails, and the
-    /// journal is not opened on half a state.
+    /// openraft forces a builder when it finds purged entries and no snapshot. Building then fails, so the journal does
+    /// not open with an incomplete state.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<ExistingSnapshot> {
         let newest = self.snapshots.newest();
         (force || newest.is_some()).then_some(ExistingSnapshot(newest))
@@ -202,7 +202,7 @@ impl RaftStateMachine<TypeConfig> for Replica {
     }
 }
 
-/// Tells openraft of the newest snapshot, which is written already.
+/// Passes the newest snapshot, which is already written, to openraft.
 pub(crate) struct ExistingSnapshot(pub(crate) Option<SnapshotFile>);
 
 impl RaftSnapshotBuilder<TypeConfig> for ExistingSnapshot {

@@ -2,21 +2,21 @@
 
 use crate::types::raft::StoredMembership;
 
-/// What part a member has in the quorum.
+/// A member's role in the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberRole {
-    /// There is no quorum yet, as far as it knows.
+    /// No membership is known yet.
     Unknown,
-    /// It follows, and votes when it has caught up.
+    /// It replicates the log, and becomes a voter when it has caught up.
     Learner,
-    /// It votes.
+    /// It takes part in elections and commits.
     Voter,
-    /// It was removed, or is about to be: a member that leaves may never hear that it is done.
+    /// It was removed or is being removed. A leaving member may never receive the final membership.
     Removed,
 }
 
 impl MemberRole {
-    /// The part of `node`.
+    /// Returns the role of `node`.
     fn of(node: u64, membership: &StoredMembership) -> Self {
         let membership = membership.membership();
         let Some(voters) = membership.get_joint_config().last().filter(|it| !it.is_empty()) else {
@@ -30,15 +30,15 @@ impl MemberRole {
         if follows { Self::Learner } else { Self::Removed }
     }
 
-    /// The part of `node` after this one. A member that is new reads of quorums before its time, and was
-    /// never removed from them.
+    /// Returns the role that follows this one. A new member replays memberships from before it joined, which do not
+    /// make it a removed member.
     pub(crate) fn next(self, node: u64, membership: &StoredMembership) -> Self {
         let now = Self::of(node, membership);
         let is_absent = membership.membership().get_node(&node).is_none();
         if self == Self::Unknown && is_absent { Self::Unknown } else { now }
     }
 
-    /// Says what has become of `node`.
+    /// Logs the role of `node`.
     pub(crate) fn log(self, node: u64) {
         match self {
             Self::Unknown => {}
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_what_the_newest_configuration_makes_it() {
+    fn the_newest_configuration_determines_the_role() {
         check(1, &[&[1, 2, 3]], MemberRole::Voter);
         check(4, &[&[1, 2, 3]], MemberRole::Learner);
         check(9, &[&[1, 2, 3]], MemberRole::Removed);

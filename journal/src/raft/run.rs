@@ -29,7 +29,7 @@ use crate::types::fault::Fault;
 use crate::types::format::Mark;
 use crate::types::gate::TermGate;
 
-/// What all runs of one journal share.
+/// State shared by all Raft instances of one journal.
 pub(crate) struct JournalContext {
     pub(crate) config: Config,
     pub(crate) raft_config: Arc<openraft::Config>,
@@ -46,7 +46,7 @@ pub(crate) struct JournalContext {
     pub(crate) heard: LeaderContact,
 }
 
-/// One run.
+/// One run of openraft, from start to shutdown or failure.
 #[derive(Clone)]
 pub(crate) struct RaftInstance {
     pub(crate) raft: Raft,
@@ -67,8 +67,8 @@ impl JournalContext {
         Some(self.network.connect(node, member))
     }
 
-    /// Opens the log. If it is damaged where it is older than the newest snapshot, and nobody has what is missing, it
-    /// goes on without: to lose the past is no reason to stop.
+    /// Opens the log. If entries before the newest snapshot are corrupt and no peer has them, it continues without
+    /// them: lost history is no reason to stop.
     pub(crate) async fn open_store(&self) -> Result<LogStore, OpenError> {
         let error = match self.open_since(None).await {
             Ok(store) => match is_readable(&store).await {
@@ -83,7 +83,7 @@ impl JournalContext {
             },
             Err(error) => error,
         };
-        let Some(newest) = self.snapshots.newest().filter(|_| is_of_segments(&error)) else {
+        let Some(newest) = self.snapshots.newest().filter(|_| is_segment_error(&error)) else {
             return Err(error);
         };
         let since = newest.header.mark;
@@ -96,16 +96,18 @@ impl JournalContext {
         Ok(store)
     }
 
-    /// Opens the log, for openraft from a snapshot on. Damaged entries are fetched from peers first.
+    /// Opens the log, which starts at the snapshot `since` for openraft. Corrupt entries are first fetched from peers.
     async fn open_since(&self, since: Option<Mark>) -> Result<LogStore, OpenError> {
         let mut seen = BTreeSet::new();
         loop {
             let (fault, repairer) = (self.fault.clone(), self.repairer());
             let cache_bytes = self.config.cache_bytes;
             let (dir, disk, gate) = (self.dir(), &*self.disk, self.gate.clone());
-            // whoever reads while the journal serves does not wait for peers that are away
-            let hasty = Box::new(Repairer { retry_timeout: Duration::ZERO, ..repairer.clone() });
-            let opened = LogStore::open(dir, cache_bytes, disk, (fault, gate), Some(hasty), since);
+            // Reads of a running journal do not wait for unreachable peers.
+            let without_retries =
+                Box::new(Repairer { retry_timeout: Duration::ZERO, ..repairer.clone() });
+            let opened =
+                LogStore::open(dir, cache_bytes, disk, (fault, gate), Some(without_retries), since);
             match opened {
                 Err(OpenError::Damaged { path, what }) if seen.insert(path.clone()) => {
                     tracing::error!(path = %path.display(), what, "the journal is corrupt; repairing it from peers");
@@ -125,18 +127,18 @@ impl JournalContext {
         }
     }
 
-    /// That the newest snapshot is of the history in the log, and holds what is gone from that.
+    /// Checks that the newest snapshot belongs to the log's history and covers its pruned entries.
     fn check_snapshot(&self, store: &LogStore) -> Result<(), OpenError> {
         let Some(SnapshotFile { header, path: one, .. }) = self.snapshots.newest() else {
             return Ok(());
         };
-        // a newer one came from a peer, and was being installed
+        // A newer snapshot came from a peer, and its installation was interrupted.
         let is_newer = store.last().is_none_or(|last| last.index < header.mark.index);
         match store.mark(header.mark.index) {
             Ok(Some(here)) if here != header.mark => {
                 Err(OpenError::Apart { one, other: self.dir().join(TAIL) })
             }
-            _ if is_newer && !header.is_of_several(self.config.node) => {
+            _ if is_newer && !header.has_peers(self.config.node) => {
                 let what = format!("it is older than the local snapshot {}", one.display());
                 Err(OpenError::damaged(&self.dir().join(TAIL), what))
             }
@@ -155,8 +157,8 @@ impl JournalContext {
         Repairer { dir, node, network, subjects, retry_timeout: RETRY_TIMEOUT }
     }
 
-    /// Starts openraft on an open log: the newest snapshot is restored and the entries after it are
-    /// applied, unless the machine is that far already.
+    /// Starts openraft on an open log. Restores the newest snapshot and applies the entries after it, unless the state
+    /// machine already has them.
     pub(crate) async fn start(&self, store: LogStore) -> Result<RaftInstance, OpenError> {
         let replica = Replica {
             applier: self.applier.clone(),
@@ -188,7 +190,7 @@ impl JournalContext {
     }
 }
 
-/// Reads of a log what openraft reads when it starts: where terms begin.
+/// Performs the reads with which openraft starts: the first entry of each term.
 async fn is_readable(store: &LogStore) -> io::Result<()> {
     let (mut log, first) = (store.clone(), store.first());
     let Some(last) = store.last().filter(|last| last.index >= first) else { return Ok(()) };
@@ -197,8 +199,8 @@ async fn is_readable(store: &LogStore) -> io::Result<()> {
     log.get_key_log_ids(first.log_id..=last.log_id()).await.map(drop)
 }
 
-/// Whether it is closed entries that cannot be read.
-fn is_of_segments(error: &OpenError) -> bool {
+/// Returns whether the error concerns unreadable segments.
+fn is_segment_error(error: &OpenError) -> bool {
     match error {
         OpenError::Irreplaceable { .. } | OpenError::Raft { .. } => true,
         OpenError::Damaged { path, .. } => range_in_name(path).is_some(),

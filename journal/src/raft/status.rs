@@ -7,55 +7,55 @@ use crate::raft::membership;
 use crate::raft::run::RaftInstance;
 use crate::types::chain::Hash;
 
-/// How a journal is doing, as one node sees it.
+/// The status of a journal, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// This node.
+    /// This node's ID.
     pub node: u64,
-    /// Names the quorum; empty before it is formed.
+    /// The cluster ID; empty before the quorum is formed.
     pub cluster_id: String,
-    /// The newest term it has heard of.
+    /// The highest known term.
     pub term: u64,
-    /// Who leads in it, if known.
+    /// The leader of that term, if known.
     pub leader: Option<u64>,
-    /// First index its history holds.
+    /// The index of the oldest retained entry.
     pub first_index: u64,
-    /// Newest entry it holds, committed or not.
+    /// The index of the newest entry, committed or not.
     pub last_index: u64,
-    /// Up to where it knows entries to be committed.
+    /// The highest index that is known to be committed.
     pub committed: u64,
-    /// Up to where its machine has applied them.
+    /// The highest index that the state machine has applied.
     pub applied: u64,
     /// Hash over everything up to `applied`, equal on all nodes at the same index; `None` before
     /// the first entry.
     pub hash: Option<Hash>,
     /// Index of its newest snapshot, 0 when it has none.
     pub snapshot: u64,
-    /// Everyone in the quorum, by number.
+    /// All members, by node ID.
     pub members: Vec<MemberStatus>,
     /// leader, follower, candidate, learner or stopped.
     pub state: String,
-    /// Why the journal takes no decisions: a full disk, an entry of a newer version.
+    /// Why the journal is stopped, such as a full disk or an entry from a newer version.
     pub stopped: Option<String>,
 }
 
 /// One member of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its number.
+    /// Its node ID.
     pub node: u64,
     /// Its address as host:port.
     pub address: String,
     /// The [`incarnation`](crate::Identity::incarnation) of the data directory it joined with.
     pub incarnation: String,
-    /// Whether it votes; a learner only follows.
+    /// Whether it is a voter rather than a learner.
     pub voter: bool,
-    /// How far the leader knows it to have the journal; `None` unless this node leads.
+    /// The highest index that is known to be replicated to it; `None` unless this node leads.
     pub matched: Option<u64>,
 }
 
 impl Status {
-    /// Takes over what a run knows.
+    /// Fills in the fields that come from a Raft instance.
     pub(crate) fn fill(&mut self, run: &RaftInstance) {
         let metrics = run.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -79,8 +79,8 @@ impl Status {
             ServerState::Shutdown => "stopped",
         }
         .into();
-        if let Some(why) = run.server.split.get() {
-            self.state = why.into();
+        if let Some(reason) = run.server.split.get() {
+            self.state = reason.into();
         }
         self.members = membership::list(&metrics.membership_config);
         let replication = metrics.replication.as_ref();

@@ -9,22 +9,22 @@ use crate::storage::store::{TAIL, TailState, copy_tail};
 
 use crate::types::raft::term_of;
 
-/// When a live master is looked at again, one after another: together longer than it takes to note what is committed.
-const NOTED_WITHIN_MS: [u64; 4] = [20, 80, 250, 500];
-/// A live master writes, or has noted all, within this time.
-const LATELY: Duration = Duration::from_secs(2);
+/// Delays between polls of a running master. Their sum exceeds the time it takes to persist the commit index.
+const POLL_DELAYS_MS: [u64; 4] = [20, 80, 250, 500];
+/// Within this time a running master writes again or has persisted its commit index.
+const ACTIVE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Waits until a live master has noted that the newest entry in a copy of its tail is committed, which it does with its next
-/// write, or soon after the last. Of one that is alone, or that has died, nobody knows.
+/// Waits until a running master has recorded the newest entry of a copied tail as committed, which it does with its
+/// next write or soon after the last. The outcome stays unknown if the master is isolated or dead.
 pub(super) fn confirm(dir: &Path, state: &mut TailState) {
     let Some((_, last)) = state.entries else { return };
-    for pause in NOTED_WITHIN_MS {
-        if state.committed.is_some_and(|id| id.index >= last.index) || !is_written(dir) {
+    for pause in POLL_DELAYS_MS {
+        if state.committed.is_some_and(|id| id.index >= last.index) || !is_recently_modified(dir) {
             return;
         }
         thread::sleep(Duration::from_millis(pause));
         let Ok((_, newer)) = copy_tail(dir) else { return };
-        // of one term there is one entry at an index
+        // A term has only one entry per index.
         let committed = newer.committed.filter(|id| id.index >= last.index);
         if let Some(mut id) = committed.filter(|id| term_of(id) == last.term) {
             id.index = last.index;
@@ -33,11 +33,11 @@ pub(super) fn confirm(dir: &Path, state: &mut TailState) {
     }
 }
 
-/// Whether somebody has just written to a tail.
-fn is_written(dir: &Path) -> bool {
+/// Returns whether the tail was modified recently.
+fn is_recently_modified(dir: &Path) -> bool {
     let modified = fs::metadata(dir.join(TAIL)).and_then(|file| file.modified());
-    // a clock that was set back tells nothing
-    modified.is_ok_and(|at| at.elapsed().map_or(true, |elapsed| elapsed < LATELY))
+    // A modification time in the future is inconclusive.
+    modified.is_ok_and(|at| at.elapsed().map_or(true, |elapsed| elapsed < ACTIVE_WITHIN))
 }
 
 #[cfg(test)]
@@ -49,27 +49,27 @@ mod tests {
     use crate::testing::{Quorum, eventually};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn what_a_live_master_notes_later_counts() {
+    async fn a_commit_index_recorded_after_the_copy_is_used() {
         let mut quorum = Quorum::form(1, |_| {}).await;
         quorum.commit(0..10).await;
         let dir = quorum.dir(1).to_path_buf();
-        let noted = eventually("what is committed is noted", || {
+        let recorded = eventually("what is committed is noted", || {
             let (_, state) = copy_tail(&dir).ok()?;
             let (_, last) = state.entries?;
             state.committed.is_some_and(|id| id.index == last.index).then_some(state)
         });
-        let noted = noted.await;
+        let recorded = recorded.await;
         quorum.stop(1).await;
         let check = |written: SystemTime, expected| {
             let tail = File::options().write(true).open(dir.join(TAIL)).expect("a tail");
             tail.set_modified(written).expect("set");
-            let mut early = TailState { committed: None, ..noted.clone() };
+            let mut early = TailState { committed: None, ..recorded.clone() };
             confirm(&dir, &mut early);
             assert_eq!(early.committed, expected);
         };
         let hour = Duration::from_secs(3600);
-        check(SystemTime::now() + hour, noted.committed);
-        // nobody writes there any more, so nobody waits
+        check(SystemTime::now() + hour, recorded.committed);
+        // The master has stopped writing, so there is no wait.
         check(SystemTime::now() - hour, None);
     }
 }

@@ -20,7 +20,7 @@ pub struct Entries<'a> {
     read: VecDeque<Entry>,
     /// Hash of the entry before `next`, once known.
     previous: Option<Hash>,
-    /// Set once pages are damaged, to find out which entry cannot be read.
+    /// Set after a corrupt page is found, to identify the unreadable entry.
     one_by_one: bool,
 }
 
@@ -30,8 +30,8 @@ impl<'a> Entries<'a> {
         Self { reader, next: start, end, read, previous: None, one_by_one: false }
     }
 
-    /// Those that were read together with the last.
-    pub(super) fn at_hand(&mut self) -> impl Iterator<Item = Entry> {
+    /// Drains the entries that were read ahead.
+    pub(super) fn drain_buffered(&mut self) -> impl Iterator<Item = Entry> {
         self.read.drain(..)
     }
 

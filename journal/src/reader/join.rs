@@ -15,8 +15,8 @@ use crate::types::chain::Hash;
 use crate::types::error::OpenError;
 
 impl Reader {
-    /// Opens what is left in `dir` and `archives`, as one, of a journal that lacks closed segments, or whose newest
-    /// entries cannot be read. What is missing between the first and the last entry is a gap.
+    /// Opens the remains of a journal in `dir` and `archives` that lacks segments or has an unreadable tail. Missing
+    /// ranges between the first and the last entry become gaps.
     ///
     /// # Errors
     /// As [`open_with`](Self::open_with).
@@ -24,7 +24,7 @@ impl Reader {
         Self::open_without(dir, archives, &[])
     }
 
-    /// The same, as if closed segments were lost that turned out to be `damaged` while they were read.
+    /// Opens the remains of a journal, excluding the segments that were found to be `damaged` while reading.
     ///
     /// # Errors
     /// As [`open_with`](Self::open_with).
@@ -48,7 +48,7 @@ impl Reader {
         let places = [&[dir.to_path_buf()], archives].concat();
         let closed = |_: OpenError| Self::open_closed(dir, &places, damaged);
         with_tail().or_else(closed).or_else(|error| match error {
-            // its member has let go of all that was closed
+            // The member has pruned all its segments.
             OpenError::Missing(_) if !archives.is_empty() => {
                 Self::open_closed(dir, archives, damaged)
             }
@@ -56,7 +56,7 @@ impl Reader {
         })
     }
 
-    /// Opens what has been closed in `places`, as one, for the member of `dir`, which may be an archive itself.
+    /// Opens the segments in `places` as one history of the member in `dir`, which may itself be an archive.
     pub(super) fn open_closed(
         dir: &Path,
         places: &[PathBuf],
@@ -70,7 +70,7 @@ impl Reader {
             (None, Some(damaged)) => Segment::open(damaged)?.last,
             (None, None) => return Err(OpenError::Missing(dir.into())),
         };
-        // as if its member had let go of everything
+        // Treat all entries as pruned from the member.
         let state = TailState { purged: Some(newest), ..TailState::default() };
         Self::join(dir, places, identity, (None, state), SegmentSet::default(), damaged)
     }
@@ -81,16 +81,17 @@ impl Reader {
         find: Find,
         first: u64,
     ) -> Result<Self, OpenError> {
-        // copies are made without it, too
+        // A copy may lack the identity file.
         let is_tail = || dir.join(TAIL).exists().then(Identity::unknown);
         let identity = Identity::load(dir)?.or_else(is_tail);
         let identity = identity.ok_or_else(|| OpenError::Missing(dir.into()))?;
-        // the tail first: what leaves it for the history meanwhile is then seen twice, not never
+        // Read the tail first, so that entries that move into a segment meanwhile are seen twice instead of missed.
         let (tail, state) = copy_tail(dir).map_err(|error| match error {
             OpenError::TailLost(_) if identity.node == 0 => OpenError::Missing(dir.into()),
-            OpenError::Damaged { path, what } => {
-                OpenError::Damaged { path, what: format!("{what}. {}", held(dir, archives)) }
-            }
+            OpenError::Damaged { path, what } => OpenError::Damaged {
+                path,
+                what: format!("{what}. {}", describe_loss(dir, archives)),
+            },
             error => error,
         })?;
         Self::join(dir, archives, identity, (Some(tail), state), find(dir)?, &[])?
@@ -98,7 +99,7 @@ impl Reader {
             .whole()
     }
 
-    /// What lies behind all that is missing before the entry `first`, as if its member had let go of the rest.
+    /// Drops everything up to the last gap before entry `first`, as if it had been pruned.
     fn since(mut self, first: u64) -> Self {
         let before = first.saturating_sub(1);
         let missing = self.gaps.iter().map(|gap| *gap.end()).filter(|end| *end < first).max();
@@ -114,12 +115,12 @@ impl Reader {
         self
     }
 
-    /// It, if nothing is missing of what its member has not let go of, and nothing but damaged files holds some entry.
+    /// Checks that no retained entry is missing or held only by corrupt files.
     pub(super) fn whole(self) -> Result<Self, OpenError> {
         let dir = &self.dirs[0];
         let start = self.state.purged.map_or(0, |it| it.index + 1);
         for path in &self.damaged {
-            // what its master was about to remove is read together with archives only
+            // Segments that await deletion are read only together with archives.
             let is_read = |last| last >= start || self.dirs.len() > 1;
             let range = history::range_in_name(path).filter(|(_, last)| is_read(*last));
             if range.is_some_and(|(first, last)| !self.holds(first, last)) {
@@ -138,38 +139,38 @@ impl Reader {
         Err(OpenError::Ahead { tail: dir.join(TAIL), first, last })
     }
 
-    /// Whether all entries from `first` to `last` are in some file.
+    /// Returns whether all entries from `first` to `last` are in some file.
     fn holds(&self, first: u64, last: u64) -> bool {
         let is_in = |gap: &RangeInclusive<u64>| *gap.start() <= last && first <= *gap.end();
         self.start.0 <= first && last < self.end() && !self.gaps.iter().any(is_in)
     }
 
-    /// Puts the files of a member and archives together, except what is to be `left_out`.
+    /// Combines the files of a member and of archives, except the `excluded` segments.
     fn join(
         dir: &Path,
         archives: &[PathBuf],
         identity: Identity,
         (tail, state): (Option<Tail>, TailState),
         own: SegmentSet,
-        left_out: &[PathBuf],
+        excluded: &[PathBuf],
     ) -> Result<Self, OpenError> {
-        let SegmentSet { segments: own, mut damaged } = own.without(left_out);
+        let SegmentSet { segments: own, mut damaged } = own.without(excluded);
         if let Some(tail) = &tail {
             check_same(tail, &state, &own)?;
         }
-        // its master was about to remove the first ones
+        // Pruned segments may still await deletion.
         let is_kept = |it: &Segment| state.purged.is_none_or(|purged| it.last.index > purged.index);
         let (own, left): (Vec<_>, Vec<_>) = own.into_iter().partition(is_kept);
         let own_start = state.purged.map_or((0, Hash::START), |it| (it.index + 1, it.hash));
         let closed = own.last().map_or(own_start.0, |it| it.last.index + 1);
         let committed = state.committed.map_or(closed, |id| closed.max(id.index + 1));
-        let mut others = SegmentSet::archived(archives)?.without(left_out);
+        let mut others = SegmentSet::archived(archives)?.without(excluded);
         damaged.append(&mut others.damaged);
         let mut copies = [left, others.segments].concat();
-        // the tail goes on there: behind what is lost, too
+        // The tail continues at this index, even after lost entries.
         let end = state.entries.map_or(committed, |(first, _)| first);
         let missing = history::gaps(&own, own_start.0, end..end);
-        // what waits to be archived is read as if it were
+        // Segments that await archiving are read as if archived.
         let mut old = if archives.is_empty() { Vec::new() } else { copies.clone() };
         old.retain(|it| {
             let is_other = it.first < own_start.0 || it.last.index >= committed;
@@ -214,11 +215,11 @@ impl Reader {
         Ok(reader)
     }
 
-    /// That what is left of before the member's own entries leads up to them.
+    /// Checks that older entries chain up to the member's own.
     fn check_start(&self) -> Result<(), OpenError> {
         let Some(purged) = self.state.purged else { return Ok(()) };
         match self.segment(purged.index) {
-            Some(segment) if !history::tells(segment, purged.index, purged.hash)? => {
+            Some(segment) if !history::has_hash_at(segment, purged.index, purged.hash)? => {
                 let (one, other) = (segment.path.clone(), self.dirs[0].join(TAIL));
                 Err(OpenError::Apart { one, other })
             }
@@ -226,12 +227,12 @@ impl Reader {
         }
     }
 
-    /// That the snapshots of an archive are of this history: the newest that can be compared says it for all.
+    /// Checks that an archive's snapshots belong to this history. The newest comparable snapshot decides for all.
     fn check_snapshots(&self, archive: &Path) -> Result<(), OpenError> {
         let named = snapshot::named(archive).map_err(OpenError::io(archive))?;
         let committed = self.bounds().committed.unwrap_or(0);
         for (_, path) in named.iter().rev().filter(|((index, _), _)| *index <= committed) {
-            // a damaged one is passed over when it is looked for, too
+            // Lookups skip a corrupt snapshot too.
             let Ok(SnapshotFile { header, .. }) = SnapshotFile::open(path) else { continue };
             let index = header.mark.index;
             if let Some(Ok(entry)) = self.entries(index..=index).next() {
@@ -245,7 +246,8 @@ impl Reader {
     }
 }
 
-/// Up to where the entries of a tail count that ends before `end` and is known to be committed up to before `committed`.
+/// Returns the end of the usable entries of a tail that ends before `end` and is known to be committed before
+/// `committed`.
 fn counted(tail: &Tail, end: u64, committed: u64, archived: &[Segment]) -> Result<u64, OpenError> {
     let later = || archived.iter().filter(|it| it.last.index >= committed);
     let (Some(next), Some(newest)) =
@@ -256,23 +258,23 @@ fn counted(tail: &Tail, end: u64, committed: u64, archived: &[Segment]) -> Resul
     if let Some(last) = committed.checked_sub(1)
         && let Some(segment) = later().find(|it| it.contains(last))
         && let Some(hash) = hash_in(tail, last)?
-        && !history::tells(segment, last, hash)?
+        && !history::has_hash_at(segment, last, hash)?
     {
         return Err(OpenError::Apart { one: segment.path.clone(), other: tail.path().into() });
     }
     if hash_in(tail, newest.last.index)? == Some(newest.last.hash) {
         return Ok(end);
     }
-    let goes_on = match next.first.checked_sub(1) {
+    let continues = match next.first.checked_sub(1) {
         Some(last) => hash_in(tail, last)? == Some(next.base),
         None => false,
     };
-    Ok(if goes_on { next.first.max(committed) } else { committed }.min(end))
+    Ok(if continues { next.first.max(committed) } else { committed }.min(end))
 }
 
-/// What is lost with a tail that cannot be opened.
-fn held(dir: &Path, archives: &[PathBuf]) -> String {
-    // a directory that cannot be read has no segments for us
+/// Describes the entries that are lost with an unreadable tail.
+fn describe_loss(dir: &Path, archives: &[PathBuf]) -> String {
+    // An unreadable directory counts as empty.
     let paths = [dir].into_iter().chain(archives.iter().map(PathBuf::as_path));
     let paths = paths.flat_map(|dir| history::paths(dir).unwrap_or_default());
     match paths.filter_map(|path| history::range_in_name(&path)).map(|(_, last)| last).max() {

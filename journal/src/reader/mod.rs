@@ -36,11 +36,11 @@ pub struct Reader {
     dirs: Vec<PathBuf>,
     identity: Identity,
     segments: Vec<Segment>,
-    /// Those that hold nothing more: of archives, and what a master was about to remove.
+    /// Redundant segments: duplicates in archives, and pruned segments that await deletion.
     copies: Vec<Segment>,
-    /// Those that are too damaged to be opened.
+    /// Segments that are too corrupt to open.
     damaged: Vec<PathBuf>,
-    /// Before the first are entries of archives.
+    /// Missing ranges. Entries before the first gap come from archives.
     gaps: Vec<RangeInclusive<u64>>,
     /// The first entry, and the hash that it is chained to.
     start: (u64, Hash),
@@ -48,17 +48,17 @@ pub struct Reader {
     last: Option<Mark>,
     /// None if only closed segments are read.
     tail: Option<Tail>,
-    /// The entries of the tail that count beside those of archives.
+    /// The entries of the tail that archives do not override.
     counted: Range<u64>,
     state: TailState,
-    /// Subjects of the entries that no segment has an index of, once somebody has asked.
+    /// Subjects of the entries without a segment index, computed on first use.
     unindexed: OnceLock<BTreeMap<Subject, Vec<u64>>>,
 }
 
-/// What a journal holds.
+/// The range of entries in a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// Index of the oldest entry that is still there, or of the first to come.
+    /// Index of the oldest retained entry, or of the next entry if there is none.
     pub first: u64,
     /// Index of the newest entry, `None` when there is none.
     pub last: Option<u64>,
@@ -69,13 +69,13 @@ pub struct Bounds {
 /// A state at one index.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The last entry that is in it.
+    /// The last entry that it includes.
     pub index: u64,
     /// The term of that entry.
     pub term: u64,
-    /// The chain up to that entry.
+    /// The chain hash at that entry.
     pub hash: Hash,
-    /// Where it lies.
+    /// Its file.
     pub path: PathBuf,
     /// What [`SnapshotSource::write`](crate::SnapshotSource::write) wrote, checked while it is read.
     pub content: SnapshotReader,
@@ -89,7 +89,7 @@ impl Snapshot {
     }
 }
 
-/// How often what a live master writes meanwhile is read anew.
+/// How often opening is retried while a running master changes the files.
 const MAX_TRIES: u32 = 20;
 
 /// How segments are found and opened.
@@ -99,35 +99,36 @@ impl Reader {
     /// Opens the journal in `dir`.
     ///
     /// # Errors
-    /// When there is none, it is of another format, or a file is damaged: the file is named.
+    /// When there is none, it has another format, or a file is corrupt. The error names the file.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        Self::open_again(dir, &[], SegmentSet::find, 0)
+        Self::open_with_retries(dir, &[], SegmentSet::find, 0)
     }
 
-    /// The same for a master that goes on without a part of its past: if something is missing before the entry `first`, the
-    /// journal begins behind that.
+    /// Opens the journal of a master that continues without part of its history. If entries before `first` are missing,
+    /// the journal begins after them.
     ///
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_since(dir: &Path, first: u64) -> Result<Self, OpenError> {
-        Self::open_again(dir, &[], SegmentSet::find, first)
+        Self::open_with_retries(dir, &[], SegmentSet::find, first)
     }
 
-    /// The same, and keeps files open, up to some hundred: what a live master lets go of meanwhile is read all the same.
+    /// Opens the journal and keeps up to some hundred files open, so that they stay readable if a running master prunes
+    /// them.
     ///
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_held(dir: &Path) -> Result<Self, OpenError> {
-        Self::open_again(dir, &[], SegmentSet::find_indexed, 0)
+        Self::open_with_retries(dir, &[], SegmentSet::find_indexed, 0)
     }
 
-    /// Opens the journal in `dir` with what it and other members have let go into `archives`, as one. `dir` may be an
-    /// archive itself. Keeps files open as [`open_held`](Self::open_held) does, so that [`about`](Self::about) answers at once.
+    /// Opens the journal in `dir` and the pruned history in `archives` as one. `dir` may itself be an archive. Keeps
+    /// files open like [`open_held`](Self::open_held), so that [`about`](Self::about) is fast.
     ///
     /// # Errors
-    /// As [`open`](Self::open), and when an archive is of another history.
+    /// As [`open`](Self::open), and when an archive belongs to another history.
     pub fn open_with(dir: &Path, archives: &[PathBuf]) -> Result<Self, OpenError> {
-        match Self::open_again(dir, archives, SegmentSet::find_indexed, 0) {
+        match Self::open_with_retries(dir, archives, SegmentSet::find_indexed, 0) {
             Err(OpenError::Missing(missing)) if missing == dir => {
                 Self::open_closed(dir, &[&[missing], archives].concat(), &[])?.whole()
             }
@@ -138,7 +139,7 @@ impl Reader {
         }
     }
 
-    fn open_again(
+    fn open_with_retries(
         dir: &Path,
         archives: &[PathBuf],
         find: Find,
@@ -154,22 +155,22 @@ impl Reader {
                         && tries < MAX_TRIES => {}
                 opened => return opened,
             }
-            // a live master let go of its oldest segment meanwhile
+            // A running master pruned its oldest segment meanwhile.
             tries += 1;
         }
     }
 
-    /// What lies between its first and its last entry and is in no file: where archives lack something.
+    /// Returns the ranges between the first and the last entry that no file or archive holds.
     pub fn gaps(&self) -> &[RangeInclusive<u64>] {
         &self.gaps
     }
 
-    /// Whose journal it is.
+    /// Returns the identity of the journal's member.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// What it holds.
+    /// Returns the range of entries.
     pub fn bounds(&self) -> Bounds {
         let last = self.last.map(|last| last.index);
         let history = self.segments.iter().map(|segment| segment.last.index).max().min(last);
@@ -177,13 +178,13 @@ impl Reader {
         Bounds {
             first: self.start.0,
             last,
-            // only committed entries go into the history
+            // Segments hold only committed entries.
             committed: committed.max(history).max(self.state.purged.map(|mark| mark.index)),
         }
     }
 
-    /// The entries of `range` that are there, in order, each checked against the chain. Ends at the
-    /// newest entry, or after the first error, unless that is a [gap](ReadError::Gap): it goes on behind one.
+    /// Iterates over the entries of `range`, checking each against the hash chain. Ends at the newest entry or after
+    /// the first error, but continues after a [gap](ReadError::Gap).
     pub fn entries(&self, range: impl RangeBounds<u64>) -> Entries<'_> {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
@@ -199,8 +200,9 @@ impl Reader {
         Entries::new(self, start..end)
     }
 
-    /// Entries that are about `subject`, in order, with a few that only share its number. `subjects` is
-    /// what the journal was written with: it tells what the newest entries are about, which have no index.
+    /// Returns the indexes of the entries about `subject` in order, plus a few whose subject has the same number.
+    /// `subjects` must be the rules that the journal was written with; they classify the newest entries, which have no
+    /// index.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -222,7 +224,7 @@ impl Reader {
         found.extend(self.unindexed(subjects)?.get(&subject).into_iter().flatten());
         found.retain(|index| self.last.is_some_and(|last| *index <= last.index));
         found.sort_unstable();
-        // archives may have the same entries
+        // Archives may hold the same entries.
         found.dedup();
         Ok(found)
     }
@@ -234,7 +236,7 @@ impl Reader {
         }
         let mut ranges = Vec::new();
         for segment in &self.segments {
-            // a damaged one is dealt with by who asks
+            // The caller handles a corrupt index.
             if let Ok(None) = segment.about(Subject(0), subjects.rules) {
                 ranges.push(segment.first..segment.last.index + 1);
             }
@@ -247,11 +249,11 @@ impl Reader {
             let mut entries = self.entries(range);
             while let Some(entry) = entries.next() {
                 let mut some = match entry {
-                    // nobody can say what that is about
+                    // The subjects of missing entries are unknown.
                     Err(ReadError::Gap { .. }) => continue,
                     entry => vec![entry?],
                 };
-                some.extend(entries.at_hand());
+                some.extend(entries.drain_buffered());
                 for (subject, mut indexes) in history::index(&some, subjects) {
                     found.entry(subject).or_default().append(&mut indexes);
                 }
@@ -260,7 +262,7 @@ impl Reader {
         Ok(self.unindexed.get_or_init(|| found))
     }
 
-    /// Where there are snapshots up to the newest entry, oldest first; damaged ones are among them.
+    /// Returns the indexes of the snapshots up to the newest entry, oldest first, including corrupt ones.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -271,17 +273,17 @@ impl Reader {
         Ok(indexes)
     }
 
-    /// The newest good snapshot whose index is at most `index`, and not after the newest entry.
+    /// Opens the newest intact snapshot that is after neither `index` nor the newest entry.
     ///
     /// # Errors
-    /// When the directory cannot be read; one that is damaged or of another history is passed over.
+    /// When the directory cannot be read. A snapshot that is corrupt or from another history is skipped.
     pub fn snapshot(&self, index: u64) -> Result<Option<Snapshot>, OpenError> {
         let mut named = self.snapshots()?;
         named.retain(|((at, _), _)| *at <= index && *at < self.end());
         for named in named.iter().rev() {
             match self.verified(named) {
                 Ok(file) => return Snapshot::of(file).map(Some),
-                // its master has removed it meanwhile
+                // The master has deleted it meanwhile.
                 Err(_) if !named.1.exists() => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot read a snapshot; using an older one instead");
@@ -291,7 +293,8 @@ impl Reader {
         Ok(None)
     }
 
-    /// Those that are newer than all entries: they came from a peer, and were being installed.
+    /// Opens the snapshots that are newer than all entries. They came from a peer, and their installation was
+    /// interrupted.
     ///
     /// # Errors
     /// When one cannot be read.
@@ -300,22 +303,22 @@ impl Reader {
         newer.map(|named| Snapshot::of(self.verified(&named)?)).collect()
     }
 
-    /// Right after the newest entry.
+    /// Returns the index after the newest entry.
     fn end(&self) -> u64 {
         self.last.map_or(self.start.0, |last| last.index + 1)
     }
 
-    /// The chain at the newest entry.
+    /// Returns the chain hash at the newest entry.
     pub fn hash(&self) -> Hash {
         self.last.map_or(self.base(), |mark| mark.hash)
     }
 
-    /// What the oldest entry is chained to.
+    /// Returns the hash that the oldest entry is chained to.
     fn base(&self) -> Hash {
         self.start.1
     }
 
-    /// All that have their names, oldest first, by index and term. Archives may have copies.
+    /// Lists the snapshot files by index and term, oldest first. Archives may hold duplicates.
     fn snapshots(&self) -> Result<Vec<Named>, OpenError> {
         let mut named = Vec::new();
         for dir in &self.dirs {
@@ -329,7 +332,7 @@ impl Reader {
     fn read(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
         match (self.segment(range.start), &self.tail) {
             (Some(segment), _) => segment.read(range.clone()).or_else(|error| {
-                // another file with the same entries may be sound
+                // Another file with the same entries may be intact.
                 let others = self.segments.iter().chain(&self.copies);
                 let mut others = others.filter(|other| other.contains(range.start));
                 others.find_map(|other| other.read(range.clone()).ok()).ok_or(error)
@@ -339,12 +342,12 @@ impl Reader {
         }
     }
 
-    /// The segment that holds an entry; the journal's own rather than that of an archive.
+    /// Returns the segment that holds an entry, preferring the journal's own to an archived one.
     fn segment(&self, index: u64) -> Option<&Segment> {
         self.segments.iter().rfind(|segment| segment.contains(index))
     }
 
-    /// The file that an entry lies in.
+    /// Returns the file that holds an entry.
     pub fn path_of(&self, index: u64) -> PathBuf {
         let segment = self.segment(index).map(|segment| segment.path.clone());
         segment.unwrap_or_else(|| self.dirs[0].join(TAIL))

@@ -53,23 +53,22 @@ pub struct Journal {
     closing: Arc<ShutdownHandles>,
 }
 
-/// What is let go of when the journal is shut down.
+/// The resources that a shutdown releases.
 struct ShutdownHandles {
     signal: watch::Sender<bool>,
     supervisor: Mutex<Option<runtime::JoinHandle<()>>>,
     lock: Mutex<Option<File>>,
 }
 
-/// Name of the file whose lock says that a directory is in use.
+/// The file whose lock marks a directory as in use.
 const LOCK: &str = "lock";
 
 impl Journal {
-    /// Opens the journal in `config.dir`: restores the newest good snapshot into `machine` and
-    /// applies the committed entries after it. It answers peers from now on, through the `handle_`
-    /// methods. Must be called on a tokio runtime.
+    /// Opens the journal in `config.dir`: restores the newest intact snapshot into `machine` and applies the committed
+    /// entries after it. The `handle_` methods serve peers from then on. Must be called on a tokio runtime.
     ///
     /// # Errors
-    /// When the directory is in use, foreign, of another format, damaged, of another node, or has
+    /// When the directory is in use, is not a journal, has another format, is corrupt, belongs to another node, or has
     /// lost its tail.
     pub async fn open(
         config: Config,
@@ -79,7 +78,7 @@ impl Journal {
         Self::open_on(config, machine, transport, Arc::new(RealDisk)).await
     }
 
-    /// The same with the tail on a disk that may fail on purpose.
+    /// Opens the journal with the tail on `disk`, which may inject faults.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -155,13 +154,11 @@ impl Journal {
         }
     }
 
-    /// Forms the quorum with these founding members, this node among them, and waits until that is
-    /// committed. Each founder calls it with the same members and the same `cluster_id`. Once the
-    /// quorum is formed it does nothing.
+    /// Forms the quorum with these founding members, including this node, and waits for the commit. Each founder calls
+    /// it with the same members and `cluster_id`. Does nothing once the quorum is formed.
     ///
     /// # Errors
-    /// When the members make no sense, the directory belongs to another quorum, or no majority
-    /// answers in time.
+    /// When the members are invalid, the directory belongs to another quorum, or no majority responds in time.
     pub async fn form(
         &self,
         members: BTreeMap<u64, Member>,
@@ -191,34 +188,33 @@ impl Journal {
         self.proposals.push(term, payload, Completion::new(done));
     }
 
-    /// Who leads, now and from now on.
+    /// Watches the current leader.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// Whether this node, if it leads, has heard from a quorum lately: to be asked whenever it answers
-    /// from what it knows, without a proposal.
+    /// Returns this node's leader lease. Check it before serving a request from local state, without a proposal.
     pub fn lease(&self) -> Lease {
         self.lease.clone()
     }
 
-    /// Who leads, as far as it is heard of while the journal does not run.
+    /// Returns the last contact with a leader, which is also tracked while the journal is stopped.
     pub fn heard(&self) -> LeaderContact {
         self.core.heard.clone()
     }
 
-    /// The index up to which the machine has applied, now and from now on.
+    /// Watches the index that the state machine has applied.
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.core.applied.subscribe()
     }
 
-    /// This member's identity.
+    /// Returns this member's identity.
     pub fn identity(&self) -> Identity {
         identity::read(&self.core.identity)
     }
 
-    /// Waits until every write acknowledged before the call is applied here, having asked a quorum
-    /// whether this node still leads; gives the index up to which it may read.
+    /// Confirms leadership with a majority, and waits until every write acknowledged before the call is applied here.
+    /// Returns the read index.
     ///
     /// # Errors
     /// [`ChangeError::NotLeader`] when it does not lead.
@@ -273,7 +269,7 @@ impl Journal {
         opened.map_err(io::Error::other).map_err(OpenError::io(self.core.dir()))?
     }
 
-    /// Adds a member while the journal serves: it follows until it has caught up, then it votes.
+    /// Adds a member to a running quorum: as a learner until it has caught up, then as a voter.
     ///
     /// # Errors
     /// When this node does not lead, or the member cannot be reached in time.
@@ -282,25 +278,25 @@ impl Journal {
         membership::settled(&raft, membership::add(&raft, node, member)).await
     }
 
-    /// Removes a member for good; its number and its data directory are not used again.
+    /// Removes a member permanently. Its node ID and data directory must not be reused.
     ///
     /// # Errors
-    /// When this node does not lead, or the member is not there or is the last.
+    /// When this node does not lead, or the member is unknown or the only voter.
     pub async fn remove(&self, node: u64) -> Result<(), ChangeError> {
         let raft = self.run()?.raft;
         membership::settled(&raft, membership::remove(&raft, node)).await
     }
 
-    /// Puts a new member into the place of one that is gone.
+    /// Replaces a lost member with a new one.
     ///
     /// # Errors
-    /// When this node does not lead, `old` is not there, or the new member cannot be reached.
+    /// When this node does not lead, `old` is unknown, or the new member cannot be reached.
     pub async fn replace(&self, old: u64, new: u64, member: Member) -> Result<(), ChangeError> {
         let raft = self.run()?.raft;
         membership::settled(&raft, membership::replace(&raft, old, new, member)).await
     }
 
-    /// Everyone in the quorum, by number, as the log has it; nobody before it is formed.
+    /// Lists the members in the log by node ID; empty before the quorum is formed.
     ///
     /// # Errors
     /// When the journal is stopped.
@@ -308,7 +304,7 @@ impl Journal {
         membership::now(&self.run()?.raft).await
     }
 
-    /// Hands leadership to `node`, and returns when it leads.
+    /// Transfers leadership to `node`, and returns when it leads.
     ///
     /// # Errors
     /// When this node does not lead, or `node` cannot take over.
@@ -316,7 +312,7 @@ impl Journal {
         membership::transfer(&self.core, &self.run()?.raft, node).await
     }
 
-    /// Takes a snapshot of the state as it is now.
+    /// Takes a snapshot of the current state.
     ///
     /// # Errors
     /// When the journal is stopped, or the snapshot cannot be written.
@@ -327,22 +323,21 @@ impl Journal {
         maintenance::announce(&run).await.map_err(failed)
     }
 
-    /// Reads the whole history once, and fetches from peers what is damaged in it. Gives the number
-    /// of files that were.
+    /// Verifies all segments and repairs the corrupt ones from peers. Returns the number of repaired files.
     ///
     /// # Errors
     /// When the journal is stopped, or no peer has the entries.
     pub async fn repair(&self) -> Result<usize, ChangeError> {
         let run = self.run()?;
-        let mut mended = 0;
+        let mut repaired = 0;
         for path in scrub::closed(&run).map_err(invalid)? {
-            mended += usize::from(scrub::mend(&run, &path).await.map_err(invalid)?);
+            repaired += usize::from(scrub::mend(&run, &path).await.map_err(invalid)?);
         }
-        Ok(mended)
+        Ok(repaired)
     }
 
-    /// The same for closed files that are gone, and for the one at `damaged`, which somebody could not read. What no peer
-    /// has is logged and left.
+    /// Repairs missing segments, and the segment `damaged` that a reader could not read. A segment that no peer has is
+    /// logged and skipped.
     ///
     /// # Errors
     /// When the journal is stopped, or its directory cannot be read.
@@ -354,45 +349,45 @@ impl Journal {
         Ok(())
     }
 
-    /// Answers one request of a peer's [`Peer::ask`](crate::Peer::ask).
+    /// Handles a peer's [`Peer::ask`](crate::Peer::ask).
     pub async fn handle_ask(&self, request: Bytes) -> Bytes {
         to_bytes(&match self.run() {
             Ok(run) => run.server.ask(&request).await,
             Err(error) => {
-                self.core.heard.ask(&self.identity(), &request);
+                self.core.heard.record_request(&self.identity(), &request);
                 PeerResponse::Refused(error.to_string())
             }
         })
     }
 
-    /// Answers a peer's [`Peer::append`](crate::Peer::append), in order.
+    /// Handles a peer's [`Peer::append`](crate::Peer::append), in order.
     pub fn handle_append(&self, mut requests: Frames) -> Frames {
         match self.run() {
             Ok(run) => run.server.append(requests),
             Err(error) => {
                 let error = crate::TransportError(error.to_string());
                 let (heard, identity) = (self.core.heard.clone(), self.identity());
-                let refuse = async move {
+                let reject = async move {
                     if let Some(Ok(first)) = requests.next().await {
-                        heard.append(&identity, &first);
+                        heard.record_append(&identity, &first);
                     }
                     Err(error)
                 };
-                stream::once(refuse).boxed()
+                stream::once(reject).boxed()
             }
         }
     }
 
-    /// Takes a peer's [`Peer::snapshot`](crate::Peer::snapshot).
+    /// Handles a peer's [`Peer::snapshot`](crate::Peer::snapshot).
     pub async fn handle_snapshot(&self, frames: Frames) -> Bytes {
-        let answer: SnapshotResult = match self.run() {
+        let response: SnapshotResult = match self.run() {
             Ok(run) => run.server.snapshot(frames).await,
             Err(error) => Err(error.to_string()),
         };
-        to_bytes(&answer)
+        to_bytes(&response)
     }
 
-    /// How the journal is doing, as this node sees it.
+    /// Returns the journal's status, as this node sees it.
     pub fn status(&self) -> Status {
         let identity = self.identity();
         let mut status = Status {
@@ -411,7 +406,7 @@ impl Journal {
         status
     }
 
-    /// Index of the oldest snapshot that what is left of the history goes on from, if there is one.
+    /// Returns the index of the oldest snapshot from which the retained history can be replayed, if any.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -419,7 +414,7 @@ impl Journal {
         self.core.snapshots.since(self.status().first_index.saturating_sub(1))
     }
 
-    /// Ends the journal and lets go of its directory. What was acknowledged is on disk already.
+    /// Stops the journal and releases its directory. Acknowledged entries are already on disk.
     pub async fn shutdown(&self) {
         self.closing.signal.send_replace(true);
         let supervisor = {

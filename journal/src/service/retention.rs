@@ -153,29 +153,30 @@ pub(super) fn shortfall(core: &JournalContext) -> io::Result<u64> {
     Ok(space.low_mark(&core.config, core.snapshots.newest_bytes()).saturating_sub(space.free))
 }
 
-/// Copies what is about to go, if the operator wants that, and gives those of its segments that may be removed.
+/// Archives the segments up to `index`, if an archive is configured. Returns the segments that may be deleted.
 async fn archive_up_to(
     core: &JournalContext,
     index: u64,
     reported: &mut BTreeSet<PathBuf>,
 ) -> io::Result<Vec<PathBuf>> {
     let (dir, archive) = (core.config.dir.clone(), core.config.archive_dir.clone());
-    let known = reported.clone();
+    let already_reported = reported.clone();
     let copy = move || {
         let mut segments = history::up_to(&dir, index).map_err(io::Error::other)?;
-        segments.retain(|path| !known.contains(path));
-        let mut damaged = Vec::new();
+        segments.retain(|path| !already_reported.contains(path));
+        let mut corrupt_segments = Vec::new();
         if let Some(archive) = archive.filter(|_| !segments.is_empty()) {
             let snapshots = snapshot::named(&dir)?.into_iter().filter(|((at, _), _)| *at <= index);
             let snapshots: Vec<_> = snapshots.map(|(_, path)| path).collect();
             let files = segments.iter().chain(&snapshots).map(AsRef::as_ref);
-            damaged = archive::copy(&archive, files).map_err(io::Error::other)?;
+            corrupt_segments = archive::copy(&archive, files).map_err(io::Error::other)?;
             segments.retain(|it| it.file_name().is_some_and(|name| archive.join(name).exists()));
         }
-        Ok::<_, io::Error>((segments, damaged))
+        Ok::<_, io::Error>((segments, corrupt_segments))
     };
-    let (segments, damaged) = runtime::spawn_blocking(copy).await.map_err(io::Error::other)??;
-    for (path, error) in damaged {
+    let (segments, corrupt_segments) =
+        runtime::spawn_blocking(copy).await.map_err(io::Error::other)??;
+    for (path, error) in corrupt_segments {
         if reported.insert(path) {
             tracing::error!(%error, "cannot archive a corrupt segment; keeping it in place");
         }
@@ -183,28 +184,28 @@ async fn archive_up_to(
     Ok(segments)
 }
 
-/// Removes the files of what the journal has let go of: by its own policy, or since others had let go of what followed and
-/// it went on from their snapshot.
+/// Deletes pruned segments. They were pruned by retention, or replaced by the snapshot of a peer that had pruned the
+/// entries after them.
 async fn delete_pruned(
     core: &JournalContext,
     first: u64,
     reported: &mut BTreeSet<PathBuf>,
 ) -> io::Result<()> {
     let Some(last) = first.checked_sub(1) else { return Ok(()) };
-    let left = archive_up_to(core, last, reported).await?;
-    if !left.is_empty() {
+    let deletable = archive_up_to(core, last, reported).await?;
+    if !deletable.is_empty() {
         let archive = core.config.archive_dir.as_ref().map(tracing::field::debug);
-        tracing::info!(first, segments = left.len(), archive, "pruned the oldest history");
+        tracing::info!(first, segments = deletable.len(), archive, "pruned the oldest history");
     }
-    left.iter().try_for_each(std::fs::remove_file)
+    deletable.iter().try_for_each(std::fs::remove_file)
 }
 
-/// Keeps old snapshots as far as they are worth it, beside a history that begins with the first of these entries, lacks
-/// nothing from the second on, and is closed up to `closed`.
+/// Deletes the old snapshots that are not worth their size. `begin` is the first entry of the history and the entry
+/// from which it has no gaps; `closed` is the last entry in a segment.
 async fn thin_snapshots(core: &JournalContext, begin: (u64, u64), closed: u64) -> io::Result<()> {
     let (snapshots, dir) = (core.snapshots.clone(), core.config.dir.clone());
     let thin = move || {
-        // the files: the log may do without the oldest
+        // List the files, because the log may have dropped the oldest segments.
         let sizes = history::sizes(&dir).map_err(io::Error::other)?;
         let since = |from, to| {
             let between = sizes.iter().filter(|(last, _)| *last > from && *last <= to);
@@ -215,7 +216,7 @@ async fn thin_snapshots(core: &JournalContext, begin: (u64, u64), closed: u64) -
     runtime::spawn_blocking(thin).await.map_err(io::Error::other)?
 }
 
-/// Only what lies behind the snapshot at index `snapshot` may go.
+/// Returns the last expired entry. Only entries covered by the snapshot at index `snapshot` can expire.
 fn last_expired(
     retention: &Retention,
     segments: &[&Segment],
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn history_goes_by_age_or_size_and_never_without_a_rule() {
+    fn history_is_pruned_only_by_a_configured_age_or_size() {
         check(None, None, None);
         check(Some(15), None, Some(20));
         check(Some(40), None, None);
@@ -282,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_that_is_not_in_a_snapshot() {
+    fn only_entries_covered_by_a_snapshot_are_pruned() {
         check_behind(0, None, Some(0), None);
         check_behind(19, None, Some(0), Some(10));
         check_behind(20, None, Some(0), Some(20));

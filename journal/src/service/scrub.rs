@@ -10,21 +10,21 @@ use crate::runtime;
 use crate::storage::history::{self, range_in_name};
 use crate::types::error::{OpenError, Report};
 
-/// So many times as long as a file took to read nothing is read.
-const PAUSE_SHARE: u32 = 20;
-/// Between the end of one round and the next.
+/// The pause after each file, as a multiple of the time it took to read.
+const PAUSE_FACTOR: u32 = 20;
+/// The pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Reads all closed files, one after another, until it is aborted.
+/// Verifies all segments and snapshots in rounds, until it is aborted.
 pub(crate) async fn scrub(core: &JournalContext, run: &RaftInstance) {
     loop {
         for path in closed(run).unwrap_or_default() {
             let began = runtime::now();
             repair_all(run, [path]).await;
-            runtime::sleep(PAUSE_SHARE * runtime::elapsed(began)).await;
+            runtime::sleep(PAUSE_FACTOR * runtime::elapsed(began)).await;
         }
         let snapshots = core.snapshots.clone();
-        let checked = runtime::spawn_blocking(move || snapshots.set_damaged_aside()).await;
+        let checked = runtime::spawn_blocking(move || snapshots.quarantine_corrupt()).await;
         if let Err(error) = checked.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "cannot verify snapshots");
         }
@@ -32,7 +32,7 @@ pub(crate) async fn scrub(core: &JournalContext, run: &RaftInstance) {
     }
 }
 
-/// The files that the history lies in, whether or not they are there, and those beside them whose entries others have, too.
+/// Lists the segments of the history, including missing files and redundant copies.
 pub(crate) fn closed(run: &RaftInstance) -> Result<BTreeSet<PathBuf>, OpenError> {
     let segments = run.replica.store.history().segments();
     let Some(first) = segments.first().map(|segment| segment.first) else {
@@ -43,7 +43,7 @@ pub(crate) fn closed(run: &RaftInstance) -> Result<BTreeSet<PathBuf>, OpenError>
     Ok(segments.iter().map(|segment| segment.path.clone()).chain(paths).collect())
 }
 
-/// Mends as many of these as can be.
+/// Repairs as many of these segments as possible.
 pub(crate) async fn repair_all(run: &RaftInstance, paths: impl IntoIterator<Item = PathBuf>) {
     for path in paths {
         if let Err(error) = mend(run, &path).await {
@@ -52,8 +52,8 @@ pub(crate) async fn repair_all(run: &RaftInstance, paths: impl IntoIterator<Item
     }
 }
 
-/// Reads a closed file whole, and writes it anew with entries of a peer if it is lost or damaged; whether it was.
+/// Verifies a segment, and rebuilds it from a peer if it is missing or corrupt. Returns whether it was rebuilt.
 pub(crate) async fn mend(run: &RaftInstance, path: &Path) -> Result<bool, OpenError> {
-    // the retention policy may let it go meanwhile
+    // Retention may prune it meanwhile.
     run.replica.store.mend(path, || Ok(closed(run)?.contains(path))).await
 }

@@ -21,10 +21,10 @@ use crate::storage::store::{LogStore, TAIL};
 use crate::types::error::{OpenError, Report};
 use crate::types::fault::Reason;
 
-/// How long the journal waits before it tries to write again.
+/// The delay between attempts to restart after a write error.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Follows runs until the journal is shut down, which is when `closing` turns true.
+/// Supervises Raft instances until `closing` becomes true.
 pub(crate) async fn supervise(
     core: Arc<JournalContext>,
     current: watch::Sender<Option<RaftInstance>>,
@@ -44,46 +44,47 @@ pub(crate) async fn supervise(
             _ = closing.wait_for(|closing| *closing) => None,
         };
         maintenance.abort();
-        // it is over when it was cancelled, which is what its error would say
+        // The only error is the cancellation itself.
         let _ = maintenance.await;
-        let over = matches!(ended, Some(ExitReason::TermOver)) && core.fault.get().is_none();
+        let is_term_over =
+            matches!(ended, Some(ExitReason::TermOver)) && core.fault.get().is_none();
         if let Some(ExitReason::Failed(reason)) = ended {
-            // whoever knows better has reported already
+            // A more specific reason, if already reported, takes precedence.
             core.fault.report_raft(&reason);
         }
         let reason = core.fault.get();
         core.heard
             .remember(membership::list(&run.raft.metrics().borrow_watched().membership_config));
         let text = reason.as_ref().map_or_else(|| "shut down".into(), ToString::to_string);
-        if over {
+        if is_term_over {
             publisher.publish(Leadership::Electing, "a proposal or leadership transfer failed");
         } else {
             publisher.publish(Leadership::Stopped(text.clone()), &text);
         }
         current.send_replace(None);
         let unwritten = stop(run).await;
-        let (whole, wait) = match reason {
-            None if over => (true, Duration::ZERO),
-            Some(Reason::Tail { whole, .. }) if !*closing.borrow() => (whole, RETRY),
+        let (intact, wait) = match reason {
+            None if is_term_over => (true, Duration::ZERO),
+            Some(Reason::Tail { intact, .. }) if !*closing.borrow() => (intact, RETRY),
             _ => return,
         };
-        let retry = Retry { unwritten, whole, wait };
+        let retry = Retry { unwritten, intact, wait };
         let Some(run) = recover(&core, &retry, &mut closing).await else { return };
         tracing::info!("the journal restarted");
         current.send_replace(Some(run));
     }
 }
 
-/// What the next run starts from.
+/// The input for restarting the Raft instance.
 struct Retry {
     unwritten: Vec<(u64, Vec<u8>)>,
-    /// Whether the file is whole; see [`Reason::Tail`].
-    whole: bool,
-    /// How long to wait before the first try.
+    /// Whether the tail file is intact; see [`Reason::Tail`].
+    intact: bool,
+    /// The delay before the first attempt.
     wait: Duration,
 }
 
-/// Ends a run and lets go of its files. Gives the entries that are not on disk.
+/// Stops a Raft instance and closes its files. Returns the entries that are not on disk.
 async fn stop(run: RaftInstance) -> Vec<(u64, Vec<u8>)> {
     if let Err(error) = run.raft.shutdown().await {
         tracing::warn!(%error, "openraft did not shut down cleanly");
@@ -95,8 +96,8 @@ async fn stop(run: RaftInstance) -> Vec<(u64, Vec<u8>)> {
     unwritten
 }
 
-/// Tries to write until it works. What the machine has applied is committed, and must be in the log
-/// before anything else is: it is both the probe and the repair.
+/// Retries the restart until it succeeds. Applied entries are committed and must be written to the log first, which
+/// both probes the disk and repairs the log.
 async fn recover(
     core: &JournalContext,
     retry: &Retry,
@@ -109,7 +110,7 @@ async fn recover(
             () = runtime::sleep(wait) => {}
             _ = closing.wait_for(|closing| *closing) => return None,
         }
-        match try_recover(core, &retry.unwritten, retry.whole).await {
+        match try_recover(core, &retry.unwritten, retry.intact).await {
             Ok(run) => return Some(run),
             Err(error) => {
                 tracing::warn!(error = %Report(&error), "cannot restart the journal; retrying");
@@ -122,9 +123,9 @@ async fn recover(
 async fn try_recover(
     core: &JournalContext,
     unwritten: &[(u64, Vec<u8>)],
-    whole: bool,
+    intact: bool,
 ) -> Result<RaftInstance, OpenError> {
-    if !whole {
+    if !intact {
         rewrite(&core.dir().join(TAIL)).map_err(OpenError::io(core.dir()))?;
     }
     core.fault.clear();
@@ -136,8 +137,7 @@ async fn try_recover(
     core.start(store).await
 }
 
-/// Writes the file anew. After a failed sync the kernel may hold pages that it believes to be on
-/// disk and that are not; a copy that syncs is.
+/// Replaces the file with a synced copy. After a failed sync the kernel may treat pages as clean that are not on disk.
 fn rewrite(path: &Path) -> io::Result<()> {
     let copy = path.with_extension("tmp");
     fs::copy(path, &copy)?;

@@ -8,14 +8,14 @@ use crate::storage::history::{Segment, range_in_name};
 use crate::storage::identity::rename_durably;
 use crate::types::error::{OpenError, ReadError};
 
-/// Copies closed files into `archive`, durably, unless they are there already. A segment that is damaged is not copied:
-/// whoever finds it there would take it for what its name says. Gives those that are, and what is wrong with them.
+/// Copies files durably into `archive`, unless they exist there. A corrupt segment is not copied, because readers would
+/// trust its name. Returns the corrupt segments with their errors.
 pub(crate) fn copy<'a>(
     archive: &Path,
     files: impl IntoIterator<Item = &'a Path>,
 ) -> Result<Vec<(PathBuf, ReadError)>, OpenError> {
     fs::create_dir_all(archive).map_err(OpenError::io(archive))?;
-    let mut damaged = Vec::new();
+    let mut corrupt = Vec::new();
     for file in files {
         let Some(name) = file.file_name() else { continue };
         let path = archive.join(name);
@@ -23,17 +23,17 @@ pub(crate) fn copy<'a>(
             continue;
         }
         match check(file) {
-            Err(error) if error.path().is_some() => damaged.push((file.to_path_buf(), error)),
+            Err(error) if error.path().is_some() => corrupt.push((file.to_path_buf(), error)),
             checked => {
                 checked.map_err(|error| OpenError::io(file)(error.into()))?;
                 copy_one(file, &path).map_err(OpenError::io(&path))?;
             }
         }
     }
-    Ok(damaged)
+    Ok(corrupt)
 }
 
-/// Reads a segment once; snapshots are checked by whoever uses them.
+/// Verifies a segment. Snapshots are verified when they are used.
 fn check(file: &Path) -> Result<(), ReadError> {
     if range_in_name(file).is_none() {
         return Ok(());

@@ -9,17 +9,17 @@ use redb::{Database, DatabaseError, StorageBackend, StorageError};
 
 use crate::types::error::OpenError;
 
-/// Runs `read`, which reads the file at `path` and keeps nothing when it panics.
+/// Runs `read` on the file at `path`, and turns a panic into an error. `read` must keep no state after a panic.
 pub(crate) fn guard<T, E: From<OpenError>>(
     path: &Path,
     read: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
-    // redb's own words, which the panic hook has, say nothing to whoever has to deal with the file
+    // redb's panic message goes to the panic hook; it would not help an operator.
     catch_unwind(AssertUnwindSafe(read))
         .unwrap_or_else(|_| Err(OpenError::damaged(path, "its pages are inconsistent").into()))
 }
 
-/// Opens a copy of the file at `path` in memory: to open the file itself may change it.
+/// Opens an in-memory copy of the file at `path`, because opening the file itself may modify it.
 pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<Database, OpenError> {
     let backend = InMemoryBackend::new();
     let copied = backend.set_len(bytes.len() as u64).and_then(|()| backend.write(0, bytes));
@@ -27,7 +27,7 @@ pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<Database, OpenError
     guard(path, || Database::builder().create_with_backend(backend).map_err(OpenError::redb(path)))
 }
 
-/// That all pages which a copy of the file at `path` uses fit their checksums.
+/// Verifies the checksums of all pages in use in a copy of the file at `path`.
 pub(crate) fn check_pages(path: &Path, mut copy: Database) -> Result<(), OpenError> {
     guard(path, move || match copy.check_integrity() {
         Ok(true) => Ok(()),
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_becomes_damage_of_the_file() {
+    fn a_panic_is_reported_as_corruption() {
         let check = |read: fn() -> Result<u8, OpenError>, expected: Result<u8, &str>| {
             let found = guard(Path::new("the/file"), read).map_err(|error| error.to_string());
             assert_eq!(found, expected.map_err(ToString::to_string));

@@ -18,15 +18,15 @@ use crate::types::format::{COMPACT_FORMAT, FORMAT};
 pub struct Identity {
     /// Journal format of the directory.
     pub format: u32,
-    /// This member's number in the quorum; 0 until it is known.
+    /// This member's node ID; 0 until it is assigned.
     pub node: u64,
-    /// Names the quorum; empty until it is formed.
+    /// The cluster ID; empty until the quorum is formed.
     pub cluster_id: String,
-    /// Random, made with the directory: a wiped directory has another.
+    /// A random value created with the directory, so a wiped directory has a new one.
     pub incarnation: String,
 }
 
-/// An identity as it is on disk.
+/// The contents of the `identity` file.
 #[derive(Serialize, Deserialize)]
 struct IdentityFile {
     #[serde(flatten)]
@@ -38,20 +38,18 @@ pub(crate) const FILE: &str = "identity";
 
 /// The format of a directory whose entries may be unreadable to a version that only accepts [`FORMAT`].
 const FENCED_FORMAT: u32 = 3;
-/// What a data directory may hold before its identity is written: the agent and the master keep
-/// nothing in it, but file systems do.
+/// Entries that filesystems create, which a data directory may hold before its identity is written.
 const IGNORED: [&str; 1] = ["lost+found"];
 
 impl Identity {
-    /// The identity in `dir`; makes the directory and a fresh identity when there is none.
+    /// Loads the identity in `dir`, or creates the directory and a new identity.
     ///
     /// # Errors
-    /// [`OpenError::Foreign`] for a directory with something else in it, [`OpenError::Format`] for
-    /// one of another version.
+    /// [`OpenError::Foreign`] for a directory with other contents, [`OpenError::Format`] for one of another version.
     pub fn load_or_create(dir: &Path) -> Result<Self, OpenError> {
         fs::create_dir_all(dir).map_err(OpenError::io(dir))?;
         if let Some(identity) = Self::load(dir)? {
-            close(dir);
+            restrict_access(dir);
             return Ok(identity);
         }
         for entry in fs::read_dir(dir).map_err(OpenError::io(dir))? {
@@ -61,23 +59,23 @@ impl Identity {
                 return Err(OpenError::Foreign(dir.to_path_buf()));
             }
         }
-        close(dir);
+        restrict_access(dir);
         let incarnation = random_hex();
         let identity = Self { format: FORMAT, node: 0, cluster_id: String::new(), incarnation };
         identity.save(dir)?;
         Ok(identity)
     }
 
-    /// That of an archive, which does not say whose it is.
+    /// Returns the placeholder identity of an archive, which does not name its member.
     pub(crate) fn unknown() -> Self {
         let [cluster_id, incarnation] = [const { String::new() }; 2];
         Self { format: FORMAT, node: 0, cluster_id, incarnation }
     }
 
-    /// The identity in `dir`, if there is one. Writes nothing.
+    /// Loads the identity in `dir`, if there is one. Writes nothing.
     ///
     /// # Errors
-    /// When the file cannot be read, is damaged, or is of another format.
+    /// When the file cannot be read, is corrupt, or has another format.
     pub fn load(dir: &Path) -> Result<Option<Self>, OpenError> {
         let path = dir.join(FILE);
         let bytes = match fs::read(&path) {
@@ -98,11 +96,11 @@ impl Identity {
         Ok(Some(identity))
     }
 
-    /// Takes a place in a quorum, durably. The same place again is fine. The tail comes first: a
-    /// directory with a place and without a tail has lost it.
+    /// Durably records this member's node ID and cluster. Idempotent. The tail is created first, so a directory with a
+    /// node ID and no tail has lost its tail.
     ///
     /// # Errors
-    /// [`OpenError::OtherNode`] when the directory has another place already.
+    /// [`OpenError::OtherNode`] when the directory already has another node ID or cluster.
     pub fn join(&mut self, dir: &Path, node: u64, cluster_id: &str) -> Result<(), OpenError> {
         if self.node == node && self.cluster_id == cluster_id {
             return Ok(());
@@ -141,7 +139,8 @@ impl Identity {
         older.map_or(Ok(()), |identity| Self { format, ..identity }.save(dir))
     }
 
-    /// Hash of all of it, as hex. One flipped bit would make this member another, whom the others shun without a word.
+    /// Returns a hex checksum of all fields. Without it a flipped bit would create a member that its peers silently
+    /// reject.
     fn check(&self) -> String {
         let Self { format, node, cluster_id, incarnation } = self;
         let text = format!("{format} {node} {cluster_id} {incarnation}");
@@ -156,12 +155,12 @@ impl Identity {
     }
 }
 
-/// The identity as it is now, of those that share it.
+/// Returns a copy of a shared identity.
 pub(crate) fn read(identity: &RwLock<Identity>) -> Identity {
     identity.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Replaces a file so that after a crash it is the old one or the new one, whole.
+/// Replaces a file atomically and durably.
 fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = private().truncate(true).open(&temporary)?;
@@ -170,7 +169,7 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     rename_durably(&temporary, path)
 }
 
-/// To make files that nobody else reads, wherever somebody moves them: what is journalled may be secret.
+/// Returns options for files that only the owner can read, even after a move: the journal may hold secrets.
 pub(crate) fn private() -> OpenOptions {
     let mut options = File::options();
     options.read(true).write(true).create(true).mode(0o600);
@@ -183,7 +182,7 @@ pub(crate) fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     sync_dir(to)
 }
 
-/// Makes the entries of the directory that `path` lies in durable.
+/// Syncs the directory that contains `path`.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     let dir = path.parent().map_or_else(PathBuf::new, Path::to_path_buf);
     File::open(dir)?.sync_all()
@@ -193,9 +192,8 @@ pub(crate) fn random_hex() -> String {
     format!("{:016x}{:016x}", runtime::random(), runtime::random())
 }
 
-/// Keeps others out of a journal's own directory: what is journalled may be secret. One that belongs to somebody else is as
-/// open as he wants it.
-fn close(dir: &Path) {
+/// Makes the directory private, because the journal may hold secrets. A directory owned by another user keeps its mode.
+fn restrict_access(dir: &Path) {
     let _ = fs::set_permissions(dir, Permissions::from_mode(0o700));
 }
 
@@ -203,20 +201,20 @@ fn close(dir: &Path) {
 mod tests {
     use super::*;
 
-    fn check_refused(prepare: impl FnOnce(&Path), expected: &str) {
+    fn check_rejected(prepare: impl FnOnce(&Path), expected: &str) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         prepare(dir.path());
         fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).expect("changed");
-        let error = Identity::load_or_create(dir.path()).expect_err("refused");
+        let error = Identity::load_or_create(dir.path()).expect_err("rejected");
         let mode = fs::metadata(dir.path()).expect("a directory").permissions().mode();
-        assert_eq!(mode & 0o777, 0o755, "whoever uses it still can");
+        assert_eq!(mode & 0o777, 0o755, "the mode is unchanged");
         assert!(error.to_string().contains(expected), "{error}");
     }
 
     #[test]
-    fn is_made_once_and_joins_once() {
+    fn an_identity_is_created_once_and_joins_one_quorum() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut identity = Identity::load_or_create(dir.path()).expect("made");
+        let mut identity = Identity::load_or_create(dir.path()).expect("created");
         assert_eq!((identity.node, identity.cluster_id.as_str()), (0, ""));
         assert_eq!(identity.incarnation.len(), 32);
         identity.join(dir.path(), 2, "cluster").expect("joined");
@@ -227,12 +225,12 @@ mod tests {
     }
 
     #[test]
-    fn foreign_and_damaged_directories_are_named() {
-        check_refused(|dir| fs::write(dir.join("diary"), "dear").expect("written"), "no journal");
-        check_refused(|dir| fs::write(dir.join(FILE), "dear").expect("written"), "corrupt");
-        check_refused(
+    fn foreign_and_corrupt_directories_are_rejected() {
+        check_rejected(|dir| fs::write(dir.join("diary"), "dear").expect("written"), "no journal");
+        check_rejected(|dir| fs::write(dir.join(FILE), "dear").expect("written"), "corrupt");
+        check_rejected(
             |dir| {
-                let mut identity = Identity::load_or_create(dir).expect("made");
+                let mut identity = Identity::load_or_create(dir).expect("created");
                 identity.format = FORMAT + 1;
                 identity.save(dir).expect("written");
             },
@@ -241,14 +239,14 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_anywhere_is_noticed() {
+    fn a_flipped_bit_anywhere_is_detected() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut identity = Identity::load_or_create(dir.path()).expect("made");
+        let mut identity = Identity::load_or_create(dir.path()).expect("created");
         identity.join(dir.path(), 2, "cluster").expect("joined");
         let path = dir.path().join(FILE);
-        let whole = fs::read(&path).expect("read");
-        for (byte, bit) in (0..whole.len()).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
-            let mut flipped = whole.clone();
+        let intact = fs::read(&path).expect("read");
+        for (byte, bit) in (0..intact.len()).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+            let mut flipped = intact.clone();
             flipped[byte] ^= 1 << bit;
             fs::write(&path, flipped).expect("written");
             assert!(Identity::load(dir.path()).is_err(), "bit {bit} of byte {byte}");

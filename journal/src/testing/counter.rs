@@ -10,7 +10,7 @@ use crate::types::machine::{ApplyError, Committed, Machine, SnapshotSource};
 pub struct Counts(Arc<Mutex<Vec<u64>>>);
 
 impl Counts {
-    /// The numbers applied so far, in order.
+    /// Returns the numbers applied so far, in order.
     pub fn numbers(&self) -> Vec<u64> {
         self.lock().clone()
     }
@@ -20,8 +20,8 @@ impl Counts {
     }
 }
 
-/// Applies payloads of the form of eight bytes: one number, little-endian; bytes after them count for nothing.
-/// [`u64::MAX`] is an entry that it does not understand.
+/// Applies payloads that start with a little-endian `u64`, ignoring the rest. [`u64::MAX`] stands for an entry of a
+/// newer version.
 #[derive(Clone, Debug, Default)]
 pub struct Counter(pub Counts);
 

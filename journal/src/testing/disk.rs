@@ -11,8 +11,8 @@ use redb::{Database, DatabaseError, StorageBackend};
 
 use crate::Disk;
 
-/// Counts down the writes and syncs it still does; clones share the count. The one at which it
-/// reaches zero is torn, if it is a write, and everything after fails.
+/// A disk that counts down its remaining writes and syncs; clones share the count. The last write is torn, and every
+/// later operation fails.
 #[derive(Clone, Debug)]
 pub struct FailingDisk {
     left: Arc<AtomicU64>,
@@ -20,7 +20,7 @@ pub struct FailingDisk {
 }
 
 impl FailingDisk {
-    /// A disk that fails with `kind` once [`fail_after`](Self::fail_after) says so.
+    /// Creates a disk that fails with `kind` after [`fail_after`](Self::fail_after) is called.
     pub fn new(kind: io::ErrorKind) -> Self {
         Self { left: Arc::new(AtomicU64::new(u64::MAX)), kind }
     }
@@ -30,12 +30,12 @@ impl FailingDisk {
         self.left.store(count, Ordering::SeqCst);
     }
 
-    /// Works again.
+    /// Stops failing.
     pub fn heal(&self) {
         self.left.store(u64::MAX, Ordering::SeqCst);
     }
 
-    /// How many writes and syncs are left; 0 when it has failed.
+    /// Counts one operation. Returns how many were left, which is 0 once the disk has failed.
     fn spend(&self) -> u64 {
         let spend = |left: u64| (left != u64::MAX).then(|| left.saturating_sub(1));
         match self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, spend) {

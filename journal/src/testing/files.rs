@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Those in a directory whose names begin so, in order.
+/// Lists the files in `dir` whose names start with `prefix`, in order.
 ///
 /// # Panics
 /// When the directory cannot be read.
@@ -17,16 +17,16 @@ pub fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Flips a bit within what a closed file or a snapshot has packed first. Gives what the file held.
+/// Flips a bit in the first compressed block of a segment or snapshot. Returns the original content.
 ///
 /// # Panics
 /// When the file cannot be read or written.
 pub fn damage(path: &Path) -> Vec<u8> {
     let good = fs::read(path).expect("readable");
-    // what zstd packs begins so; a small state is not packed
-    let packed = good.windows(4).position(|it| it == [0x28, 0xb5, 0x2f, 0xfd]);
+    // This is zstd's magic number. A small state is not compressed.
+    let compressed = good.windows(4).position(|it| it == [0x28, 0xb5, 0x2f, 0xfd]);
     let mut bad = good.clone();
-    bad[packed.map_or(good.len() / 2, |at| at + 20)] ^= 1;
+    bad[compressed.map_or(good.len() / 2, |at| at + 20)] ^= 1;
     fs::write(path, bad).expect("written");
     good
 }

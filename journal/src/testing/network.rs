@@ -17,44 +17,44 @@ pub struct MemoryNetwork(Arc<Mutex<Links>>);
 #[derive(Debug, Default)]
 struct Links {
     journals: BTreeMap<u64, Journal>,
-    /// Directories of those whose journal is not open.
+    /// The directories of nodes whose journal is not open.
     closed: BTreeMap<u64, PathBuf>,
     cut: BTreeSet<u64>,
 }
 
 impl MemoryNetwork {
-    /// The network as `node` sees it.
+    /// Returns the transport of `node`.
     pub fn transport(&self, node: u64) -> Arc<dyn Transport> {
         Arc::new(Link { network: self.clone(), node })
     }
 
-    /// Lets `node` answer from now on.
+    /// Routes requests for `node` to `journal`.
     pub fn connect(&self, node: u64, journal: Journal) {
         self.lock().journals.insert(node, journal);
     }
 
-    /// `node` is gone.
+    /// Makes `node` unreachable.
     pub fn disconnect(&self, node: u64) {
         self.lock().journals.remove(&node);
     }
 
-    /// `node` gives out what its closed files have from now on, until its journal is open.
+    /// Serves the segments in `dir` for `node` while its journal is not open.
     pub fn lend(&self, node: u64, dir: &Path) {
         self.lock().closed.insert(node, dir.to_path_buf());
     }
 
-    /// What a node answers whose journal is not open.
-    fn lent(&self, node: u64, request: &[u8]) -> Option<Bytes> {
+    /// Handles a request for a node whose journal is not open.
+    fn serve_closed(&self, node: u64, request: &[u8]) -> Option<Bytes> {
         let dir = self.lock().closed.get(&node)?.clone();
         crate::serve_closed_entries(&dir, &Identity::load(&dir).ok()??, request)
     }
 
-    /// Cuts `node` off from all others.
+    /// Partitions `node` from all others.
     pub fn cut(&self, node: u64) {
         self.lock().cut.insert(node);
     }
 
-    /// Undoes every cut.
+    /// Heals all partitions.
     pub fn heal(&self) {
         self.lock().cut.clear();
     }
@@ -94,7 +94,7 @@ impl MemoryPeer {
         self.network.reach(self.from, self.to)
     }
 
-    /// Frames as long as the link holds.
+    /// Forwards frames until the link is cut.
     fn carry(&self, frames: Frames) -> Frames {
         let link = self.clone();
         Box::pin(frames.map(move |frame| link.reach().and(frame)))
@@ -106,24 +106,24 @@ impl Peer for MemoryPeer {
         Box::pin(async move {
             let journal = match self.reach() {
                 Ok(journal) => journal,
-                Err(error) => return self.network.lent(self.to, &request).ok_or(error),
+                Err(error) => return self.network.serve_closed(self.to, &request).ok_or(error),
             };
-            let answer = journal.handle_ask(request).await;
-            self.reach().map(|_| answer)
+            let response = journal.handle_ask(request).await;
+            self.reach().map(|_| response)
         })
     }
 
     fn append(&self, requests: Frames) -> BoxFuture<'_, Result<Frames, TransportError>> {
         Box::pin(async move {
-            let answers = self.reach()?.handle_append(self.carry(requests));
-            Ok(self.carry(answers))
+            let responses = self.reach()?.handle_append(self.carry(requests));
+            Ok(self.carry(responses))
         })
     }
 
     fn snapshot(&self, chunks: Frames) -> BoxFuture<'_, Result<Bytes, TransportError>> {
         Box::pin(async move {
-            let answer = self.reach()?.handle_snapshot(self.carry(chunks)).await;
-            self.reach().map(|_| answer)
+            let response = self.reach()?.handle_snapshot(self.carry(chunks)).await;
+            self.reach().map(|_| response)
         })
     }
 }

@@ -11,15 +11,15 @@ use tokio::sync::oneshot;
 use super::{Counter, Counts, FailingDisk, MemoryNetwork};
 use crate::{Config, Identity, Journal, Leadership, Member, OpenError, Outcome};
 
-/// How long anything may take that should happen soon.
+/// The deadline of every wait.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Several nodes and the network between them.
 #[derive(Debug)]
 pub struct Quorum {
-    /// Nodes that run.
+    /// The running nodes.
     pub nodes: BTreeMap<u64, Node>,
-    /// Between them.
+    /// The network between them.
     pub network: MemoryNetwork,
     dirs: BTreeMap<u64, tempfile::TempDir>,
     change: fn(&mut Config),
@@ -32,12 +32,12 @@ pub struct Node {
     pub journal: Journal,
     /// What its machine has applied.
     pub counts: Counts,
-    /// What its tail lies on.
+    /// The disk of its tail.
     pub disk: FailingDisk,
 }
 
 impl Quorum {
-    /// A quorum of `size`, formed and led. `change` may alter each node's settings.
+    /// Forms a quorum of `size` nodes. `change` may alter each node's settings.
     ///
     /// # Panics
     /// When it does not form.
@@ -59,10 +59,10 @@ impl Quorum {
         quorum
     }
 
-    /// Starts `node`, on the directory it had if it had one.
+    /// Starts `node`, reusing its directory if it has one.
     ///
     /// # Panics
-    /// When there is no room for a temporary directory.
+    /// When a temporary directory cannot be created.
     pub async fn start(&mut self, node: u64) -> Result<(), OpenError> {
         let dir = self
             .dirs
@@ -108,18 +108,18 @@ impl Quorum {
         }
     }
 
-    /// The directory of `node`.
+    /// Returns the directory of `node`.
     pub fn dir(&self, node: u64) -> &std::path::Path {
         self.dirs[&node].path()
     }
 
-    /// How `node` is known to the others.
+    /// Returns the address and incarnation of `node`.
     pub fn member(&self, node: u64) -> Member {
         let incarnation = self.nodes[&node].journal.identity().incarnation;
         Member { address: format!("memory:{node}"), incarnation }
     }
 
-    /// The leader and its term, once there is one.
+    /// Waits for a leader, and returns its node ID and term.
     pub async fn leader(&self) -> (u64, u64) {
         eventually("a leader", || {
             self.nodes.iter().find_map(|(id, node)| match *node.journal.leadership().borrow() {
@@ -130,11 +130,11 @@ impl Quorum {
         .await
     }
 
-    /// Proposes `numbers` to the leader and waits until all of them are committed. If another is elected meanwhile, what
-    /// the first did not append goes to that one.
+    /// Proposes `numbers` and waits until all are committed. Proposals that were not appended are retried with the next
+    /// leader.
     ///
     /// # Panics
-    /// When it is not known of one of them whether it was appended.
+    /// When the outcome of a proposal is unknown.
     pub async fn commit(&self, numbers: impl IntoIterator<Item = u64>) {
         let mut numbers: Vec<u64> = numbers.into_iter().collect();
         while !numbers.is_empty() {
@@ -142,15 +142,15 @@ impl Quorum {
             let journal = &self.nodes[&leader].journal;
             let outcomes: Vec<_> =
                 numbers.iter().map(|number| propose(journal, term, *number)).collect();
-            let mut refused = Vec::new();
+            let mut rejected = Vec::new();
             for (number, outcome) in numbers.into_iter().zip(outcomes) {
                 match answered(outcome).await {
                     Outcome::Committed { .. } => {}
-                    Outcome::NotAppended => refused.push(number),
+                    Outcome::NotAppended => rejected.push(number),
                     outcome @ Outcome::Unknown => panic!("{number}: {outcome:?}"),
                 }
             }
-            numbers = refused;
+            numbers = rejected;
         }
     }
 
@@ -164,25 +164,25 @@ impl Quorum {
     }
 }
 
-/// Proposes one number, padded so that it has some weight; the answer comes through the channel.
+/// Proposes one number, padded to a realistic size. The channel receives the outcome.
 pub fn propose(journal: &Journal, term: u64, number: u64) -> oneshot::Receiver<Outcome> {
     let (sender, receiver) = oneshot::channel();
     let mut payload = number.to_le_bytes().to_vec();
     payload.resize(128, 0);
     journal.propose(term, Bytes::from(payload), move |outcome| {
-        // a test that stopped listening does not care
+        // The test may have dropped the receiver.
         let _ = sender.send(outcome);
     });
     receiver
 }
 
-/// Waits for the answer to a proposal.
+/// Waits for the outcome of a proposal.
 ///
 /// # Panics
-/// When none comes within a generous deadline.
+/// When none arrives within a generous deadline.
 pub async fn answered(outcome: oneshot::Receiver<Outcome>) -> Outcome {
     let answer = tokio::time::timeout(DEADLINE, outcome).await;
-    answer.expect("waited in vain for an answer").expect("proposals are always answered")
+    answer.expect("timed out waiting for the outcome").expect("proposals always complete")
 }
 
 /// Waits for a condition.
@@ -195,7 +195,7 @@ pub async fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>)
         if let Some(found) = condition() {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

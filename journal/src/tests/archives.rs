@@ -15,7 +15,7 @@ use crate::testing::{Quorum, damage, eventually, files};
 use crate::types::entry::{Entry, Kind};
 use crate::{OpenError, Reader};
 
-/// A directory with copies of these files.
+/// Copies files into a new directory.
 fn copied(files: &[PathBuf]) -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for path in files {
@@ -25,7 +25,8 @@ fn copied(files: &[PathBuf]) -> TempDir {
     dir
 }
 
-/// The directory of a member that has stopped, with so many segments at least, each of some fifty entries.
+/// Commits `numbers`, waits for at least `segments` segments of about fifty entries, and stops the member. Returns its
+/// directory.
 async fn closed(quorum: &mut Quorum, numbers: Range<u64>, segments: usize) -> PathBuf {
     quorum.commit(numbers).await;
     let dir = quorum.dir(1).to_path_buf();
@@ -39,11 +40,11 @@ fn check_numbers(reader: &Reader, at_least: usize) {
     let found = numbers(reader);
     assert!(found.len() > at_least, "{}", found.len());
     assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>());
-    reader.verify().expect("whole");
+    reader.verify().expect("intact");
 }
 
 /// Writes an entry into the tail that no other member has.
-fn write_alone(dir: &Path) -> u64 {
+fn write_uncommitted(dir: &Path) -> u64 {
     let (tail, state) = Tail::open(dir, &RealDisk).expect("a tail");
     let (_, last) = state.entries.expect("entries");
     let (index, term, kind) = (last.index + 1, last.term, Kind::Normal);
@@ -54,11 +55,11 @@ fn write_alone(dir: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_journal_goes_on_in_the_archive_of_another_member() {
+async fn a_journal_continues_in_the_archive_of_another_member() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..300, 3).await;
     let stopped = copied(&files(&dir, ""));
-    let end = write_alone(stopped.path());
+    let end = write_uncommitted(stopped.path());
     quorum.start(1).await.expect("its files are as they were");
     closed(&mut quorum, 300..1000, 14).await;
 
@@ -71,32 +72,32 @@ async fn a_journal_goes_on_in_the_archive_of_another_member() {
     assert!(snapshot.is_none_or(|it| it.index <= end), "a later one is not of what is there");
     assert!(alone.snapshot_indexes().expect("readable").iter().all(|index| *index <= end));
 
-    // no peer can have sent it to one that is alone
+    // A single member cannot have received it from a peer.
     alone.verify().expect_err("its tail is older");
     fs::remove_file(copy).expect("removed");
-    // what it had alone was never committed, and others are in its place
+    // The entry that only this copy has was never committed, and the archive overrides it.
     let both = Reader::open_with(stopped.path(), std::slice::from_ref(&dir)).expect("they fit");
     check_numbers(&both, 500);
     assert!(both.bounds().last > Some(end) && both.bounds().committed == both.bounds().last);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_archive_of_other_entries_is_refused() {
+async fn an_archive_of_another_history_is_rejected() {
     let mut quorums = [Quorum::form(1, small).await, Quorum::form(1, small).await];
     let dir = closed(&mut quorums[0], 0..300, 3).await;
     let other = closed(&mut quorums[1], 1..1000, 14).await;
     let archives = ["history-", "snapshot-"].map(|prefix| files(&other, prefix)).concat();
-    let refused = |dir: &Path, archive: &Path| {
+    let rejected = |dir: &Path, archive: &Path| {
         let error = Reader::open_with(dir, &[archive.to_path_buf()]).expect_err("another history");
         assert!(matches!(error, OpenError::Apart { .. }), "{error}");
     };
-    refused(&dir, copied(&archives).path());
-    // the other way round only the snapshots could be taken for its own
-    refused(&other, &dir);
+    rejected(&dir, copied(&archives).path());
+    // In this direction only the snapshots could be mistaken for its own.
+    rejected(&other, &dir);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_does_not_fit_is_passed_over_and_told() {
+async fn a_mismatched_snapshot_is_skipped_and_reported() {
     let mut quorums = [Quorum::form(1, small).await, Quorum::form(1, small).await];
     let dir = closed(&mut quorums[0], 0..300, 3).await;
     let other = closed(&mut quorums[1], 1..200, 0).await;
@@ -111,13 +112,13 @@ async fn a_snapshot_that_does_not_fit_is_passed_over_and_told() {
         let reader = Reader::open(good.path()).expect("opened");
         assert!(reader.bounds().last > Some(index));
         let found = reader.snapshot(index).expect("readable");
-        assert!(found.is_none_or(|it| it.index < index), "{name} is believed");
+        assert!(found.is_none_or(|it| it.index < index), "{name} was used");
         assert_eq!(reader.verify().expect_err("it does not fit").path(), Some(&*path));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_closed_is_read_without_the_rest() {
+async fn segments_are_readable_without_the_tail() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let archive = copied(&files(&dir, "history-"));
@@ -125,13 +126,13 @@ async fn what_was_closed_is_read_without_the_rest() {
     check_numbers(&alone, 300);
 
     fs::write(dir.join("tail.redb"), b"nonsense").expect("written");
-    Reader::open_with(&dir, &[]).expect_err("its newest entries are damaged");
+    Reader::open_with(&dir, &[]).expect_err("its newest entries are corrupt");
     check_numbers(&Reader::open_rest(&dir, &[]).expect("the others are not"), 300);
 }
 
-/// A live master lets go of a segment while somebody reads.
+/// A running master prunes a segment during a read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_segment_that_is_let_go_meanwhile_is_read_in_the_archive() {
+async fn a_segment_pruned_during_a_read_is_read_from_the_archive() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let archive = copied(&files(&dir, "history-"));
@@ -141,13 +142,13 @@ async fn a_segment_that_is_let_go_meanwhile_is_read_in_the_archive() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_copies_the_sound_one_is_read_and_the_damaged_one_told() {
+async fn the_intact_copy_is_read_and_the_corrupt_one_reported() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let both = [files(&dir, "history-").remove(2), files(&dir, "snapshot-").pop().expect("one")];
     let archive = copied(&both);
     let open = || Reader::open_with(&dir, &[archive.path().to_path_buf()]).expect("they fit");
-    open().verify().expect("sound");
+    open().verify().expect("intact");
     let newest = |reader: &Reader| reader.snapshot(u64::MAX).expect("readable").map(|it| it.index);
     let expected = newest(&open());
     for path in
@@ -157,41 +158,41 @@ async fn of_two_copies_the_sound_one_is_read_and_the_damaged_one_told() {
         let reader = open();
         assert_eq!(numbers(&reader), (0..500).collect::<Vec<_>>());
         assert_eq!(newest(&reader), expected);
-        let error = reader.verify().expect_err("one is damaged");
+        let error = reader.verify().expect_err("one is corrupt");
         assert_eq!(error.path(), Some(&*path), "{error}");
         fs::write(&path, good).expect("written");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_opened_is_read_in_the_archive() {
+async fn an_unreadable_segment_is_read_from_the_archive() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let segments = files(&dir, "history-");
     let archive = copied(&segments);
     let archives = [archive.path().to_path_buf()];
-    for place in [0, 3, segments.len() - 1] {
-        let good = fs::read(&segments[place]).expect("readable");
-        fs::write(&segments[place], b"nonsense").expect("written");
+    for position in [0, 3, segments.len() - 1] {
+        let good = fs::read(&segments[position]).expect("readable");
+        fs::write(&segments[position], b"nonsense").expect("written");
         let both = Reader::open_with(&dir, &archives).expect("the archive has it");
         assert_eq!(numbers(&both), (0..500).collect::<Vec<_>>());
-        let error = both.verify().expect_err("one is damaged");
-        assert_eq!(error.path(), Some(&*segments[place]), "{error}");
-        fs::remove_file(&segments[place]).expect("removed");
+        let error = both.verify().expect_err("one is corrupt");
+        assert_eq!(error.path(), Some(&*segments[position]), "{error}");
+        fs::remove_file(&segments[position]).expect("removed");
         let both = Reader::open_with(&dir, &archives).expect("the archive has what is lost");
         assert_eq!(numbers(&both), (0..500).collect::<Vec<_>>());
-        fs::write(&segments[place], good).expect("written");
+        fs::write(&segments[position], good).expect("written");
     }
     fs::write(&segments[3], b"nonsense").expect("written");
     let error = Reader::open_with(&dir, &[]).expect_err("nothing else has it").to_string();
     assert!(error.starts_with(&format!("{} is corrupt", segments[3].display())), "{error}");
-    let rest = Reader::open_rest(&dir, &[]).expect("the others are sound");
+    let rest = Reader::open_rest(&dir, &[]).expect("the others are intact");
     assert_eq!(rest.gaps().len(), 1);
 }
 
 /// A large entry is closed together with all before it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_newest_closed_file_is_read_in_the_archive_beside_an_empty_tail() {
+async fn the_newest_segment_is_read_from_the_archive_when_the_tail_is_empty() {
     let mut quorum = Quorum::form(1, small).await;
     quorum.commit(0..300).await;
     let (_, term) = quorum.leader().await;
@@ -207,14 +208,14 @@ async fn the_newest_closed_file_is_read_in_the_archive_beside_an_empty_tail() {
     let segments = files(&dir, "history-");
     let archive = copied(&segments);
     let newest = segments.last().expect("segments");
-    let is_whole = || {
+    let check_complete = || {
         let both = Reader::open_with(&dir, &[archive.path().to_path_buf()]).expect("it is there");
         assert_eq!(numbers(&both), (0..=300).collect::<Vec<_>>());
     };
     fs::write(newest, b"nonsense").expect("written");
-    is_whole();
+    check_complete();
     fs::remove_file(newest).expect("removed");
-    is_whole();
+    check_complete();
     for snapshot in files(&dir, "snapshot-") {
         fs::remove_file(snapshot).expect("removed");
     }
@@ -222,7 +223,7 @@ async fn the_newest_closed_file_is_read_in_the_archive_beside_an_empty_tail() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_segment_is_archived_once_it_is_mended() {
+async fn a_corrupt_segment_is_archived_only_after_repair() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let (segments, archive) = (files(&dir, "history-"), copied(&[]));
@@ -242,15 +243,15 @@ async fn a_damaged_segment_is_archived_once_it_is_mended() {
     assert_eq!(copy(), (segments.len(), vec![]));
 }
 
-/// Its master stopped before it had archived and removed what it let go.
+/// The master stopped before it had deleted a pruned segment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_about_to_be_removed_is_verified() {
-    let forgets = |config: &mut crate::Config| {
+async fn segments_that_await_deletion_are_verified() {
+    let prunes = |config: &mut crate::Config| {
         small(config);
         config.retention.max_bytes = Some(1);
         config.archive_dir = Some(config.dir.join("archive"));
     };
-    let mut quorum = Quorum::form(1, forgets).await;
+    let mut quorum = Quorum::form(1, prunes).await;
     quorum.commit(0..500).await;
     let journal = &quorum.nodes[&1].journal;
     journal.take_snapshot().await.expect("a snapshot");
@@ -265,18 +266,18 @@ async fn what_was_about_to_be_removed_is_verified() {
     for bytes in [fs::read(&left).expect("readable"), b"nonsense".to_vec()] {
         fs::write(&left, bytes).expect("written");
         for archives in [&[][..], std::slice::from_ref(&archive)] {
-            let reader = Reader::open_with(&dir, archives).expect("nothing else is damaged");
-            let error = reader.verify().expect_err("one is damaged");
+            let reader = Reader::open_with(&dir, archives).expect("nothing else is corrupt");
+            let error = reader.verify().expect_err("one is corrupt");
             assert_eq!(error.path(), Some(&*left), "{error}");
         }
     }
-    quorum.start(1).await.expect("it needs that no more");
+    quorum.start(1).await.expect("the segment is not needed");
 }
 
-/// The others may let go of it as well.
+/// Peers may be about to prune the same entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_lost_is_fetched_before_it_would_go() {
-    let forgets = |config: &mut crate::Config| {
+async fn lost_segments_are_repaired_before_they_are_archived() {
+    let prunes = |config: &mut crate::Config| {
         small(config);
         if config.node == 1 {
             config.snapshot_entries = 10_000;
@@ -284,7 +285,7 @@ async fn what_is_lost_is_fetched_before_it_would_go() {
             config.archive_dir = Some(config.dir.join("archive"));
         }
     };
-    let mut quorum = Quorum::form(3, forgets).await;
+    let mut quorum = Quorum::form(3, prunes).await;
     // After this snapshot none is due, so nothing is pruned before the test has corrupted the files.
     quorum.commit([0]).await;
     quorum.agree([0]).await;
@@ -300,11 +301,11 @@ async fn what_is_lost_is_fetched_before_it_would_go() {
     journal.take_snapshot().await.expect("a snapshot");
     eventually("a purge", || (!closed[3].exists()).then_some(())).await;
     quorum.stop(1).await;
-    check_numbers(&Reader::open_with(&dir, &[dir.join("archive")]).expect("whole"), 499);
+    check_numbers(&Reader::open_with(&dir, &[dir.join("archive")]).expect("intact"), 499);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_that_was_closed_may_lie_in_the_archive() {
+async fn all_segments_may_be_in_the_archive() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let segments = files(&dir, "history-");
@@ -314,16 +315,16 @@ async fn all_that_was_closed_may_lie_in_the_archive() {
         fs::remove_file(path).expect("removed");
     }
     fs::write(dir.join("tail.redb"), b"nonsense").expect("written");
-    let refused = |archives| Reader::open_with(&dir, archives).expect_err("damaged").to_string();
-    let rest = Reader::open_rest(&dir, &archives).expect("the archive is sound");
+    let rejected = |archives| Reader::open_with(&dir, archives).expect_err("corrupt").to_string();
+    let rest = Reader::open_rest(&dir, &archives).expect("the archive is intact");
     check_numbers(&rest, 300);
     let lost = format!("the entries from {} on", rest.bounds().last.expect("entries") + 1);
-    assert!(refused(&archives).ends_with(&lost), "{}", refused(&archives));
-    assert!(refused(&[]).ends_with("No other file holds an entry"), "{}", refused(&[]));
+    assert!(rejected(&archives).ends_with(&lost), "{}", rejected(&archives));
+    assert!(rejected(&[]).ends_with("No other file holds an entry"), "{}", rejected(&[]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_without_an_identity_is_read_whole() {
+async fn a_copy_without_an_identity_is_fully_readable() {
     let mut quorum = Quorum::form(1, small).await;
     let dir = closed(&mut quorum, 0..500, 7).await;
     let copy = copied(&[files(&dir, "history-"), files(&dir, "tail.redb")].concat());
@@ -342,7 +343,7 @@ async fn a_missing_segment_hides_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_tail_of_another_journal_is_told() {
+async fn the_tail_of_another_journal_is_reported() {
     let mut quorums = [Quorum::form(1, small).await, Quorum::form(1, small).await];
     let dir = closed(&mut quorums[0], 0..500, 7).await;
     let other = closed(&mut quorums[1], 1..20, 0).await;
@@ -354,7 +355,7 @@ async fn the_tail_of_another_journal_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_tail_of_a_longer_journal_is_told() {
+async fn the_tail_of_a_longer_journal_is_reported() {
     let mut quorums = [Quorum::form(1, small).await, Quorum::form(1, small).await];
     let dir = closed(&mut quorums[0], 0..300, 3).await;
     let other = closed(&mut quorums[1], 1..1000, 14).await;

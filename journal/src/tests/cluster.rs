@@ -4,7 +4,7 @@ use crate::testing::{Quorum, answered, eventually, propose};
 use crate::{Leadership, Outcome};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_apply_the_same_in_the_same_order() {
+async fn all_members_apply_the_same_entries_in_order() {
     let quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..500).await;
     quorum.agree(0..500).await;
@@ -16,15 +16,14 @@ async fn all_apply_the_same_in_the_same_order() {
     assert!(hashes.iter().all(|status| status.hash.is_some() && status.hash == hashes[0].hash));
 }
 
-/// gaps 35
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_leader_is_replaced_and_comes_back() {
+async fn a_dead_leader_is_replaced_and_rejoins() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..100).await;
     let (dead, _) = quorum.leader().await;
     quorum.stop(dead).await;
     quorum.commit(100..200).await;
-    quorum.start(dead).await.expect("its directory is whole");
+    quorum.start(dead).await.expect("its directory is intact");
     quorum.agree(0..200).await;
 }
 
@@ -42,10 +41,8 @@ async fn proposals_need_the_leader_of_their_term() {
     quorum.agree([2]).await;
 }
 
-/// semantics 247
-/// gaps 36
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_reaches_nobody_says_so() {
+async fn an_isolated_leader_steps_down() {
     let quorum = Quorum::form(3, |_| {}).await;
     let (leader, _) = quorum.leader().await;
     quorum.network.cut(leader);
@@ -55,25 +52,25 @@ async fn a_leader_that_reaches_nobody_says_so() {
         (!matches!(*leadership.borrow(), Leadership::Leader { .. })).then_some(())
     })
     .await;
-    assert!(!lease.holds(), "it may not answer either");
+    assert!(!lease.holds(), "it may not serve reads either");
     quorum.commit(0..10).await;
     quorum.network.heal();
     quorum.agree(0..10).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_committed_after_a_refused_proposal_of_its_term() {
+async fn nothing_is_committed_after_a_rejected_proposal_of_the_same_term() {
     let quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     let (leader, term) = quorum.leader().await;
     let journal = quorum.nodes[&leader].journal.clone();
-    let (sender, refused) = tokio::sync::oneshot::channel();
+    let (sender, rejected) = tokio::sync::oneshot::channel();
     let too_large = vec![0; crate::MAX_PROPOSAL_BYTES + 1];
     journal.propose(term, too_large.into(), move |outcome| {
         let _ = sender.send(outcome);
     });
     let later = propose(&journal, term, 99);
-    assert_eq!(answered(refused).await, Outcome::NotAppended);
+    assert_eq!(answered(rejected).await, Outcome::NotAppended);
     assert_eq!(answered(later).await, Outcome::NotAppended, "it may rest on the one before");
     let next = eventually("a later term", || {
         let later = |node: &crate::testing::Node| match *node.journal.leadership().borrow() {
@@ -89,7 +86,7 @@ async fn nothing_is_committed_after_a_refused_proposal_of_its_term() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_hears_nobody_follows_nobody() {
+async fn an_isolated_follower_reports_no_leader() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     let (leader, _) = quorum.leader().await;
     let others: Vec<u64> = quorum.nodes.keys().copied().filter(|id| *id != leader).collect();
@@ -102,6 +99,6 @@ async fn a_follower_that_hears_nobody_follows_nobody() {
         (*left.leadership().borrow() == Leadership::Electing).then_some(())
     })
     .await;
-    quorum.start(leader).await.expect("its directory is whole");
+    quorum.start(leader).await.expect("its directory is intact");
     quorum.commit(0..10).await;
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::testing::{Counter, Counts, MemoryNetwork, answered, eventually, propose};
 use crate::{Config, Journal, Leadership, Member, Outcome, Reader};
 
-/// Set for the child, to the directory it shall use.
+/// The environment variable that passes the data directory to the child.
 const DIR: &str = "JOURNAL_CRASH_TEST_DIR";
 const ROUNDS: u64 = 12;
 
@@ -33,7 +33,7 @@ async fn lead(journal: &Journal) -> u64 {
     .await
 }
 
-/// What the child does: commits numbers that go on from what it finds, and prints each.
+/// Runs as the child process: commits consecutive numbers and prints each.
 #[test]
 fn child() {
     let Ok(dir) = std::env::var(DIR) else { return };
@@ -59,8 +59,8 @@ fn child() {
     });
 }
 
-/// Runs the child until it is killed after `life`; gives the last number it said was committed.
-fn run_and_kill(dir: &Path, life: Duration) -> Option<u64> {
+/// Runs the child and kills it after `lifetime`. Returns the last number that it reported as committed.
+fn run_and_kill(dir: &Path, lifetime: Duration) -> Option<u64> {
     let mut child = Command::new(std::env::current_exe().expect("this test"))
         .args(["--exact", "tests::crash::child", "--nocapture"])
         .env(DIR, dir)
@@ -73,7 +73,7 @@ fn run_and_kill(dir: &Path, life: Duration) -> Option<u64> {
         let lines = BufReader::new(stdout).lines().map_while(Result::ok);
         lines.filter_map(|line| line.strip_prefix("committed ")?.parse().ok()).last()
     });
-    std::thread::sleep(life);
+    std::thread::sleep(lifetime);
     child.kill().expect("killed");
     child.wait().expect("gone");
     reading.join().expect("read")
@@ -82,19 +82,19 @@ fn run_and_kill(dir: &Path, life: Duration) -> Option<u64> {
 #[test]
 fn nothing_committed_is_lost_when_the_process_is_killed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let (mut committed, mut lives) = (None, 0);
+    let (mut committed, mut productive_runs) = (None, 0);
     for round in 0..ROUNDS {
-        let life = Duration::from_millis(300 + rand::random::<u64>() % 700);
-        let last: Option<u64> = run_and_kill(dir.path(), life);
-        lives += u64::from(last.is_some());
+        let lifetime = Duration::from_millis(300 + rand::random::<u64>() % 700);
+        let last: Option<u64> = run_and_kill(dir.path(), lifetime);
+        productive_runs += u64::from(last.is_some());
         committed = committed.max(last);
         let Ok(reader) = Reader::open(dir.path()) else {
             assert_eq!(committed, None, "round {round}: an acknowledged journal cannot be read");
             continue;
         };
-        reader.verify().expect("whole");
+        reader.verify().expect("intact");
         let numbers = reader.entries(..).filter_map(|entry| {
-            let entry = entry.expect("whole");
+            let entry = entry.expect("intact");
             entry.payload.first_chunk().filter(|_| entry.payload.len() == 128).copied()
         });
         let numbers: Vec<u64> = numbers.map(u64::from_le_bytes).collect();
@@ -106,5 +106,5 @@ fn nothing_committed_is_lost_when_the_process_is_killed() {
             numbers.len()
         );
     }
-    assert!(lives > 0, "no child ever committed anything");
+    assert!(productive_runs > 0, "no child ever committed anything");
 }

@@ -15,10 +15,8 @@ use crate::types::fault::Fault;
 use crate::types::gate::TermGate;
 use crate::types::raft::{Payload, RaftEntry, TypeConfig, log_id};
 
-/// semantics 247
-/// gaps 41
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_stops_decisions_not_reads_and_passes() {
+async fn a_full_disk_stops_writes_but_not_reads_until_space_is_freed() {
     let quorum = Quorum::form(1, |_| {}).await;
     quorum.commit(0..100).await;
     let node = &quorum.nodes[&1];
@@ -46,7 +44,7 @@ async fn a_full_disk_stops_decisions_not_reads_and_passes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quorum_goes_on_without_the_node_whose_disk_is_full() {
+async fn a_quorum_continues_without_a_node_whose_disk_is_full() {
     let quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..100).await;
     let (full, _) = quorum.leader().await;
@@ -77,7 +75,7 @@ async fn a_quorum_goes_on_without_the_node_whose_disk_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_whose_disk_is_full_hears_who_leads() {
+async fn a_follower_whose_disk_is_full_still_knows_the_leader() {
     let quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     let (leader, _) = quorum.leader().await;
@@ -89,7 +87,7 @@ async fn a_follower_whose_disk_is_full_hears_who_leads() {
         let stopped = matches!(*node.journal.leadership().borrow(), Leadership::Stopped(_));
         node.journal.heard().leader().filter(|_| stopped)
     };
-    let heard = eventually("the leader to be heard", known).await;
+    let heard = eventually("a message from the leader", known).await;
     assert_eq!(heard, (leader, format!("memory:{leader}")));
     let members = node.journal.status().members;
     assert_eq!(members.iter().filter(|member| member.voter).count(), 3, "{members:?}");
@@ -109,11 +107,10 @@ async fn an_entry_of_a_newer_version_stops_the_machine_with_a_reason() {
     assert_eq!(quorum.nodes[&1].counts.numbers().len(), 10);
 }
 
-/// More than any disk here lets through.
+/// More entries than any failing disk in these tests accepts.
 const MAX_ENTRIES: u64 = 500;
 
-/// Appends entries one by one to a log whose disk fails after `writes`; gives the last index that
-/// was acknowledged.
+/// Appends entries one by one to a log whose disk fails after `writes`. Returns the last acknowledged index.
 async fn append_until_failure(log: &mut LogStore, disk: &FailingDisk, writes: u64) -> Option<u64> {
     disk.fail_after(writes);
     let mut acknowledged = None;
@@ -151,7 +148,7 @@ fn check_nothing_lost(writes: u64, kind: io::ErrorKind) {
         let acknowledged = append_until_failure(&mut log, &disk, writes).await;
         drop(log);
         disk.heal();
-        let mut log = open().expect("what is on disk is whole");
+        let mut log = open().expect("what is on disk is intact");
         let entries = log.try_get_log_entries(0..).await.expect("readable");
         let found = entries.last().map(|entry| entry.log_id.index);
         assert!(found >= acknowledged, "{acknowledged:?} was acknowledged, {found:?} found");
@@ -173,7 +170,7 @@ proptest! {
 }
 
 #[test]
-fn a_writer_that_failed_answers_everything_that_waits() {
+fn a_failed_writer_completes_all_pending_operations() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -200,7 +197,7 @@ fn a_writer_that_failed_answers_everything_that_waits() {
         tokio::spawn(async move { sender.send(other.flush().await.is_err()) })
             .await
             .expect("ran")
-            .expect("heard");
+            .expect("sent");
         assert_eq!(receiver.try_recv(), Ok(true));
     });
 }

@@ -17,7 +17,7 @@ pub(super) fn small(config: &mut Config) {
     config.cache_bytes = 4 << 10;
 }
 
-fn small_and_forgetful(config: &mut Config) {
+fn small_with_retention(config: &mut Config) {
     small(config);
     config.retention = Retention { max_age: None, max_bytes: Some(1) };
 }
@@ -27,53 +27,55 @@ pub(super) fn count(dir: &Path, prefix: &str) -> usize {
 }
 
 pub(super) fn numbers(reader: &Reader) -> Vec<u64> {
-    let entries = reader.entries(..).map(|entry| entry.expect("whole"));
+    let entries = reader.entries(..).map(|entry| entry.expect("intact"));
     let normal = entries.filter(|entry| entry.kind == Kind::Normal);
     normal
         .map(|entry| u64::from_le_bytes(entry.payload[..8].try_into().expect("8 bytes")))
         .collect()
 }
 
-/// Who was away until the others had let go of what it lacks goes on from their snapshot, and what it had is archived.
+/// A member that was down while its peers pruned the entries it lacks installs their snapshot, and archives its own
+/// entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_snapshot_replaces_is_archived_first() {
-    const AWAY: u64 = 1;
+async fn entries_that_a_snapshot_replaces_are_archived_first() {
+    const LAGGING: u64 = 1;
     let mut quorum = Quorum::form(3, |config| {
-        if config.node == AWAY {
+        if config.node == LAGGING {
             small(config);
         } else {
-            small_and_forgetful(config);
+            small_with_retention(config);
         }
         config.archive_dir = Some(config.dir.join("archive"));
     })
     .await;
-    if quorum.leader().await.0 == AWAY {
-        quorum.nodes[&AWAY].journal.transfer(AWAY + 1).await.expect("another leads");
-        let leads = || matches!(*quorum.nodes[&AWAY].journal.leadership().borrow(), Leader { .. });
+    if quorum.leader().await.0 == LAGGING {
+        quorum.nodes[&LAGGING].journal.transfer(LAGGING + 1).await.expect("another leads");
+        let leads =
+            || matches!(*quorum.nodes[&LAGGING].journal.leadership().borrow(), Leader { .. });
         eventually("it to follow", || (!leads()).then_some(())).await;
     }
     quorum.commit(0..1000).await;
-    let dir = quorum.dir(AWAY).to_path_buf();
+    let dir = quorum.dir(LAGGING).to_path_buf();
     let names = |dir: &Path| -> BTreeSet<_> {
         let files = files(dir, "history-").into_iter();
         files.filter_map(|path| path.file_name().map(ToOwned::to_owned)).collect()
     };
     eventually("segments", || (names(&dir).len() > 5).then_some(())).await;
-    quorum.stop(AWAY).await;
+    quorum.stop(LAGGING).await;
     let had = names(&dir);
     let before = Reader::open(&dir).expect("opened");
-    let newest = before.entries(..).last().expect("entries").expect("sound");
+    let newest = before.entries(..).last().expect("entries").expect("intact");
     quorum.commit(1000..3000).await;
     for node in [2, 3] {
         let journal = quorum.nodes[&node].journal.clone();
         eventually("a purge", || (journal.status().first_index > 1100).then_some(())).await;
     }
-    quorum.start(AWAY).await.expect("its files are as they were");
+    quorum.start(LAGGING).await.expect("its files are as they were");
     quorum.agree(0..3000).await;
     eventually("its old segments to go", || names(&dir).is_disjoint(&had).then_some(())).await;
     let archive = dir.join("archive");
     assert!(names(&archive).is_superset(&had));
-    // what the same leader had sent was committed; else only its member knows
+    // Entries from the current leader's term were committed. Otherwise only the recorded commit index is certain.
     let is_led = quorum.leader().await.1 == newest.term;
     let known = if is_led { Some(newest.index) } else { before.bounds().committed };
     let archived = Reader::open_with(&archive, &[]).expect("a journal").bounds();
@@ -82,7 +84,7 @@ async fn what_a_snapshot_replaces_is_archived_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn history_is_read_beside_a_live_journal_and_after_it() {
+async fn history_is_readable_while_the_journal_runs_and_after_it_stops() {
     let mut quorum = Quorum::form(3, small).await;
     quorum.commit(0..1000).await;
     quorum.agree(0..1000).await;
@@ -90,11 +92,11 @@ async fn history_is_read_beside_a_live_journal_and_after_it() {
     eventually("segments", || (count(&dir, "history-") > 5).then_some(())).await;
     let live = Reader::open(&dir).expect("opened beside the master");
     assert_eq!(numbers(&live), (0..1000).collect::<Vec<_>>());
-    live.verify().expect("whole");
+    live.verify().expect("intact");
     quorum.stop(1).await;
     let after = Reader::open(&dir).expect("opened after the master");
     assert_eq!(numbers(&after), (0..1000).collect::<Vec<_>>());
-    let verified = after.verify().expect("whole");
+    let verified = after.verify().expect("intact");
     assert_eq!(verified.entries, after.bounds().last.expect("entries") + 1);
     quorum.start(1).await.expect("its files are as they were");
     quorum.commit(1000..1100).await;
@@ -116,8 +118,8 @@ async fn a_follower_far_behind_catches_up_from_segments() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_retention_let_go_comes_as_a_snapshot() {
-    let mut quorum = Quorum::form(3, small_and_forgetful).await;
+async fn a_follower_receives_a_snapshot_for_pruned_entries() {
+    let mut quorum = Quorum::form(3, small_with_retention).await;
     let (leader, _) = quorum.leader().await;
     let behind = leader % 3 + 1;
     quorum.stop(behind).await;
@@ -142,15 +144,15 @@ async fn what_retention_let_go_comes_as_a_snapshot() {
         let dir = quorum.dir(node).to_path_buf();
         let first = journal.status().first_index;
         let oldest = journal.oldest_snapshot().expect("readable").expect("there is one");
-        assert!(oldest + 1 >= first, "what is left goes on from it");
+        assert!(oldest + 1 >= first, "the retained history starts from it");
         let few = || (count(&dir, "snapshot-") <= 3).then_some(());
         eventually("snapshots from before the history to go", few).await;
         let gone = || (count(&dir, &format!("history-{:020}-", 0)) == 0).then_some(());
         eventually("the oldest closed file to go", gone).await;
         quorum.stop(node).await;
         let reader = Reader::open(quorum.dir(node)).expect("opened");
-        reader.verify().expect("whole, from where it begins");
-        let gone = reader.entries(0..1).next().expect("an answer");
+        reader.verify().expect("intact, from where it begins");
+        let gone = reader.entries(0..1).next().expect("a response");
         assert!(matches!(gone, Err(ReadError::Purged { index: 0, .. })), "{gone:?}");
         let snapshot = reader.snapshot(u64::MAX).expect("readable").expect("there is one");
         assert!(snapshot.index + 1 >= reader.bounds().first);
@@ -164,7 +166,7 @@ async fn what_retention_let_go_comes_as_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_streams_to_a_new_member() {
-    let mut quorum = Quorum::form(1, small_and_forgetful).await;
+    let mut quorum = Quorum::form(1, small_with_retention).await;
     quorum.commit(0..1000).await;
     let journal = quorum.nodes[&1].journal.clone();
     eventually("a purge", || Some(journal.status().first_index).filter(|it| *it > 100)).await;
@@ -175,13 +177,13 @@ async fn a_snapshot_streams_to_a_new_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damage_is_named() {
+async fn verification_names_the_corrupt_file() {
     let mut quorum = Quorum::form(1, small).await;
     quorum.commit(0..500).await;
     let dir = quorum.dir(1).to_path_buf();
     eventually("segments", || (count(&dir, "history-") > 2).then_some(())).await;
     quorum.stop(1).await;
-    Reader::open(&dir).expect("opened").verify().expect("whole so far");
+    Reader::open(&dir).expect("opened").verify().expect("intact so far");
     for file in fs::read_dir(&dir).expect("readable") {
         let path = file.expect("readable").path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_string();
@@ -190,7 +192,7 @@ async fn damage_is_named() {
         }
         let good = damage(&path);
         let verified = Reader::open(&dir).map_err(ReadError::from).and_then(|it| it.verify());
-        let error = verified.expect_err("damaged");
+        let error = verified.expect_err("corrupt");
         assert!(error.to_string().contains(&name), "{error} does not name {name}");
         fs::write(&path, good).expect("written");
     }
@@ -212,9 +214,9 @@ async fn a_directory_is_used_once_at_a_time_and_by_its_own_node() {
     assert!(error.contains("belongs to node 1, not to node 2"), "{error}");
 }
 
-/// Whichever page of the tail is damaged: the file is named, or nothing is missing, since the page was of no use.
+/// For any corrupt page of the tail, either the error names the file or the page was unused and no entry is missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_page_of_the_tail_is_found_or_was_not_in_use() {
+async fn a_corrupt_page_of_the_tail_is_detected_or_unused() {
     let mut quorum = Quorum::form(1, |_| {}).await;
     quorum.commit(0..10).await;
     let tail = quorum.dir(1).join("tail.redb");
@@ -238,7 +240,7 @@ async fn a_damaged_page_of_the_tail_is_found_or_was_not_in_use() {
 }
 
 #[test]
-fn a_reader_wants_a_journal() {
+fn a_reader_rejects_a_directory_without_a_journal() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let error = Reader::open(dir.path()).expect_err("nothing there").to_string();
     assert!(error.contains("holds no journal"), "{error}");
@@ -246,19 +248,19 @@ fn a_reader_wants_a_journal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_beside_a_busy_journal_sees_all_that_was_committed_before() {
+async fn a_reader_of_a_busy_journal_sees_all_earlier_commits() {
     let quorum = Quorum::form(1, small).await;
     let dir = quorum.dir(1).to_path_buf();
     for round in 0..20_u64 {
         quorum.commit(round * 50..(round + 1) * 50).await;
         let (_, term) = quorum.leader().await;
         let journal = &quorum.nodes[&1].journal;
-        // more is being written meanwhile; the reader sees a prefix of it
+        // Writes continue meanwhile, and the reader sees a prefix of them.
         let writing: Vec<_> = (0..200).map(|_| propose(journal, term, u64::MAX - 1)).collect();
         let path = dir.clone();
         let reading = tokio::task::spawn_blocking(move || {
             let reader = Reader::open(&path).expect("opened");
-            reader.verify().expect("whole");
+            reader.verify().expect("intact");
             numbers(&reader)
         });
         let mut read = reading.await.expect("read");
@@ -270,7 +272,7 @@ async fn a_reader_beside_a_busy_journal_sees_all_that_was_committed_before() {
     }
 }
 
-/// An entry is about its number modulo 10.
+/// Gives each entry its number modulo 10 as its subject.
 fn by_last_digit(config: &mut Config) {
     small(config);
     config.subjects = BY_LAST_DIGIT;
@@ -288,7 +290,7 @@ fn digit_subject(digit: u64) -> Subject {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_are_found_by_what_they_are_about() {
+async fn entries_are_found_by_subject() {
     let mut quorum = Quorum::form(1, by_last_digit).await;
     quorum.commit(0..500).await;
     let dir = quorum.dir(1).to_path_buf();
@@ -298,7 +300,7 @@ async fn entries_are_found_by_what_they_are_about() {
     for digit in 0..10 {
         let about = reader.about(digit_subject(digit), BY_LAST_DIGIT).expect("readable");
         let found = about.iter().map(|index| {
-            let entry = reader.entries(*index..=*index).next().expect("there").expect("whole");
+            let entry = reader.entries(*index..=*index).next().expect("there").expect("intact");
             u64::from_le_bytes(entry.payload[..8].try_into().expect("8 bytes"))
         });
         let expected: Vec<_> = (0..500).filter(|number| number % 10 == digit).collect();
@@ -310,7 +312,7 @@ async fn entries_are_found_by_what_they_are_about() {
     check_flips(&dir, &path, &reader.about(digit_subject(3), BY_LAST_DIGIT).expect("readable"));
 }
 
-/// A bit that is flipped anywhere in a segment hides nothing of what is about a thing.
+/// Checks that a flipped bit anywhere in a segment hides no entry of a subject.
 fn check_flips(dir: &Path, path: &Path, expected: &[u64]) {
     let whole = fs::read(path).expect("readable");
     let mut found = 0;
@@ -323,7 +325,7 @@ fn check_flips(dir: &Path, path: &Path, expected: &[u64]) {
         assert_eq!(about, expected, "byte {at}");
         found += usize::from(reader.verify_files().is_err());
     }
-    assert!(found > 0, "a damaged index is told");
+    assert!(found > 0, "a corrupt index is reported");
     fs::write(path, whole).expect("written");
 }
 
@@ -332,7 +334,7 @@ async fn an_archive_and_the_journal_are_read_as_one() {
     static ARCHIVE: OnceLock<tempfile::TempDir> = OnceLock::new();
     let archive = ARCHIVE.get_or_init(|| tempfile::tempdir().expect("a directory")).path();
     let mut quorum = Quorum::form(1, |config| {
-        small_and_forgetful(config);
+        small_with_retention(config);
         config.archive_dir = ARCHIVE.get().map(|dir| dir.path().join("below"));
     })
     .await;
@@ -346,38 +348,39 @@ async fn an_archive_and_the_journal_are_read_as_one() {
     let whole = Reader::open_with(dir, std::slice::from_ref(&archive)).expect("they fit");
     assert_eq!(whole.bounds().first, 0);
     assert_eq!(numbers(&whole), (0..1000).collect::<Vec<_>>());
-    whole.verify().expect("whole");
+    whole.verify().expect("intact");
 
-    // its master was away for a while, and what lies before and after is still read
+    // With a segment missing from the archive, the entries before and after it are still readable.
     let newest = files(&archive, "history-").pop().expect("segments");
     fs::remove_file(&newest).expect("removed");
-    // its master may have stopped before it removed its own
+    // The master may have stopped before it deleted its own copy.
     let _ = fs::remove_file(dir.join(newest.file_name().expect("a name")));
     let reader = Reader::open_with(dir, std::slice::from_ref(&archive)).expect("a gap");
     let gap = reader.gaps().first().expect("one gap").clone();
-    let (found, told): (Vec<_>, Vec<_>) = reader.entries(..).partition(Result::is_ok);
-    let text: Vec<_> = told.into_iter().filter_map(Result::err).map(|it| it.to_string()).collect();
+    let (found, errors): (Vec<_>, Vec<_>) = reader.entries(..).partition(Result::is_ok);
+    let text: Vec<_> =
+        errors.into_iter().filter_map(Result::err).map(|it| it.to_string()).collect();
     assert_eq!(text, [format!("no file holds entries {} to {}", gap.start(), gap.end())]);
     let found: Vec<_> = found.into_iter().flatten().map(|entry| entry.index).collect();
     let last = reader.bounds().last.expect("entries");
     assert_eq!(found, (0..=last).filter(|index| !gap.contains(index)).collect::<Vec<_>>());
-    let about = reader.about(digit_subject(3), BY_LAST_DIGIT).expect("a gap is no hindrance");
+    let about = reader.about(digit_subject(3), BY_LAST_DIGIT).expect("a gap is skipped");
     assert!(about.iter().any(|index| index < gap.start()), "{about:?}");
     assert!(about.iter().any(|index| index > gap.end()), "{about:?}");
 }
 
-/// Archives of two masters, which closed their segments elsewhere.
+/// Two masters cut their segments at different entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn archives_with_other_borders_are_read_as_one() {
+async fn archives_with_different_segment_boundaries_are_merged() {
     let mut quorum = Quorum::form(1, small).await;
     quorum.commit(0..500).await;
     let dir = quorum.dir(1).to_path_buf();
     eventually("segments", || (count(&dir, "history-") > 3).then_some(())).await;
     quorum.stop(1).await;
     let segments = files(&dir, "history-");
-    let segments: Vec<_> = segments.iter().map(|it| Segment::open(it).expect("sound")).collect();
+    let segments: Vec<_> = segments.iter().map(|it| Segment::open(it).expect("intact")).collect();
     let all = Reader::open(&dir).expect("opened");
-    let all: Vec<_> = all.entries(..).map(|entry| entry.expect("sound")).collect();
+    let all: Vec<_> = all.entries(..).map(|entry| entry.expect("intact")).collect();
     let archive = tempfile::tempdir().expect("a temporary directory");
     let (first, last) = (segments[0].first + 10, segments[2].first + 10);
     let some = &all[first as usize..last as usize];
@@ -393,20 +396,20 @@ async fn archives_with_other_borders_are_read_as_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_segment_that_is_missing_is_named() {
+async fn the_error_names_a_missing_segment() {
     let mut quorum = Quorum::form(1, small).await;
     quorum.commit(0..500).await;
     let dir = quorum.dir(1).to_path_buf();
     eventually("segments", || (count(&dir, "history-") > 2).then_some(())).await;
     quorum.stop(1).await;
-    // the entries of later ones may lie in the tail, too
+    // The entries of later segments may also be in the tail.
     let path = files(&dir, "history-").remove(0);
     fs::remove_file(&path).expect("removed");
     let error = Reader::open(&dir).expect_err("a part is missing").to_string();
     assert!(error.starts_with(&format!("{} is missing", path.display())), "{error}");
 }
 
-/// A journal whose state is small keeps the way to any moment short.
+/// With a small state, old snapshots are kept so that replay to any index is short.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_snapshots_stay_while_they_are_small() {
     let mut quorum = Quorum::form(1, small).await;

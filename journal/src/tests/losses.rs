@@ -11,7 +11,7 @@ use crate::storage::store::copy_tail;
 use crate::testing::{Quorum, damage, eventually, files};
 use crate::{OpenError, Reader};
 
-/// Commits 0 to 300, the last of which is so large that everything is closed, and takes snapshots of all of it.
+/// Commits 0 to 300 and takes snapshots. The last entry is so large that the whole tail is closed.
 async fn close_all(quorum: &Quorum) {
     quorum.commit(0..300).await;
     let (leader, term) = quorum.leader().await;
@@ -31,16 +31,16 @@ fn newest_segment(dir: &Path) -> PathBuf {
     files(dir, "history-").pop().expect("segments")
 }
 
-/// It holds all numbers before `end`.
-fn check_whole(dir: &Path, end: u64) {
+/// Checks that the journal is intact and holds all numbers before `end`.
+fn check_intact(dir: &Path, end: u64) {
     let reader = Reader::open(dir).expect("opened");
-    reader.verify().expect("whole");
+    reader.verify().expect("intact");
     assert_eq!(numbers(&reader), (0..end).collect::<Vec<_>>());
 }
 
-/// A lone journal whose newest segment is `lost`, and that has a snapshot of later entries, goes on from that, and is whole
-/// again when the segment comes back.
-async fn check_goes_on(later: u64, lost: impl Fn(&Path)) {
+/// Checks that a single member whose newest segment is `lost` continues from a later snapshot, and is complete again
+/// when the segment is restored.
+async fn check_continues(later: u64, lost: impl Fn(&Path)) {
     let mut quorum = Quorum::form(1, small).await;
     close_all(&quorum).await;
     quorum.commit(301..301 + later).await;
@@ -52,13 +52,13 @@ async fn check_goes_on(later: u64, lost: impl Fn(&Path)) {
     lost(&newest);
     let left = files(&dir, "history-");
     let mut next = 301 + later;
-    // the second time it has closed what came after
+    // By the second run it has closed later segments.
     for more in [300, 300, 1] {
         quorum.start(1).await.expect("nothing that counts is missing");
         quorum.commit(next..next + more).await;
         next += more;
         let first = quorum.nodes[&1].journal.status().first_index;
-        let live = Reader::open_since(&dir, first).expect("what it goes on from");
+        let live = Reader::open_since(&dir, first).expect("the retained history");
         let held = numbers(&live);
         assert_eq!((live.bounds().first, held.last()), (first, Some(&(next - 1))));
         assert!(held.is_sorted_by_key(|it| *it) && held.len() >= more as usize);
@@ -73,22 +73,22 @@ async fn check_goes_on(later: u64, lost: impl Fn(&Path)) {
     assert!(left.iter().all(|it| now.contains(it)), "nothing is gone");
     assert!(now.len() > left.len() + 1, "it closes what is new");
     fs::write(&newest, bytes).expect("written");
-    check_whole(&dir, next);
-    quorum.start(1).await.expect("it is whole again");
+    check_intact(&dir, next);
+    quorum.start(1).await.expect("it is intact again");
     quorum.agree(0..next).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_journal_goes_on_from_a_snapshot_without_its_newest_segment() {
+async fn a_single_member_continues_from_a_snapshot_without_its_newest_segment() {
     let remove = |path: &Path| fs::remove_file(path).expect("removed");
-    check_goes_on(0, remove).await;
-    check_goes_on(10, remove).await;
-    check_goes_on(10, |path| fs::write(path, "nonsense").expect("written")).await;
+    check_continues(0, remove).await;
+    check_continues(10, remove).await;
+    check_continues(10, |path| fs::write(path, "nonsense").expect("written")).await;
 }
 
-/// It made its file, failed after that, and was not told apart from one that is no part of the history.
+/// An attempt to close a segment failed after it had created the file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_attempt_to_close_has_left_goes_with_the_next() {
+async fn the_leftover_of_a_failed_close_is_deleted_by_the_next() {
     let mut quorum = Quorum::form(1, small).await;
     close_all(&quorum).await;
     let dir = quorum.dir(1).to_path_buf();
@@ -98,12 +98,12 @@ async fn what_an_attempt_to_close_has_left_goes_with_the_next() {
     quorum.commit(301..600).await;
     eventually("it to go", || (!left.exists()).then_some(())).await;
     quorum.stop(1).await;
-    check_whole(&dir, 600);
+    check_intact(&dir, 600);
     quorum.start(1).await.expect("nothing is wrong");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_journal_waits_for_what_no_snapshot_holds() {
+async fn a_single_member_does_not_start_without_entries_that_no_snapshot_covers() {
     let mut quorum = Quorum::form(1, small).await;
     close_all(&quorum).await;
     quorum.stop(1).await;
@@ -121,29 +121,29 @@ async fn a_lone_journal_waits_for_what_no_snapshot_holds() {
         Reader::open(&dir).expect("the rest can be read").verify().expect_err("it ends early");
     assert!(error.to_string().contains("was committed"), "{error}");
     fs::write(&newest, bytes).expect("written");
-    check_whole(&dir, 301);
-    quorum.start(1).await.expect("it is whole again");
+    check_intact(&dir, 301);
+    quorum.start(1).await.expect("it is intact again");
     quorum.agree(0..=300).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_segment_that_is_lost_comes_from_peers() {
+async fn a_lost_segment_is_fetched_from_peers() {
     let mut quorum = Quorum::form(3, small).await;
     close_all(&quorum).await;
-    let robbed = quorum.leader().await.0 % 3 + 1;
-    quorum.stop(robbed).await;
-    let dir = quorum.dir(robbed).to_path_buf();
+    let affected = quorum.leader().await.0 % 3 + 1;
+    quorum.stop(affected).await;
+    let dir = quorum.dir(affected).to_path_buf();
     fs::remove_file(newest_segment(&dir)).expect("removed");
     fs::remove_file(&files(&dir, "history-")[1]).expect("removed");
-    quorum.start(robbed).await.expect("the others have them");
+    quorum.start(affected).await.expect("the others have them");
     quorum.agree(0..=300).await;
-    quorum.stop(robbed).await;
-    check_whole(&dir, 301);
+    quorum.stop(affected).await;
+    check_intact(&dir, 301);
 }
 
-/// Each of the others has all of it; what is lost of one journal may lie anywhere.
+/// The peers have all entries, so any combination of local losses is repaired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neighbours_may_be_lost_and_damaged() {
+async fn adjacent_lost_and_corrupt_segments_are_repaired() {
     let mut quorum = Quorum::form(3, small).await;
     close_all(&quorum).await;
     for (lost, damaged) in [(1..2, 2..3), (2..3, 1..2), (0..2, 2..4), (2..4, 0..2)] {
@@ -160,12 +160,12 @@ async fn neighbours_may_be_lost_and_damaged() {
         quorum.agree(0..=300).await;
     }
     quorum.stop(1).await;
-    check_whole(quorum.dir(1), 301);
+    check_intact(quorum.dir(1), 301);
 }
 
-/// A file that came back after peers had given what it held, but not whole.
+/// Files are restored in a corrupt state after their entries were fetched from peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_segment_is_written_anew_from_others_that_have_its_entries() {
+async fn a_corrupt_segment_is_rebuilt_from_overlapping_local_segments() {
     let mut quorum = Quorum::form(3, small).await;
     close_all(&quorum).await;
     quorum.stop(1).await;
@@ -181,19 +181,19 @@ async fn a_damaged_segment_is_written_anew_from_others_that_have_its_entries() {
     for path in &lost {
         fs::write(path, "nonsense").expect("written");
     }
-    quorum.start(1).await.expect("nobody is needed for it");
+    quorum.start(1).await.expect("no peer is needed");
     quorum.stop(1).await;
-    check_whole(&dir, 301);
+    check_intact(&dir, 301);
     damage(&lost[0]);
-    quorum.start(1).await.expect("its marks are whole");
-    assert_eq!(quorum.nodes[&1].journal.repair().await, Ok(1), "nobody else reads it");
+    quorum.start(1).await.expect("its metadata is intact");
+    assert_eq!(quorum.nodes[&1].journal.repair().await, Ok(1), "only the repair reads it");
     quorum.stop(1).await;
-    check_whole(&dir, 301);
+    check_intact(&dir, 301);
 }
 
-/// Neither journal is open: nobody has all.
+/// Neither journal can open, because neither has all segments.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_lack_each_others_segments_help_one_another() {
+async fn members_that_lack_different_segments_repair_each_other() {
     let mut quorum = Quorum::form(3, small).await;
     close_all(&quorum).await;
     for node in [1, 2, 3] {
@@ -212,20 +212,20 @@ async fn members_that_lack_each_others_segments_help_one_another() {
     quorum.agree(0..=300).await;
     for node in [1, 2] {
         quorum.stop(node).await;
-        check_whole(quorum.dir(node), 301);
+        check_intact(quorum.dir(node), 301);
     }
 }
 
-/// A bit in what a segment says of itself makes the next one look foreign.
+/// A flipped bit in a segment's metadata makes the next segment look foreign.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn marks_that_changed_are_written_anew() {
+async fn a_segment_with_corrupt_metadata_is_rebuilt() {
     let mut quorum = Quorum::form(3, small).await;
     close_all(&quorum).await;
     quorum.stop(1).await;
     let dir = quorum.dir(1).to_path_buf();
     let segments = files(&dir, "history-");
     for path in [&segments[1], &newest_segment(&dir)] {
-        let last = Segment::open(path).expect("whole").last.hash.0;
+        let last = Segment::open(path).expect("intact").last.hash.0;
         let bytes = fs::read(path).expect("readable");
         let marks = bytes.windows(last.len()).enumerate().filter(|(_, it)| *it == last);
         for (at, _) in marks {
@@ -236,12 +236,12 @@ async fn marks_that_changed_are_written_anew() {
     }
     quorum.start(1).await.expect("the others have them");
     quorum.stop(1).await;
-    check_whole(&dir, 301);
+    check_intact(&dir, 301);
 }
 
-/// What a peer gave lies in one file then, and in two.
+/// The fetched entries are then in one file, and again in the two restored files.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neighbours_that_come_back_after_peers_gave_them_do_no_harm() {
+async fn restored_segments_may_overlap_fetched_ones() {
     let mut quorum = Quorum::form(3, small).await;
     close_all(&quorum).await;
     quorum.stop(1).await;
@@ -258,16 +258,16 @@ async fn neighbours_that_come_back_after_peers_gave_them_do_no_harm() {
         fs::write(path, bytes).expect("written");
     }
     for _ in 0..2 {
-        quorum.start(1).await.expect("all of them tell the same");
+        quorum.start(1).await.expect("all segments agree");
         quorum.agree(0..=300).await;
         quorum.stop(1).await;
-        check_whole(&dir, 301);
+        check_intact(&dir, 301);
     }
 }
 
-/// It stopped when the snapshot had its name, and before it let go of what that replaces.
+/// The member stopped after it had renamed the snapshot and before it purged its log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_of_a_peer_that_was_being_installed_counts() {
+async fn an_interrupted_snapshot_installation_is_completed() {
     let mut quorum = Quorum::form(3, small).await;
     let (leader, _) = quorum.leader().await;
     let behind = leader % 3 + 1;
@@ -279,15 +279,15 @@ async fn a_snapshot_of_a_peer_that_was_being_installed_counts() {
     let snapshot = files(quorum.dir(leader), "snapshot-").pop().expect("a snapshot");
     let name = snapshot.file_name().expect("a name");
     fs::copy(&snapshot, quorum.dir(behind).join(name)).expect("copied");
-    quorum.start(behind).await.expect("it goes on from there");
+    quorum.start(behind).await.expect("it continues from the snapshot");
     quorum.agree(0..200).await;
     assert!(quorum.nodes[&behind].journal.status().first_index > 100);
 }
 
-/// What becomes of a journal whose tail is replaced by another.
+/// Checks that a journal whose tail is replaced with `tail` does not start and deletes nothing.
 async fn check_tail(quorum: &mut Quorum, tail: &Path) {
     let dir = quorum.dir(1).to_path_buf();
-    let whole = fs::read(dir.join(TAIL)).expect("readable");
+    let original = fs::read(dir.join(TAIL)).expect("readable");
     fs::copy(tail, dir.join(TAIL)).expect("copied");
     let all = files(&dir, "");
     let error = quorum.start(1).await.expect_err("it is not its own");
@@ -302,20 +302,20 @@ async fn check_tail(quorum: &mut Quorum, tail: &Path) {
         "{error}"
     );
     assert_eq!(files(&dir, ""), all, "nothing is gone");
-    fs::write(dir.join(TAIL), whole).expect("written");
-    check_whole(&dir, 301);
+    fs::write(dir.join(TAIL), original).expect("written");
+    check_intact(&dir, 301);
 }
 
-/// Nothing was closed since, but a snapshot is newer.
+/// No segment was closed since, but a snapshot is newer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_tail_of_a_lone_journal_is_refused() {
+async fn an_older_tail_of_a_single_member_is_rejected() {
     let mut quorum = Quorum::form(1, |_| {}).await;
     quorum.commit(0..100).await;
     quorum.stop(1).await;
     let old = tempfile::tempdir().expect("a directory");
     let old = old.path().join(TAIL);
     fs::copy(quorum.dir(1).join(TAIL), &old).expect("copied");
-    quorum.start(1).await.expect("whole");
+    quorum.start(1).await.expect("intact");
     quorum.commit(100..=300).await;
     quorum.nodes[&1].journal.take_snapshot().await.expect("a snapshot");
     quorum.stop(1).await;
@@ -323,7 +323,7 @@ async fn an_older_tail_of_a_lone_journal_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_tail_of_another_journal_is_refused() {
+async fn the_tail_of_another_journal_is_rejected() {
     let mut quorum = Quorum::form(1, small).await;
     close_all(&quorum).await;
     quorum.stop(1).await;
@@ -335,9 +335,9 @@ async fn the_tail_of_another_journal_is_refused() {
     }
 }
 
-/// Nothing was closed, so nothing but the tail itself tells whose it is.
+/// There are no segments, so only the tail itself identifies its member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_refuses_the_tail_of_another() {
+async fn the_tail_of_another_member_is_rejected() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     quorum.agree(0..10).await;
@@ -345,23 +345,23 @@ async fn a_member_refuses_the_tail_of_another() {
         quorum.stop(node).await;
     }
     let [own, other] = [1, 2].map(|node| quorum.dir(node).join(TAIL));
-    let whole = fs::read(&own).expect("readable");
+    let original = fs::read(&own).expect("readable");
     fs::copy(other, &own).expect("copied");
-    let noted = own.with_file_name("written");
-    fs::remove_file(&noted).expect("there is one");
-    let error = quorum.start(1).await.expect_err("it has promised other things").to_string();
+    let marker = own.with_file_name("written");
+    fs::remove_file(&marker).expect("there is one");
+    let error = quorum.start(1).await.expect_err("it holds another member's vote").to_string();
     assert!(error.contains("is the file of another member"), "{error}");
     let verified = Reader::open(quorum.dir(1)).expect("readable").verify();
     assert!(verified.expect_err("not its own").to_string().contains("of another member"));
-    fs::write(&own, whole).expect("written");
+    fs::write(&own, original).expect("written");
     quorum.start(1).await.expect("a copy may lack the note");
     quorum.commit(10..20).await;
-    assert!(noted.exists(), "it is made anew");
+    assert!(marker.exists(), "it is created again");
 }
 
-/// It was stopped between the two.
+/// The member stopped after it created the segment and before it trimmed the tail.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_segment_is_written_anew_while_the_tail_has_its_entries() {
+async fn a_corrupt_segment_is_rebuilt_from_the_tail() {
     let mut quorum = Quorum::form(1, |_| {}).await;
     quorum.commit(0..10).await;
     quorum.stop(1).await;
@@ -369,5 +369,5 @@ async fn a_damaged_segment_is_written_anew_while_the_tail_has_its_entries() {
     fs::write(history::path(&dir, 0, 5), "nonsense").expect("written");
     quorum.start(1).await.expect("nothing is missing");
     quorum.stop(1).await;
-    check_whole(&dir, 10);
+    check_intact(&dir, 10);
 }

@@ -10,9 +10,8 @@ fn voters(journal: &Journal) -> Vec<u64> {
     members.iter().filter(|member| member.voter).map(|member| member.node).collect()
 }
 
-/// gaps 38
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn grows_from_one_to_three_and_replaces_the_dead_while_proposing() {
+async fn a_quorum_grows_and_replaces_a_dead_member_during_writes() {
     let mut quorum = Quorum::form(1, |_| {}).await;
     let (leader, term) = quorum.leader().await;
     let journal = quorum.nodes[&leader].journal.clone();
@@ -34,7 +33,7 @@ async fn grows_from_one_to_three_and_replaces_the_dead_while_proposing() {
     assert_eq!(voters(&quorum.nodes[&1].journal), [1, 2, 3]);
     quorum.stop(3).await;
     let member = quorum.start_joiner(4).await;
-    for time in ["replaced", "the same again, since its answer may be lost"] {
+    for time in ["replaced", "retried, since the response may be lost"] {
         quorum.nodes[&1].journal.replace(3, 4, member.clone()).await.expect(time);
     }
     assert_eq!(voters(&quorum.nodes[&1].journal), [1, 2, 4]);
@@ -44,7 +43,7 @@ async fn grows_from_one_to_three_and_replaces_the_dead_while_proposing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_moves_when_told() {
+async fn leadership_is_transferred_on_request() {
     let quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     let (leader, _) = quorum.leader().await;
@@ -64,12 +63,12 @@ async fn leadership_moves_when_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn senseless_changes_are_refused_with_a_reason() {
+async fn invalid_changes_are_rejected_with_a_reason() {
     let quorum = Quorum::form(3, |_| {}).await;
     let (leader, _) = quorum.leader().await;
     let journal = &quorum.nodes[&leader].journal;
     let check = |result: Result<(), ChangeError>, expected: &str| {
-        let error = result.expect_err("refused").to_string();
+        let error = result.expect_err("rejected").to_string();
         assert!(error.contains(expected), "{error}");
     };
     check(journal.remove(9).await, "node 9 is not in the quorum");
@@ -77,7 +76,7 @@ async fn senseless_changes_are_refused_with_a_reason() {
     check(journal.transfer(9).await, "node 9 is not a voter");
     check(journal.add(1, quorum.member(2)).await, "node 1 is already at memory:1");
     let follower = &quorum.nodes[&(leader % 3 + 1)].journal;
-    eventually("the follower to hear of its leader", || {
+    eventually("the follower to know its leader", || {
         follower.status().leader.filter(|seen| *seen == leader)
     })
     .await;
@@ -86,7 +85,7 @@ async fn senseless_changes_are_refused_with_a_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_leader_hands_over() {
+async fn a_removed_leader_transfers_leadership() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     let (leader, _) = quorum.leader().await;
     let journal = quorum.nodes[&leader].journal.clone();
@@ -96,9 +95,8 @@ async fn a_removed_leader_hands_over() {
     quorum.agree(0..10).await;
 }
 
-/// gaps 39
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lost_its_directory_is_not_let_back_in() {
+async fn a_member_that_lost_its_directory_cannot_rejoin() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     let (leader, _) = quorum.leader().await;

@@ -2,16 +2,16 @@
 
 mod archives;
 mod backup;
+mod bit_flips;
 mod cluster;
 mod crash;
+mod durability;
 mod faults;
 mod files;
-mod flips;
-mod hostile;
 mod losses;
 mod low_space;
+mod malformed;
 mod members;
-mod promises;
 mod repair;
 mod suite;
 mod timing;

@@ -37,7 +37,7 @@ impl StoreBuilder<TypeConfig, LenientLog, Lenient, tempfile::TempDir> for Builde
         let dir = tempfile::tempdir().expect("a temporary directory");
         let fault = Fault::default();
         Tail::make(dir.path(), &RealDisk).expect("a new tail");
-        // a cache of a few entries, so that most reads come from disk
+        // The cache holds only a few entries, so that most reads come from disk.
         let store = LogStore::open(
             dir.path(),
             200,
@@ -59,14 +59,14 @@ impl StoreBuilder<TypeConfig, LenientLog, Lenient, tempfile::TempDir> for Builde
     }
 }
 
-/// The suite purges up to entries that were never in the log. Here such an entry can only come with
-/// a snapshot, which brings its hash. And it begins logs anywhere; here they begin with entry 0.
+/// Adapts the log to the suite, which purges up to entries that were never in the log and starts logs at any index. In
+/// production such an entry comes only with a snapshot, which supplies its hash, and logs start at entry 0.
 #[derive(Clone)]
 struct LenientLog(LogStore, Arc<AtomicU64>);
 
 impl LenientLog {
-    /// The part of `range` that can be there.
-    fn held(&self, range: &impl RangeBounds<u64>) -> (Bound<u64>, Bound<u64>) {
+    /// Limits `range` to the entries that can exist.
+    fn clamped(&self, range: &impl RangeBounds<u64>) -> (Bound<u64>, Bound<u64>) {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
             Bound::Excluded(start) => start + 1,
@@ -82,8 +82,8 @@ impl RaftLogReader<TypeConfig> for LenientLog {
         &mut self,
         range: R,
     ) -> io::Result<Vec<RaftEntry>> {
-        let held = self.held(&range);
-        self.0.try_get_log_entries(held).await
+        let clamped = self.clamped(&range);
+        self.0.try_get_log_entries(clamped).await
     }
 
     async fn limited_get_log_entries(
@@ -101,8 +101,8 @@ impl RaftLogReader<TypeConfig> for LenientLog {
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let held = self.held(&range);
-        self.0.entries_stream(held).await
+        let clamped = self.clamped(&range);
+        self.0.entries_stream(clamped).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -164,8 +164,8 @@ fn remember(store: &LogStore, id: LogId) {
     store.remember(Mark { index, term, hash: Hash::START });
 }
 
-/// The suite purges entries that no snapshot holds, and then expects one; here that is an error. A
-/// snapshot of nothing satisfies it.
+/// Adapts the state machine to the suite, which purges entries that no snapshot covers and then expects a snapshot. In
+/// production that is an error; here an empty snapshot satisfies it.
 struct Lenient(Replica);
 
 impl RaftStateMachine<TypeConfig> for Lenient {
@@ -221,7 +221,7 @@ impl RaftStateMachine<TypeConfig> for Lenient {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn passes_the_suite_of_openraft() {
+async fn passes_the_openraft_storage_suite() {
     Suite::<TypeConfig, LenientLog, Lenient, Builder, tempfile::TempDir>::test_all(Builder)
         .await
         .expect("the suite passes");

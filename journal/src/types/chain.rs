@@ -7,11 +7,10 @@ use std::fmt;
 pub struct Hash(pub [u8; 32]);
 
 impl Hash {
-    /// What the first entry of a journal is chained to.
+    /// The hash that the first entry of a journal is chained to.
     pub const START: Self = Self([0; 32]);
 
-    /// The hash of the entry that follows: BLAKE3 of this hash, index, term (both u64,
-    /// little-endian), kind and body.
+    /// Returns the hash of the next entry: BLAKE3 of this hash, index, term (both u64, little-endian), kind and body.
     #[must_use]
     pub fn link(&self, index: u64, term: u64, kind: u8, body: &[u8]) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -25,7 +24,7 @@ impl Hash {
 }
 
 impl fmt::Display for Hash {
-    /// 64 hex digits.
+    /// Writes 64 hex digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }

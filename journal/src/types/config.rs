@@ -12,42 +12,41 @@ use crate::types::subject::Subjects;
 pub struct Config {
     /// The data directory; created when absent.
     pub dir: PathBuf,
-    /// This member's number in the quorum, from 1.
+    /// This member's node ID, from 1.
     pub node: u64,
     /// Interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
     /// A follower starts an election once its leader has been silent for a random time in this range. A leader whose
     /// process has exited is replaced sooner.
     pub election_ms: (u64, u64),
-    /// When the oldest history may go.
+    /// When the oldest history is pruned.
     pub retention: Retention,
     /// Whether the oldest history is pruned when disk space is low. `None` enables it unless the cluster was created by a
     /// release without this feature.
     pub prune_on_low_space: Option<bool>,
     /// Disk space is low below this many free bytes. `None` derives it from the size of the filesystem.
     pub min_free_bytes: Option<u64>,
-    /// A snapshot is taken after so many bytes of entries, and at least four times as many as the last one
-    /// took itself; or after `snapshot_entries`.
+    /// A snapshot is taken after this many bytes of entries, and at least four times the size of the last snapshot; or
+    /// after `snapshot_entries`.
     pub snapshot_bytes: u64,
-    /// A snapshot is taken after so many entries, or after `snapshot_bytes`.
+    /// A snapshot is taken after this many entries, or after `snapshot_bytes`.
     pub snapshot_entries: u64,
-    /// Entries are moved from the tail into a closed segment of the history when so many bytes of
-    /// them are applied.
+    /// Applied entries move from the tail into a segment when they reach this many bytes.
     pub segment_bytes: u64,
     /// How many bytes of the newest entries are kept in memory.
     pub cache_bytes: usize,
-    /// What proposals are about: closed segments have an index of it.
+    /// The rules by which segments index their entries.
     pub subjects: Subjects,
-    /// Where what the retention policy lets go is copied first; nowhere if there is none.
+    /// The directory to which history is copied before it is pruned, if any.
     pub archive_dir: Option<PathBuf>,
 }
 
-/// When the oldest history may go. Whole segments only, and only behind a snapshot.
+/// When the oldest history is pruned. Only whole segments that a snapshot covers are pruned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// Segments closed longer ago than this go.
+    /// Segments that were closed longer ago than this are pruned.
     pub max_age: Option<Duration>,
-    /// The oldest segments go while all of them together are larger than this.
+    /// The oldest segments are pruned while their total size exceeds this.
     pub max_bytes: Option<u64>,
 }
 
@@ -81,8 +80,8 @@ impl Config {
         Duration::from_millis(self.election_ms.1.saturating_mul(5))
     }
 
-    /// openraft's own settings. Those that are not from `self` are explained in the decision on
-    /// openraft; a test holds `enable_leader_restore`, without which committed data forks.
+    /// Builds openraft's settings. The decision record on openraft explains the fixed ones. A test pins
+    /// `enable_leader_restore`, since the other value can fork committed data.
     pub(crate) fn to_raft(&self) -> Result<openraft::Config, OpenError> {
         if self.node == 0 {
             return Err(OpenError::Settings("the node ID must be at least 1".into()));
@@ -94,8 +93,8 @@ impl Config {
             )));
         }
         if !(1..min).contains(&self.heartbeat_ms) {
-            let what = "the heartbeat interval must be positive and below the election timeout";
-            return Err(OpenError::Settings(what.into()));
+            let message = "the heartbeat interval must be positive and below the election timeout";
+            return Err(OpenError::Settings(message.into()));
         }
         // openraft uses its heartbeat interval and election timeout as request deadlines, and discards later responses.
         // They serve only that purpose here: `raft::election` triggers heartbeats and elections.
@@ -114,7 +113,7 @@ impl Config {
             enable_pre_vote: Some(true),
             max_payload_entries: MAX_ENTRIES_PER_FRAME,
             snapshot_policy: openraft::SnapshotPolicy::Never,
-            // entries leave by the retention policy, never because a snapshot was taken
+            // Only retention prunes entries; taking a snapshot never does.
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
             install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
@@ -126,9 +125,9 @@ impl Config {
 }
 
 const ELECTION_MS_MAX: u64 = 86_400_000;
-/// The most entries in one append to a peer.
+/// The maximum number of entries in one append.
 const MAX_ENTRIES_PER_FRAME: u64 = 1024;
-/// A snapshot that takes longer than this to reach a peer is started anew.
+/// A snapshot transfer that takes longer than this is restarted.
 const SNAPSHOT_TIMEOUT_MS: u64 = 600_000;
 
 #[cfg(test)]
@@ -137,8 +136,8 @@ mod tests {
 
     #[test]
     fn a_restarted_leader_never_resumes_its_term() {
-        // with asynchronous appends a leader that resumes its term may issue other entries under
-        // indexes its followers already hold
+        // With asynchronous appends, a leader that resumes its term could issue different entries at indexes that its
+        // followers already hold.
         let config = Config::new("unused", 1).to_raft().expect("defaults are valid");
         assert_eq!(config.enable_leader_restore, Some(false));
         assert_eq!(config.enable_pre_vote, Some(true));
@@ -146,11 +145,11 @@ mod tests {
     }
 
     #[test]
-    fn impossible_settings_are_named() {
+    fn invalid_settings_are_rejected_with_a_reason() {
         let check = |change: fn(&mut Config)| {
             let mut config = Config::new("unused", 1);
             change(&mut config);
-            config.to_raft().expect_err("refused").to_string()
+            config.to_raft().expect_err("rejected").to_string()
         };
         assert!(check(|config| config.node = 0).contains("at least 1"));
         assert!(check(|config| config.election_ms = (300, 150)).contains("election"));

@@ -14,15 +14,15 @@ pub struct Entry {
     pub index: u64,
     /// Raft term in which it was proposed.
     pub term: u64,
-    /// Whose entry it is.
+    /// The kind of entry.
     pub kind: Kind,
-    /// What was proposed, for [`Kind::Normal`]; the journal's own bytes otherwise.
+    /// The proposal, for [`Kind::Normal`]; otherwise the journal's own data.
     pub payload: Bytes,
     /// Covers this entry and all before it.
     pub hash: Hash,
 }
 
-/// Whose entry it is.
+/// The kind of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -40,16 +40,16 @@ impl Kind {
     }
 }
 
-/// Why bytes are no entry.
+/// Why an entry is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
     /// The record is too short, or of a kind that this version does not know.
     #[error("entry {0} is malformed")]
     Malformed(u64),
-    /// The hash does not fit the content and the entry before.
+    /// The hash does not match the content and the previous entry.
     #[error("entry {0} does not match the hash chain: it is corrupt or was altered")]
     Chain(u64),
-    /// Entries that were packed together, by their first, are damaged.
+    /// The compressed block that starts at this entry is corrupt.
     #[error("the compressed block that starts at entry {0} is corrupt")]
     Packed(u64),
 }
@@ -58,7 +58,7 @@ pub enum EntryError {
 const HEAD: usize = 1 + 8 + 32;
 
 impl Entry {
-    /// Chains an entry of openraft's to the hash before it.
+    /// Converts an openraft entry and chains it to `previous`.
     pub(crate) fn chain(previous: &Hash, entry: &RaftEntry) -> Self {
         let unchained = Self::with_hash(entry, Hash::START);
         let Self { index, term, kind, payload, .. } = &unchained;
@@ -66,7 +66,7 @@ impl Entry {
         Self { hash, ..unchained }
     }
 
-    /// An entry of openraft's whose hash is known.
+    /// Converts an openraft entry whose hash is known.
     pub(crate) fn with_hash(entry: &RaftEntry, hash: Hash) -> Self {
         let (kind, payload) = match &entry.payload {
             EntryPayload::Blank => (Kind::Blank, Bytes::new()),
@@ -77,7 +77,7 @@ impl Entry {
         Self { index, term, kind, payload, hash }
     }
 
-    /// The entry as openraft wants it.
+    /// Converts to an openraft entry.
     pub(crate) fn to_raft(&self) -> Result<RaftEntry, EntryError> {
         let payload = match self.kind {
             Kind::Blank => EntryPayload::Blank,
@@ -90,12 +90,12 @@ impl Entry {
         Ok(RaftEntry { log_id: log_id(self.term, self.index), payload })
     }
 
-    /// Its place, and the chain up to it.
+    /// Returns its index, term and chain hash.
     pub(crate) fn mark(&self) -> Mark {
         Mark { index: self.index, term: self.term, hash: self.hash }
     }
 
-    /// Length of [`encode`](Self::encode)'s record.
+    /// Returns the length of its [encoding](Self::encode).
     pub(crate) fn encoded_bytes(&self) -> u64 {
         (HEAD + self.payload.len()) as u64
     }
@@ -110,7 +110,7 @@ impl Entry {
         record
     }
 
-    /// Reads a record without looking at the chain. The payload stays where it is.
+    /// Decodes a record without verifying the chain or copying the payload.
     pub(crate) fn decode(index: u64, record: &Bytes) -> Result<Self, EntryError> {
         let read = || {
             let (kind, head) = record.get(..HEAD)?.split_first()?;
@@ -126,7 +126,7 @@ impl Entry {
         read().ok_or(EntryError::Malformed(index))
     }
 
-    /// Whether it follows an entry with the hash `previous`.
+    /// Checks that it follows an entry with the hash `previous`.
     pub(crate) fn check(&self, previous: &Hash) -> Result<(), EntryError> {
         let hash = previous.link(self.index, self.term, self.kind as u8, &self.payload);
         if hash == self.hash { Ok(()) } else { Err(EntryError::Chain(self.index)) }
@@ -134,7 +134,7 @@ impl Entry {
 }
 
 fn encode(membership: &RaftMembership) -> Bytes {
-    // a map of sets and strings has no value that rmp could refuse
+    // Encoding a map of sets and strings cannot fail.
     Bytes::from(rmp_serde::to_vec_named(membership).unwrap_or_default())
 }
 
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_as_the_format_says() {
+    fn the_encoding_matches_the_documented_format() {
         let payload = EntryPayload::Normal(Payload::from(Bytes::from_static(b"batch")));
         let entry = Entry::chain(&Hash::START, &RaftEntry { log_id: log_id(4, 9), payload });
         let mut hashed = vec![0; 32];
@@ -190,7 +190,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_is_found(body in prop::collection::vec(any::<u8>(), 0..64), at: prop::sample::Index) {
+        fn a_flipped_bit_is_detected(body in prop::collection::vec(any::<u8>(), 0..64), at: prop::sample::Index) {
             let raft = RaftEntry {
                 log_id: log_id(4, 9),
                 payload: EntryPayload::Normal(Payload::from(Bytes::from(body))),

@@ -18,29 +18,29 @@ pub enum OpenError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
     /// Another process has this directory open.
     #[error("{0} is in use by another process")]
     InUse(PathBuf),
-    /// A directory that holds something, but no journal.
+    /// A directory that is not empty and holds no journal.
     #[error("{0} is not empty and holds no journal")]
     Foreign(PathBuf),
     /// A directory without a journal.
     #[error("{0} holds no journal")]
     Missing(PathBuf),
-    /// An archive without anything in it.
+    /// An archive without segments.
     #[error("{0} is not an archive: it contains no journal segments")]
     Unclosed(PathBuf),
-    /// The directory of a member, without the file that keeps its promises.
+    /// A member's directory lacks the file with its vote and acknowledged entries.
     #[error(
         "{0} has lost tail.redb, which holds this member's newest entries and its vote; starting without it \
          could lose committed entries. Replace this member with `mesolith quorum replace`"
     )]
     TailLost(PathBuf),
-    /// A tail that is not the one which its member had last.
+    /// The tail is not the member's latest.
     #[error(
         "{tail} is {what}, so it lacks this member's votes and acknowledged entries. Restore the file as it \
          was when the member stopped, or replace this member with `mesolith quorum replace`"
@@ -48,21 +48,21 @@ pub enum OpenError {
     OtherTail {
         /// The tail.
         tail: PathBuf,
-        /// What it is instead.
+        /// A description of the file that was found.
         what: &'static str,
     },
-    /// An archive that does not go with the journal.
+    /// An archive or snapshot does not belong to the journal.
     #[error("{one} and {other} belong to different histories")]
     Apart {
-        /// One of their files.
+        /// A file of one history.
         one: PathBuf,
-        /// A file of the other.
+        /// A file of the other history.
         other: PathBuf,
     },
-    /// Closed segments are not there.
+    /// Segments are missing.
     #[error("{0} is missing (the range may have spanned several files)")]
     Lost(PathBuf),
-    /// The same, and nobody else gives their entries.
+    /// Segments are missing, and no peer supplies their entries.
     #[error(
         "{path} is missing (the range may have spanned several files) and its entries were committed. Restore \
          it from an archive or a copy, or replace this member with `mesolith quorum replace` ({why})"
@@ -70,10 +70,10 @@ pub enum OpenError {
     Irreplaceable {
         /// The file.
         path: PathBuf,
-        /// What peers said.
+        /// Why the peers could not supply them.
         why: String,
     },
-    /// Entries between those of closed segments and those of the tail are not there.
+    /// Entries between the segments and the tail are missing.
     #[error(
         "no file holds entries {first} to {last}, which precede {tail}: they are lost, or the tail belongs to \
          another journal"
@@ -81,22 +81,22 @@ pub enum OpenError {
     Ahead {
         /// The tail.
         tail: PathBuf,
-        /// The first of them.
+        /// The first missing entry.
         first: u64,
-        /// The last.
+        /// The last missing entry.
         last: u64,
     },
-    /// A file of another format than this version reads.
+    /// A file has a format that this version does not read.
     #[error("{path} has journal format {found}; this version reads format {expected}")]
     Format {
         /// The file.
         path: PathBuf,
-        /// The format it says it has.
+        /// The file's format.
         found: u32,
         /// The format this version reads.
         expected: u32,
     },
-    /// A file whose content contradicts itself.
+    /// A corrupt file.
     #[error("{path} is corrupt: {what}")]
     Damaged {
         /// The file.
@@ -104,22 +104,22 @@ pub enum OpenError {
         /// What is wrong with it.
         what: String,
     },
-    /// The directory belongs to another member than the one asked for.
+    /// The directory belongs to a different member.
     #[error("{dir} belongs to node {found}, not to node {expected}")]
     OtherNode {
         /// The data directory.
         dir: PathBuf,
         /// The node it belongs to.
         found: u64,
-        /// The node asked for.
+        /// The configured node.
         expected: u64,
     },
-    /// openraft would not start.
+    /// openraft failed to start.
     #[error("cannot start the journal in {dir}: {what}")]
     Raft {
         /// The data directory.
         dir: PathBuf,
-        /// What openraft said.
+        /// openraft's error.
         what: String,
     },
 }
@@ -142,7 +142,7 @@ impl OpenError {
         }
     }
 
-    /// Why a snapshot cannot be read.
+    /// Converts an error from reading a snapshot.
     pub(crate) fn snapshot(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_path_buf();
         |error| match error.get_ref().and_then(|error| error.downcast_ref()) {
@@ -153,8 +153,8 @@ impl OpenError {
         }
     }
 
-    /// Whether a file is not there.
-    pub(crate) fn is_absence(&self) -> bool {
+    /// Returns whether the error is a missing file.
+    pub(crate) fn is_not_found(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 
@@ -163,10 +163,10 @@ impl OpenError {
     }
 }
 
-/// Whether redb could read the file, and it is no database.
+/// Returns whether redb could read the file but found no database in it.
 fn no_database(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
-    // a file that was cut off makes redb read beyond its end, which it calls invalid input
+    // A truncated file makes redb read beyond its end, which it reports as invalid input.
     error.raw_os_error().is_none()
         && matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof)
 }
@@ -174,37 +174,37 @@ fn no_database(error: &io::Error) -> bool {
 /// Why entries could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// A damaged entry.
+    /// A corrupt entry.
     #[error("cannot read {path}")]
     Entry {
-        /// The file it lies in.
+        /// The file that holds it.
         path: PathBuf,
         /// Which entry, and what is wrong.
         #[source]
         source: EntryError,
     },
-    /// An entry that should be there is not.
+    /// An expected entry is missing.
     #[error("entry {index} is missing from {path}")]
     Missing {
         /// The entry.
         index: u64,
-        /// The file it should lie in.
+        /// The file that should hold it.
         path: PathBuf,
     },
-    /// The history begins later than the entry asked for.
+    /// The history begins after the requested entry.
     #[error("entry {index} was pruned: the history begins at {first}")]
     Purged {
-        /// The entry asked for.
+        /// The requested entry.
         index: u64,
-        /// Where the history begins.
+        /// The first retained entry.
         first: u64,
     },
-    /// Nobody has put them into any of the archives.
+    /// Neither the journal nor an archive holds these entries.
     #[error("no file holds entries {first} to {last}")]
     Gap {
-        /// The first of them.
+        /// The first missing entry.
         first: u64,
-        /// The last.
+        /// The last missing entry.
         last: u64,
     },
     /// The file could not be read.
@@ -213,7 +213,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// The damaged file, if a file is to blame.
+    /// Returns the corrupt file, if the error concerns one.
     pub(crate) fn path(&self) -> Option<&Path> {
         match self {
             Self::Entry { path, .. }
@@ -223,17 +223,17 @@ impl ReadError {
         }
     }
 
-    /// The closed file that is lost or damaged, if it is one.
+    /// Returns the missing or corrupt segment, if the error concerns one.
     pub(crate) fn segment(&self) -> Option<&Path> {
         let lost = match self {
-            Self::File(error @ OpenError::Io { path, .. }) if error.is_absence() => Some(&**path),
+            Self::File(error @ OpenError::Io { path, .. }) if error.is_not_found() => Some(&**path),
             _ => None,
         };
         lost.or(self.path()).filter(|path| range_in_name(path).is_some())
     }
 }
 
-/// Prints an error with its sources, for a text that can hold no source.
+/// Formats an error with its chain of sources.
 pub(crate) struct Report<'a>(pub(crate) &'a dyn std::error::Error);
 
 impl fmt::Display for Report<'_> {

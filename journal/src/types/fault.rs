@@ -11,25 +11,25 @@ pub(crate) struct Fault(Arc<Mutex<Option<Reason>>>);
 /// Why the journal stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// The tail could not be written: perhaps the disk is full. May pass.
+    /// The tail could not be written, perhaps because the disk is full. This may be temporary.
     Tail {
         text: String,
-        /// Whether the file is as it was before the write that failed: there was no room for it.
-        /// Otherwise what the file holds may not be what is on disk.
-        whole: bool,
+        /// Whether the write failed for lack of space, which leaves the file unchanged. After other errors the page
+        /// cache may differ from the disk.
+        intact: bool,
     },
-    /// The machine did not understand an entry or a snapshot. Stays until another version runs.
+    /// The state machine could not apply an entry or snapshot. This lasts until another version runs.
     Machine(String),
-    /// openraft gave up for another reason. Stays until the journal is opened anew.
+    /// openraft stopped for another reason. This lasts until the journal is reopened.
     Raft(String),
 }
 
 impl Fault {
     pub(crate) fn report_tail(&self, error: &io::Error) {
-        let no_room = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::FileTooLarge];
-        let (text, whole) =
-            (format!("cannot write the journal: {error}"), no_room.contains(&error.kind()));
-        self.report(Reason::Tail { text, whole });
+        let no_space = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::FileTooLarge];
+        let (text, intact) =
+            (format!("cannot write the journal: {error}"), no_space.contains(&error.kind()));
+        self.report(Reason::Tail { text, intact });
     }
 
     pub(crate) fn report_machine(&self, index: u64, error: &dyn fmt::Display) {
@@ -44,7 +44,7 @@ impl Fault {
         self.lock().clone()
     }
 
-    /// Why the tail must not be written to, if it must not.
+    /// Returns why the tail must not be written, if so.
     pub(crate) fn tail(&self) -> Option<String> {
         match &*self.lock() {
             Some(Reason::Tail { text, .. }) => Some(text.clone()),
@@ -52,7 +52,7 @@ impl Fault {
         }
     }
 
-    /// The file is open anew.
+    /// Clears the fault when the file is reopened.
     pub(crate) fn clear(&self) {
         self.lock().take();
     }

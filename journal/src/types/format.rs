@@ -7,9 +7,9 @@ use redb::TableDefinition;
 use crate::types::chain::Hash;
 use crate::types::raft::{LogId, log_id, term_of};
 
-/// The format of a journal's identity and of its tail, and of segments and snapshots that are not packed.
+/// The format of a journal's identity and tail, and of uncompressed segments and snapshots.
 pub const FORMAT: u32 = 1;
-/// The format in which segments and snapshots are written: as [`FORMAT`], and packed.
+/// The format of compressed segments and snapshots, which is otherwise [`FORMAT`].
 pub(crate) const PACKED_FORMAT: u32 = 2;
 
 /// The format of compact segments, and of the identity of a directory that may contain them.
@@ -17,7 +17,7 @@ pub(crate) const COMPACT_FORMAT: u32 = 4;
 
 /// Index to encoded entry.
 pub(crate) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
-/// Everything else about a file, by name.
+/// A file's metadata, by key.
 pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
 /// Keys of [`META`].
@@ -28,27 +28,27 @@ pub(crate) mod key {
     pub(crate) const VOTE: &str = "vote";
     /// Tail: index and term of an entry known to be committed.
     pub(crate) const COMMITTED: &str = "committed";
-    /// Tail: mark of the last entry that left the journal.
+    /// Tail: mark of the last pruned entry.
     pub(crate) const PURGED: &str = "purged";
-    /// Tail: mark of the last entry that left it for a segment.
+    /// Tail: mark of the last entry that moved into a segment.
     pub(crate) const CLOSED: &str = "closed";
-    /// Tail: incarnation of the member that it belongs to, as text.
+    /// Tail: incarnation of its member, as text.
     pub(crate) const MEMBER: &str = "member";
-    /// Tail: number of the write that it is as of, u64, little-endian.
+    /// Tail: number of its last write, u64, little-endian.
     pub(crate) const WRITE: &str = "write";
     /// Segment: the hash that the first entry is chained to.
     pub(crate) const BASE: &str = "base";
     /// Segment: mark of the last entry.
     pub(crate) const LAST: &str = "last";
-    /// Segment: how the index of what its entries are about was made.
+    /// Segment: the parameters of its subject index.
     pub(crate) const ABOUT: &str = "about";
     /// Segment: when it was closed, ms since 1970.
     pub(crate) const CLOSED_AT_MS: &str = "closed_at_ms";
-    /// Segment: [`check`](crate::check) of `base`, `last` and `closed_at_ms`; none in one of an older version.
+    /// Segment: [`check`](crate::check) of `base`, `last` and `closed_at_ms`; absent in older versions.
     pub(crate) const CHECK: &str = "check";
 }
 
-/// Tells whether marks are as they were written: redb does not look.
+/// Computes the checksum of a segment's metadata, which redb does not verify on reads.
 pub(crate) fn check(marks: [&[u8]; 3]) -> [u8; 16] {
     let mut check = [0; 16];
     check.copy_from_slice(&blake3::hash(&marks.concat()).as_bytes()[..16]);
@@ -102,14 +102,14 @@ pub(crate) fn decode_log_id(bytes: &[u8]) -> Option<LogId> {
     Some(log_id(u64::from_le_bytes(term.try_into().ok()?), index))
 }
 
-/// First and last index, from `history-<first>-<last>.redb`.
+/// Parses the first and last index from `history-<first>-<last>.redb`.
 pub(crate) fn range_in_name(path: &Path) -> Option<(u64, u64)> {
     let name = path.file_name()?.to_str()?;
     let (first, last) = name.strip_prefix("history-")?.strip_suffix(".redb")?.split_once('-')?;
     Some((first.parse().ok()?, last.parse().ok()?))
 }
 
-/// A snapshot is whole, and of a format that this version does not read.
+/// A snapshot is intact, but has a format that this version does not read.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("it has journal format {0}, not {PACKED_FORMAT}")]
 pub(crate) struct OtherFormat(pub(crate) u32);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// A term in which a proposal was refused takes no more. Clones share what is known.
+/// Tracks the terms that accept no more proposals because one was rejected. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct TermGate(Arc<watch::Sender<u64>>);
 
-/// The place of a proposal among those of its term, from 0.
+/// A proposal's sequence number within its term, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProposalId {
     pub(crate) term: u64,
@@ -21,7 +21,7 @@ impl TermGate {
         Self(Arc::new(watch::Sender::new(0)))
     }
 
-    /// `term`, and those before it, take no more.
+    /// Closes `term` and all earlier terms.
     pub(crate) fn close(&self, term: u64) {
         self.0.send_if_modified(|closed| {
             let later = term > *closed;
@@ -34,20 +34,20 @@ impl TermGate {
         term <= *self.0.borrow()
     }
 
-    /// Tells when another term is closed.
+    /// Watches the highest closed term.
     pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.0.subscribe()
     }
 }
 
-/// Gives tickets, and checks them where entries enter the log.
+/// Issues tickets, and checks them when entries enter the log.
 #[derive(Debug, Default)]
 pub(crate) struct Sequence {
     next: Option<ProposalId>,
 }
 
 impl Sequence {
-    /// The next ticket of `term`.
+    /// Returns the next ticket of `term`.
     pub(crate) fn take(&mut self, term: u64) -> ProposalId {
         let next = self.next.filter(|next| next.term == term);
         let ticket = next.unwrap_or(ProposalId { term, sequence: 0 });
@@ -55,7 +55,7 @@ impl Sequence {
         ticket
     }
 
-    /// Whether nothing is missing before `ticket`; if something is, nothing after it passes.
+    /// Returns whether no ticket before `ticket` is missing. After a gap, later tickets are rejected.
     pub(crate) fn admit(&mut self, ticket: ProposalId) -> bool {
         let expected = match self.next {
             Some(next) if next.term >= ticket.term => next,
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_passes_after_a_hole() {
+    fn tickets_after_a_gap_are_rejected() {
         check(&[(1, 0), (1, 1), (1, 2)], &[true, true, true]);
         check(&[(1, 0), (1, 2), (1, 3), (1, 1)], &[true, false, false, true]);
         check(&[(1, 1), (1, 2)], &[false, false]);

@@ -20,29 +20,29 @@ pub(crate) const READ_LEASE: Duration = Duration::from_millis(180);
 #[derive(Clone, Debug)]
 pub struct Lease {
     start: Instant,
-    /// Milliseconds after `start`; nothing is held at 0.
+    /// Milliseconds after `start`; 0 if the lease is not held.
     until_ms: Arc<AtomicU64>,
 }
 
 impl Lease {
-    /// One that does not hold.
+    /// Creates a lease that is not held.
     pub fn new() -> Self {
         Self { start: runtime::now(), until_ms: Arc::new(AtomicU64::new(0)) }
     }
 
-    /// Whether a quorum has confirmed this node recently enough.
+    /// Returns whether a majority has confirmed this node recently enough.
     pub fn holds(&self) -> bool {
         self.holds_at(runtime::now())
     }
 
-    /// A quorum confirmed this node `at` that time: it is believed for so `long`.
-    pub fn renew(&self, at: Instant, long: Duration) {
-        let until = at.saturating_duration_since(self.start).saturating_add(long);
+    /// Records a confirmation by a majority at `at`, which is valid for `duration`.
+    pub fn renew(&self, at: Instant, duration: Duration) {
+        let until = at.saturating_duration_since(self.start).saturating_add(duration);
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.until_ms.store(until_ms, Ordering::Release);
     }
 
-    /// This node does not lead.
+    /// Ends the lease.
     pub fn end(&self) {
         self.until_ms.store(0, Ordering::Release);
     }
@@ -64,16 +64,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_holds_until_it_lapses_or_ends() {
-        const LONG: Duration = Duration::from_millis(600);
+    fn a_lease_holds_until_it_expires_or_ends() {
+        const DURATION: Duration = Duration::from_millis(600);
         let lease = Lease::new();
         let check = |after_ms| lease.holds_at(lease.start + Duration::from_millis(after_ms));
-        assert!(!check(0), "nobody has confirmed it");
-        lease.renew(lease.start + Duration::from_millis(100), LONG);
+        assert!(!check(0), "it was never confirmed");
+        lease.renew(lease.start + Duration::from_millis(100), DURATION);
         assert!(check(100));
         assert!(check(699));
-        assert!(!check(700), "whoever wakes up this late does not lead");
-        lease.renew(lease.start + Duration::from_millis(650), LONG);
+        assert!(!check(700), "the lease has expired");
+        lease.renew(lease.start + Duration::from_millis(650), DURATION);
         assert!(check(700));
         lease.end();
         assert!(!check(700));

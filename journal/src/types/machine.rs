@@ -4,28 +4,28 @@ use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 
-/// What the journal feeds with committed entries. Entries of the journal's own (elections,
-/// membership) never reach it.
+/// The state machine to which the journal applies committed entries. It never sees the journal's own entries (elections
+/// and membership changes).
 pub trait Machine: Send + 'static {
-    /// Folds one committed entry. Called once per entry in order of `index`, on a thread of the
-    /// journal's own.
+    /// Applies one committed entry. Called once per entry in order of `index`, on a dedicated thread.
     ///
     /// # Errors
-    /// When the entry cannot be understood (a kind of a newer version): the replica stops applying
-    /// and reports the text; it never skips an entry.
+    /// When the entry cannot be decoded, as with a kind from a newer version. The replica then stops and reports the
+    /// error; it never skips an entry.
     fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError>;
 
-    /// No more entries are at hand: the time to show others what has come of them. Who is behind folds many in a row,
-    /// and nobody needs to see the states between.
+    /// Publishes the state after a run of entries. A replica that is catching up applies many at once, and its
+    /// intermediate states need not be visible.
     fn publish(&mut self) {}
 
-    /// The state as of the last applied entry, cheap to take; it is written elsewhere and later.
+    /// Captures the state as of the last applied entry. This must be cheap; the state is written later, on another
+    /// thread.
     fn snapshot(&self) -> Box<dyn SnapshotSource>;
 
     /// Replaces the state with one that [`SnapshotSource::write`] wrote, on this or another replica.
     ///
     /// # Errors
-    /// When the bytes are no such state; the replica then refuses the snapshot.
+    /// When the bytes are not such a state. The replica then rejects the snapshot.
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError>;
 }
 
@@ -41,8 +41,7 @@ pub trait SnapshotSource: Send + 'static {
 /// One committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Position in the journal, from 1, without gaps that the machine could notice: entries of the
-    /// journal's own take positions too.
+    /// Position in the journal, from 1. The journal's own entries also take positions.
     pub index: u64,
     /// Raft term in which it was proposed.
     pub term: u64,

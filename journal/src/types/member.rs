@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 pub struct Member {
     /// Where its peers reach it, as host:port.
     pub address: String,
-    /// The [`incarnation`](crate::Identity::incarnation) of the data directory it joined with. A
-    /// member that lost its directory must not vote under its old name, since it forgot what it
-    /// promised; it is replaced instead.
+    /// The [`incarnation`](crate::Identity::incarnation) of the data directory it joined with. A member that lost its
+    /// directory has lost its votes and acknowledgements, so it must be replaced instead of voting under its old node
+    /// ID.
     pub incarnation: String,
 }

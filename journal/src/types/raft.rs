@@ -23,7 +23,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type NodeId = u64;
     type Node = Member;
     type Term = u64;
-    // standard Raft: one leader per term, so that a term alone names a leader
+    // Standard Raft: one leader per term, so a term alone identifies a leader.
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = openraft::EntryPayload<Self::D, Self::NodeId, Self::Node>;
@@ -47,7 +47,7 @@ pub(crate) type RaftMembership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 
-/// What one entry carries.
+/// The content of a proposal's entry.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Bytes", into = "Bytes")]
 pub(crate) struct Payload {
@@ -80,10 +80,10 @@ impl fmt::Display for Payload {
     }
 }
 
-/// The answer to an applied entry. Effects come from the machine.
+/// The response to an applied entry. Effects come from the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ApplyResponse {
-    /// The entry was left blank, because one before it was refused.
+    /// Whether the entry became blank because an earlier proposal was rejected.
     pub(crate) blank: bool,
 }
 
@@ -93,7 +93,7 @@ impl fmt::Display for ApplyResponse {
     }
 }
 
-/// Gives the result of a write to a closure instead of a channel of its own.
+/// Passes the result of a write to a closure instead of a channel.
 pub(crate) struct CallbackResponder<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> CallbackResponder<T> {
@@ -108,12 +108,12 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for CallbackResponder<T> {
     }
 }
 
-/// The log id of `index` in `term`.
+/// Returns the log ID of `index` in `term`.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new_term_index(term, index)
 }
 
-/// The term of a log id.
+/// Returns the term of a log ID.
 pub(crate) fn term_of(log_id: &LogId) -> u64 {
     **log_id.committed_leader_id()
 }

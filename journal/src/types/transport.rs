@@ -13,22 +13,22 @@ pub type Frames = Pin<Box<dyn Stream<Item = Result<Bytes, TransportError>> + Sen
 
 /// Connects to peers.
 pub trait Transport: Send + Sync + 'static {
-    /// A handle on the peer at `address` (host:port); connecting may be lazy. Called once for each
-    /// kind of traffic (appends, heartbeats and votes, snapshots), so that none waits behind another.
+    /// Returns a handle on the peer at `address` (host:port); connecting may be lazy. Called once for each kind of
+    /// traffic (appends, heartbeats and votes, snapshots), so that none blocks another.
     fn peer(&self, node: u64, address: &str) -> Box<dyn Peer>;
 }
 
 /// One peer.
 pub trait Peer: Send + Sync + 'static {
-    /// One request, one answer.
+    /// Sends one request and returns its response.
     fn ask(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, TransportError>>;
-    /// Requests and answers in the same order, pipelined.
+    /// Pipelines requests, and returns their responses in the same order.
     fn append(&self, requests: Frames) -> BoxFuture<'_, Result<Frames, TransportError>>;
-    /// A stream of chunks, one answer at the end.
+    /// Streams chunks, and returns one response at the end.
     fn snapshot(&self, chunks: Frames) -> BoxFuture<'_, Result<Bytes, TransportError>>;
 }
 
-/// The peer could not be reached, or hung up.
+/// The peer is unreachable or closed the connection.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TransportError(pub String);

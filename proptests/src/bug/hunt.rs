@@ -8,30 +8,30 @@ use crate::invariants::Violation;
 use crate::plan::Shape;
 use crate::run::{run, run_until};
 
-/// The clusters in which bugs are looked for.
+/// The cluster size for mutation tests.
 pub const SHAPE: Shape = Shape { masters: 3, agents: 3, schedulers: 7, tasks: 6 };
 
-/// A search.
+/// A search for a seed that exposes a planted bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Hunt {
-    /// What is planted.
+    /// The planted bug.
     pub bug: Bug,
     /// The first seed.
     pub seed: u64,
-    /// How many the bug may survive.
+    /// The maximum number of seeds to try.
     pub seeds: u64,
 }
 
-/// What a search found.
+/// The result of a successful search.
 #[derive(Clone, Debug)]
 pub struct Caught {
     /// The seed that shows the bug.
     pub seed: u64,
-    /// What it breaks.
+    /// The violated invariant.
     pub violation: Violation,
-    /// How much simulated time it took, over all seeds, in milliseconds.
+    /// The simulated time over all seeds, in milliseconds.
     pub simulated_ms: u64,
-    /// How much real time.
+    /// The elapsed real time.
     pub took: Duration,
 }
 
@@ -45,7 +45,7 @@ impl Hunt {
                 let outcome = run(&plan, Some(self.bug), false);
                 simulated_ms += outcome.simulated_ms;
                 let violation = outcome.violation?;
-                // what fails without the bug too says nothing of it
+                // A run that also fails without the bug proves nothing.
                 let same = run_until(&plan, None, false, outcome.simulated_ms + 200);
                 if same.violation.is_some() {
                     return None;
@@ -61,8 +61,8 @@ impl Hunt {
 }
 
 impl Caught {
-    /// Whether an invariant has shown the bug that is there to show it.
+    /// Returns whether the violated invariant is one that should detect this bug.
     pub fn is_expected(&self, bug: Bug) -> bool {
-        bug.shown_by().iter().any(|it| self.violation.invariant.starts_with(it))
+        bug.detected_by().iter().any(|it| self.violation.invariant.starts_with(it))
     }
 }

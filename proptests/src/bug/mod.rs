@@ -18,7 +18,7 @@ macro_rules! bugs {
         }
 
         impl Bug {
-            /// All of them.
+            /// All bugs.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// Returns the name by which production code refers to it.
@@ -28,8 +28,8 @@ macro_rules! bugs {
                 }
             }
 
-            /// How the invariants begin that may show it; an empty text stands for any.
-            pub fn shown_by(self) -> &'static [&'static str] {
+            /// Returns the prefixes of the invariants that may detect it; an empty prefix matches any.
+            pub fn detected_by(self) -> &'static [&'static str] {
                 match self {
                     $(Self::$name => &[$($invariant),+],)*
                 }
@@ -42,13 +42,13 @@ bugs! {
     // the journal
     /// The leader sends before the batch is committed.
     SendBeforeCommit: "effects follow the commit";
-    /// Calls are answered with 202 as they arrive.
+    /// Calls receive 202 as soon as they arrive.
     AnswerOnReceipt: "an accepted launch is in the journal";
-    /// A member forgets in a crash in which term it has voted.
+    /// A member loses its vote in a crash.
     VoteForgotten: "nothing panics" | "a term has one leader" | "committed entries";
-    /// Followers confirm entries before they are durable.
+    /// Followers acknowledge entries before they are durable.
     AnswerBeforeSync: "committed entries" | "replicas are equal";
-    /// A member with a full disk confirms what it could not write.
+    /// A member with a full disk acknowledges entries that it could not write.
     FullDiskConfirmed: "committed entries" | "replicas are equal";
     /// Commits to the tail are not synced.
     SyncSkipped: "a master restarts" | "committed entries";
@@ -62,73 +62,73 @@ bugs! {
     SnapshotIncomplete: "a snapshot is the state";
     /// A replica skips every tenth entry.
     ReplicaSkipsEvents: "replicas are equal" | "the applied state";
-    /// A leader answers reads however long its majority has been silent.
+    /// A leader serves reads however long its majority has been silent.
     StaleReads: "reads are never stale" | "decisions are never stale";
     // deadlines
-    /// Deadlines are forgotten at a change of leader, on every replica.
+    /// Deadlines are lost at a leader change, on every replica.
     DeadlinesForgotten: "deadlines";
-    /// A framework that is away is over at once, whatever its failover timeout.
+    /// A disconnected framework is removed at once, whatever its failover timeout.
     FailoverTimeoutLost: "deadlines fire once and never early";
-    /// An agent that is away is unreachable at once.
+    /// A disconnected agent is marked unreachable at once.
     AgentTimeoutLost: "deadlines fire once and never early";
-    /// Offers are taken back at once.
+    /// Offers are rescinded at once.
     OfferTimeoutLost: "deadlines fire once and never early";
-    /// Agents that are away for too long are never called unreachable.
+    /// Agents that time out are never marked unreachable.
     AgentsNeverLost: "deadlines fire in time";
     // offers
-    /// Offers of one cycle are laid on the table twice.
+    /// The offers of one cycle are recorded twice.
     OffersRepeated: "resources" | "offers never overlap";
-    /// An offer that was rescinded can still be taken.
+    /// A rescinded offer can still be accepted.
     RescindedOfferStands: "offers" | "deadlines";
-    /// Declines are taken without their filter.
+    /// Declines lose their offer filter.
     FilterLost: "offer filters";
-    /// SUPPRESS is taken and changes nothing.
+    /// SUPPRESS is accepted and has no effect.
     SuppressForgotten: "suppressed roles";
-    /// Who took nothing is asked again before those who were not asked.
+    /// A framework that declined is offered again before those that received no offer.
     TurnsForgotten: "no framework starves";
-    /// Offers that were limited by a quota are filled up with all that is free.
+    /// Offers that a quota limited are extended to all free resources.
     LimitNotHeld: "quota limits are never exceeded";
-    /// A scheduler that is back is not told of the offers that it holds.
+    /// A resubscribed scheduler does not receive its outstanding offers.
     OffersNotRetold: "outstanding offers are delivered";
-    /// A new leader numbers offers from the start.
+    /// A new leader restarts the offer IDs.
     IdsStartAnew: "ids are never reused";
     // reservations
-    /// UNRESERVE is taken and changes nothing.
+    /// UNRESERVE is accepted and has no effect.
     UnreserveForgotten: "everything finishes";
     /// An operation is applied twice.
     OperationAppliedTwice: "resources" | "offers never overlap";
-    /// Reservations of an agent that left still count.
+    /// The reservations of a removed agent still count.
     ReservationLeaked: "resources";
     /// Acknowledgements of operations are dropped.
     OperationAcknowledgementLost: "everything finishes";
     // operators
     /// A new leader offers agents that were deactivated or drained.
     DrainForgotten: "operator settings";
-    /// A new leader knows of no quotas.
+    /// A new leader loses all quotas.
     QuotasForgotten: "operator settings";
-    /// A new leader does not know which agents are gone.
+    /// A new leader loses the list of gone agents.
     GoneForgotten: "operator settings";
     // tasks and their updates
     /// The master acknowledges updates to agents before their framework has.
     AcknowledgedByMaster: "no update is acknowledged" | "every update";
-    /// An update is sent once more when it is acknowledged.
+    /// An acknowledged update is resent.
     UpdateToldAgain: "acknowledged updates are not resent";
-    /// The end of a task with an executor is not written down.
+    /// The terminal update of a task with an executor is not recorded.
     EndLost: "everything finishes";
-    /// A task that runs is said to be staging.
+    /// A running task is recorded as staging.
     StateGoesBack: "task states only move forward";
-    /// An agent that is back is not told again whom to kill.
+    /// Pending kills are not resent to a reregistered agent.
     KillsNotOwed: "everything finishes";
-    /// A launch is sent to the agent once only: it is not owed to a new stream.
+    /// Pending launches are not resent to a reregistered agent.
     LaunchesNotOwed: "everything finishes" | "nothing is left";
-    /// An agent that is back is not told again which frameworks are over.
+    /// Framework shutdowns are not resent to a reregistered agent.
     ShutdownsNotOwed: "everything finishes" | "nothing is left" | "no agent runs more";
-    /// What a framework that is over has not stopped running is taken to be free (gaps 51).
+    /// The resources of a removed framework count as free while its processes still run.
     LingeringForgotten: "no agent runs more than it has";
     // streams
-    /// The end of a stream is not noticed.
+    /// The end of a stream is not detected.
     StreamEndUnheard: "closed streams";
-    /// Calls are taken from schedulers that others have replaced.
+    /// Calls from superseded schedulers are accepted.
     StaleCallTaken: "superseded streams";
     /// A framework that was removed may subscribe again.
     FrameworkReturns: "removal is permanent" | "lingering";
@@ -141,9 +141,9 @@ bugs! {
     UpdatesForgotten: "everything finishes" | "nothing is left" | "every update";
     /// An agent drops the next update together with the acknowledged one.
     UpdateSkipped: "every update reaches its framework";
-    /// An agent does not take over what it finds running when it starts.
+    /// A restarted agent does not recover its running containers.
     ContainersForgotten: "no agent runs more than it has";
-    /// An agent says that a framework has stopped when it has told its processes to.
+    /// An agent reports a framework as stopped before its processes have exited.
     StoppedTooEarly: "no agent runs more than it has";
 }
 

@@ -20,14 +20,14 @@ type Record = fn(&State, Event) -> Vec<Event>;
 type Fold = fn(&State, &Event, &mut State, &mut Vec<Effect>);
 
 impl Bug {
-    /// What is wrong with the state machine, if that is where the bug is.
+    /// Returns the state machine mutation, if this bug is in the state machine.
     pub fn mutation(self) -> Option<Mutation> {
         let record = self.record().unwrap_or(|_, event| vec![event]);
         let fold = self.fold().unwrap_or(|_, _, _, _| {});
         (self.record().is_some() || self.fold().is_some()).then_some(Mutation { record, fold })
     }
 
-    /// What is recorded instead of an event.
+    /// Returns the function that replaces a recorded event.
     fn record(self) -> Option<Record> {
         Some(match self {
             Self::AgentsNeverLost => |_, event| {
@@ -47,7 +47,7 @@ impl Bug {
                 without(is_suppressed, event)
             },
             Self::LimitNotHeld => |state, event| match event {
-                Event::OffersMade(made) => vec![filled_up(state, made).into()],
+                Event::OffersMade(made) => vec![extend_to_all_free(state, made).into()],
                 event => vec![event],
             },
             Self::UnreserveForgotten => |_, event| {
@@ -84,12 +84,12 @@ impl Bug {
                 }
                 event => vec![event],
             },
-            _ => return self.hurry(),
+            _ => return self.early_deadline(),
         })
     }
 
-    /// The same for what comes before its time.
-    fn hurry(self) -> Option<Record> {
+    /// Returns the function that makes a deadline fire early.
+    fn early_deadline(self) -> Option<Record> {
         Some(match self {
             Self::FailoverTimeoutLost => |state, event| match event {
                 Event::FrameworkDisconnected(it) => {
@@ -113,13 +113,15 @@ impl Bug {
         })
     }
 
-    /// What else an event does.
+    /// Returns an additional effect of applying an event.
     fn fold(self) -> Option<Fold> {
-        self.forgets().or_else(|| self.confuses()).or_else(|| self.misdirects())
+        self.lost_on_failover()
+            .or_else(|| self.other_corruption())
+            .or_else(|| self.altered_directives())
     }
 
-    /// What is lost with a leader.
-    fn forgets(self) -> Option<Fold> {
+    /// Drops state at a leader change.
+    fn lost_on_failover(self) -> Option<Fold> {
         Some(match self {
             Self::DeadlinesForgotten => |_, event, state, _| {
                 if matches!(event, Event::LeaderElected(_)) {
@@ -160,7 +162,7 @@ impl Bug {
     }
 
     /// Alters the directives to agents.
-    fn misdirects(self) -> Option<Fold> {
+    fn altered_directives(self) -> Option<Fold> {
         Some(match self {
             Self::LaunchesNotOwed => |_, event, _, effects| {
                 if matches!(event, Event::AgentReregistered(_)) {
@@ -183,8 +185,8 @@ impl Bug {
         })
     }
 
-    /// What else goes wrong.
-    fn confuses(self) -> Option<Fold> {
+    /// Corrupts other state and effects.
+    fn other_corruption(self) -> Option<Fold> {
         Some(match self {
             Self::RescindedOfferStands => |before, event, state, _| {
                 if let Event::OffersRescinded(rescinded) = event {
@@ -206,7 +208,7 @@ impl Bug {
             Self::UpdateToldAgain => |_, event, state, effects| {
                 if let Event::FrameworkResubscribed(back) = event {
                     let tasks = state.tasks.values().filter(|task| task.key.framework == back.id);
-                    effects.extend(tasks.filter_map(|task| told_again(state, task)));
+                    effects.extend(tasks.filter_map(|task| resent_update(state, task)));
                 }
             },
             Self::KillsNotOwed => |_, event, _, effects| {
@@ -233,13 +235,13 @@ impl Bug {
     }
 }
 
-/// The event, or nothing.
+/// Returns the event, unless it is lost.
 fn without(is_lost: bool, event: Event) -> Vec<Event> {
     if is_lost { Vec::new() } else { vec![event] }
 }
 
-/// The same offers, with all that is free of an agent in the only offer of it.
-fn filled_up(state: &State, mut made: OffersMade) -> OffersMade {
+/// Extends each offer that is the only one of its agent to all of the agent's free resources.
+fn extend_to_all_free(state: &State, mut made: OffersMade) -> OffersMade {
     let agents: Vec<_> = made.offers.iter().map(|offer| offer.agent).collect();
     for offer in &mut made.offers {
         let is_only = agents.iter().filter(|agent| **agent == offer.agent).count() == 1;
@@ -254,8 +256,8 @@ fn filled_up(state: &State, mut made: OffersMade) -> OffersMade {
     made
 }
 
-/// The last update of a task once more, though its framework has acknowledged it.
-fn told_again(state: &State, task: &Task) -> Option<Effect> {
+/// Repeats a task's last update, although its framework has acknowledged it.
+fn resent_update(state: &State, task: &Task) -> Option<Effect> {
     let session = state.frameworks.get(&task.key.framework)?.session()?;
     let is_acknowledged = |status: &&Arc<Status>| status.update == task.acknowledged;
     let message = FrameworkMessage::Updated(TaskUpdate {

@@ -1,7 +1,7 @@
 //! The plan in which each planted bug is searched for: a small cluster, and the faults that the bug needs.
 
 use super::{Bug, SHAPE};
-use crate::nature::SHORT_FILTER_SEEDS;
+use crate::environment::SHORT_FILTER_SEEDS;
 use crate::plan::{Action, Plan, Shape, Step};
 
 /// How often a bug's faults are repeated.

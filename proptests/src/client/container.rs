@@ -14,7 +14,7 @@ pub(crate) const POD: &str = "pod";
 
 /// The state of a container's process.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Fate {
+pub enum ProcessState {
     /// It is being launched.
     Starting,
     /// It runs.
@@ -49,7 +49,7 @@ pub struct Container {
     pub(super) executor: ExecutorKey,
     /// Its only task; none for a custom executor.
     pub(super) command: Option<v1::TaskInfo>,
-    pub(super) fate: Fate,
+    pub(super) process_state: ProcessState,
     pub(super) awaited: Option<Awaited>,
     /// Thousandths of non-revocable CPUs, by running task.
     pub(super) cpus: BTreeMap<String, i64>,
@@ -67,6 +67,6 @@ pub struct Containers {
 impl Containers {
     /// Counts the containers that have not exited.
     pub fn running(&self) -> usize {
-        self.all.values().filter(|it| !matches!(it.fate, Fate::Ended(_))).count()
+        self.all.values().filter(|it| !matches!(it.process_state, ProcessState::Ended(_))).count()
     }
 }

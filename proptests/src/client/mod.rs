@@ -4,12 +4,12 @@ mod agent;
 mod connection;
 pub(crate) mod container;
 mod operator;
+mod quorum_operator;
 mod scheduler;
-mod upkeep;
 
 pub use agent::Agent;
 pub use connection::Connection;
-pub use container::{Container, ContainerEvent, Containers, Fate};
+pub use container::{Container, ContainerEvent, Containers, ProcessState};
 pub use operator::Operator;
-pub use scheduler::{Habit, Scheduler};
-pub use upkeep::Upkeep;
+pub use quorum_operator::QuorumOperator;
+pub use scheduler::{Behavior, Scheduler};

@@ -14,31 +14,31 @@ use statemachine::resources::{Name, Scalar};
 use statemachine::{AgentId, Command, Role, State};
 
 use crate::cluster::Node;
-use crate::happening::{Happening, OPERATOR, Request};
-use crate::nature::Nature;
+use crate::environment::Environment;
 use crate::plan::Action;
+use crate::sim_event::{OPERATOR, Request, SimEvent};
 
-/// Between two looks at the cluster.
-const BEAT_MS: u64 = 500;
-/// Roles that have quotas and weights: some of the schedulers', and one above those.
+/// The interval between two checks of the cluster.
+const TICK_MS: u64 = 500;
+/// Roles that get quotas and weights: some of the schedulers' roles, and a parent role.
 const ROLES: [&str; 6] = ["*", "eng", "eng/web", "eng/batch", "ops", "keep"];
 
-/// The operator. What it does not remember is to be undone at once.
+/// The operator. It reverts any setting that it has no record of.
 #[derive(Debug, Default)]
 pub struct Operator {
     agents: BTreeMap<AgentId, u64>,
     roles: BTreeMap<Role, u64>,
-    /// When machines go down and when they are up again.
+    /// When each machine goes down and comes up again.
     machines: BTreeMap<Machine, (u64, u64)>,
 }
 
 impl Operator {
-    /// Does what the plan says, to one of the agents or roles that there are.
-    pub fn act(&mut self, action: Action, leader: Option<Node>, nature: &mut Nature) {
+    /// Applies a plan's action to one of the existing agents or roles.
+    pub fn act(&mut self, action: Action, leader: Option<Node>, env: &mut Environment) {
         let command = match action {
             Action::SetQuota { pick, guaranteed, limited, force, for_ms } => {
                 let role = Role::from(ROLES[usize::from(pick) % ROLES.len()]);
-                self.roles.insert(role.clone(), nature.now + for_ms);
+                self.roles.insert(role.clone(), env.now + for_ms);
                 let cpus = |count: u8| (Name::Cpus, Scalar(i64::from(count) * 1000));
                 let guarantees = (guaranteed > 0).then(|| cpus(guaranteed));
                 let quota = Quota {
@@ -52,14 +52,14 @@ impl Operator {
                 let role = Role::from(ROLES[usize::from(pick) % ROLES.len()]);
                 Some(Weigh { weights: vec![(role, u64::from(weight) * 1000)] }.into())
             }
-            _ => self.about_agent(action, nature),
+            _ => self.agent_command(action, env),
         };
         if let Some(command) = command {
-            ask(command, leader, nature);
+            submit(command, leader, env);
         }
     }
 
-    fn about_agent(&mut self, action: Action, nature: &Nature) -> Option<Command> {
+    fn agent_command(&mut self, action: Action, env: &Environment) -> Option<Command> {
         let (Action::DrainAgent { pick, .. }
         | Action::DeactivateAgent { pick, .. }
         | Action::MarkAgentGone { pick }
@@ -67,10 +67,10 @@ impl Operator {
         else {
             return None;
         };
-        let state = nature.oracle.state();
+        let state = env.oracle.state();
         let agents: Vec<_> = state.agents.values().collect();
         let agent = agents.get(usize::from(pick) % agents.len().max(1))?;
-        let (id, now) = (agent.id, nature.now);
+        let (id, now) = (agent.id, env.now);
         Some(match action {
             Action::DrainAgent { mark_gone, for_ms, .. } => {
                 self.agents.insert(id, now + for_ms);
@@ -89,29 +89,31 @@ impl Operator {
         })
     }
 
-    /// Looks at the cluster: brings machines down when their time has come, and takes back what it has
-    /// wanted for long enough; all of it once everything is to come to its end.
-    pub fn beat(&mut self, leader: Option<Node>, nature: &mut Nature) {
-        nature.after(BEAT_MS, Happening::Operate);
-        let now = nature.now;
-        let is_over = |until: Option<&u64>| nature.calm || until.is_none_or(|until| *until <= now);
-        let state = nature.oracle.state();
+    /// Checks the cluster: brings machines down on schedule and reverts expired changes, or all changes once the faults
+    /// have healed.
+    pub fn tick(&mut self, leader: Option<Node>, env: &mut Environment) {
+        env.after(TICK_MS, SimEvent::Operate);
+        let now = env.now;
+        let has_expired =
+            |until: Option<&u64>| env.healed || until.is_none_or(|until| *until <= now);
+        let state = env.oracle.state();
         let mut commands: Vec<Command> = Vec::new();
         for agent in state.agents.values().filter(|agent| agent.deactivated) {
-            if is_over(self.agents.get(&agent.id)) {
+            if has_expired(self.agents.get(&agent.id)) {
                 commands.push(Reactivate { agent: agent.id }.into());
             }
         }
-        // Tasks wait for an agent that left when nobody could hear it. An operator who sees another at its address knows.
+        // An agent that unregistered while no master led still has tasks. Its successor at the same address shows that
+        // it is gone.
         let is_succeeded = |agent: &&Arc<Agent>| {
             let is_at = |it: &Arc<Agent>| it.description.address == agent.description.address;
             state.agents.values().any(|it| it.unreachable_since.is_none() && is_at(it))
         };
-        let away = state.agents.values().filter(|agent| agent.unreachable_since.is_some());
-        for agent in away.filter(|_| nature.calm).filter(is_succeeded) {
+        let unreachable = state.agents.values().filter(|agent| agent.unreachable_since.is_some());
+        for agent in unreachable.filter(|_| env.healed).filter(is_succeeded) {
             commands.push(MarkGone { agent: agent.id }.into());
         }
-        for role in state.quotas.keys().filter(|role| is_over(self.roles.get(*role))) {
+        for role in state.quotas.keys().filter(|role| has_expired(self.roles.get(*role))) {
             let quotas = vec![(role.clone(), Quota::default())];
             commands.push(SetQuotas { quotas, force: true, before: Before::Any }.into());
         }
@@ -119,28 +121,28 @@ impl Operator {
             let times = self.machines.get(machine);
             let machines = vec![machine.clone()];
             match mode {
-                Mode::Down if is_over(times.map(|times| &times.1)) => {
+                Mode::Down if has_expired(times.map(|times| &times.1)) => {
                     commands.push(StopMaintenance { machines }.into());
                 }
-                Mode::Draining if is_over(times.map(|times| &times.1)) => {
+                Mode::Draining if has_expired(times.map(|times| &times.1)) => {
                     commands.push(schedule(state, None, Some(machine)));
                 }
-                Mode::Draining if is_over(times.map(|times| &times.0)) => {
+                Mode::Draining if has_expired(times.map(|times| &times.0)) => {
                     commands.push(StartMaintenance { machines }.into());
                 }
                 Mode::Down | Mode::Draining => {}
             }
         }
         for command in commands {
-            ask(command, leader, nature);
+            submit(command, leader, env);
         }
     }
 }
 
-/// The schedule with one more machine, or with one less.
-fn schedule(state: &State, more: Option<Machine>, less: Option<&Machine>) -> Command {
-    let kept = state.maintenance.machines.keys().filter(|machine| Some(*machine) != less);
-    let machines: std::collections::BTreeSet<Machine> = kept.cloned().chain(more).collect();
+/// Builds the schedule with one machine added or removed.
+fn schedule(state: &State, added: Option<Machine>, removed: Option<&Machine>) -> Command {
+    let kept = state.maintenance.machines.keys().filter(|machine| Some(*machine) != removed);
+    let machines: std::collections::BTreeSet<Machine> = kept.cloned().chain(added).collect();
     let window = |machine: Machine| Window {
         machines: vec![machine],
         unavailability: Unavailability { start_ns: 0, duration_ns: None },
@@ -148,13 +150,13 @@ fn schedule(state: &State, more: Option<Machine>, less: Option<&Machine>) -> Com
     UpdateSchedule { windows: machines.into_iter().map(window).collect() }.into()
 }
 
-/// Asks the leader, if there is one, over a connection that nothing else depends on.
-fn ask(command: Command, leader: Option<Node>, nature: &mut Nature) {
+/// Sends a command to the leader, if there is one, on an independent connection.
+fn submit(command: Command, leader: Option<Node>, env: &mut Environment) {
     let Some(master) = leader else { return };
-    nature.note(format_args!("the operator asks master {master}: {}", command.name()));
-    if nature.calm || !nature.dice.chance(100) {
-        let delay_ms = nature.delay_ms();
+    env.note(format_args!("the operator asks master {master}: {}", command.name()));
+    if env.healed || !env.rng.chance(100) {
+        let delay_ms = env.delay_ms();
         let request = Request { session: OPERATOR, command, call: None };
-        nature.after(delay_ms, Happening::Ask { master, request: Box::new(request) });
+        env.after(delay_ms, SimEvent::Ask { master, request: Box::new(request) });
     }
 }

@@ -98,7 +98,7 @@ impl StorageBackend for DiskFile {
         for (offset, previous) in lock(&self.overwritten).iter().rev() {
             for (at, sector) in (*offset..).step_by(SECTOR_BYTES).zip(previous.chunks(SECTOR_BYTES))
             {
-                if crate::Dice::new(seed ^ at).chance(loss) {
+                if crate::Rng::new(seed ^ at).chance(loss) {
                     self.file.write_all_at(sector, at)?;
                 }
             }

@@ -13,17 +13,17 @@ use statemachine::{
 
 use super::process::Services;
 use crate::bug::Bug;
-use crate::happening::{Call, Request, ToClient};
+use crate::sim_event::{Call, Request, ToClient};
 
 /// A message from the leader to a client.
 #[derive(Clone, Debug)]
 pub enum Output {
     /// A message on a stream.
-    Tell(Session, ToClient),
+    ToStream(Session, ToClient),
     /// The end of a stream, with its last message.
     Close(Session, Option<ToClient>),
     /// The response to a scheduler's call, and whether it is 202.
-    Answer(Call, bool),
+    Response(Call, bool),
 }
 
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl Frontend {
         if self.frameworks.get(&request.session) != Some(&call.framework)
             && self.bug != Some(Bug::StaleCallTaken)
         {
-            return Some(Output::Answer(call, false));
+            return Some(Output::Response(call, false));
         }
         self.submit(request);
         None
@@ -128,13 +128,13 @@ impl Frontend {
         outcome: Result<Reply, Rejection>,
     ) -> Option<Output> {
         if let Some(call) = request.call {
-            return Some(Output::Answer(call, outcome.is_ok()));
+            return Some(Output::Response(call, outcome.is_ok()));
         }
         let session = request.session;
         let last = match (&request.command, outcome) {
             (_, Ok(Reply::Subscribed(id, wire_id))) => {
                 self.frameworks.insert(session, id);
-                return Some(Output::Tell(session, ToClient::Subscribed(id, wire_id)));
+                return Some(Output::ToStream(session, ToClient::Subscribed(id, wire_id)));
             }
             (_, Ok(Reply::Registered(id))) => {
                 self.agents.insert(session, id);
@@ -144,7 +144,7 @@ impl Frontend {
                     term: state.cluster.fencing_token().max(self.term),
                     ..agents::Welcome::default()
                 };
-                return Some(Output::Tell(session, to_agent::Message::Welcome(welcome).into()));
+                return Some(Output::ToStream(session, to_agent::Message::Welcome(welcome).into()));
             }
             (Command::Subscribe(_), Err(reason)) => ToClient::Refused(reason.to_string().into()),
             (_, Err(Rejection::InventoryRequired(_))) => {
@@ -212,6 +212,6 @@ fn output(state: &State, effect: Effect) -> Option<Output> {
     Some(if is_last {
         Output::Close(session, Some(message))
     } else {
-        Output::Tell(session, message)
+        Output::ToStream(session, message)
     })
 }

@@ -12,25 +12,25 @@ use super::disk::{Power, SimulatedDisk};
 use super::frontend::{Frontend, Output};
 use super::process::{Process, Report, Services};
 use crate::bug::Bug;
+use crate::environment::Environment;
 use crate::executor::lock;
-use crate::happening::{End, Happening, Life, OPERATOR, Place, Request, ToClient};
 use crate::invariants::reads;
-use crate::nature::Nature;
+use crate::sim_event::{End, Endpoint, Generation, OPERATOR, Request, SimEvent, ToClient};
 
 /// The cluster's id.
 pub const CLUSTER: &str = "c";
 /// The Unix time at which a run starts.
 pub const EPOCH_MS: u64 = 1_800_000_000_000;
 /// Interval between two health checks.
-const BEAT_MS: u64 = 250;
+const TICK_MS: u64 = 250;
 
 /// One master.
 #[derive(Debug)]
 pub struct Master {
     /// Its number.
     pub id: Node,
-    /// How often it was started.
-    pub life: Life,
+    /// The number of times it was started.
+    pub generation: Generation,
     /// Whether its process exists.
     pub up: bool,
     /// Since when it has been leading and committing promptly.
@@ -49,7 +49,7 @@ impl Master {
     pub(super) fn new(id: Node, incarnation: String, process: Process) -> Self {
         Self {
             id,
-            life: 0,
+            generation: 0,
             up: false,
             settled_since: 0,
             member: Member { address: id.to_string(), incarnation },
@@ -72,36 +72,36 @@ impl Master {
     }
 
     /// Starts its process.
-    pub fn start(&mut self, nature: &mut Nature) {
-        self.life += 1;
+    pub fn start(&mut self, env: &mut Environment) {
+        self.generation += 1;
         self.up = true;
-        self.settled_since = nature.now;
+        self.settled_since = env.now;
         self.process.disk = SimulatedDisk::default();
-        nature.set_life(self.id, self.life, true);
-        nature.note(format_args!("master {} starts", self.id));
-        nature.executor.spawn_in(self.id, self.process.clone().run(nature.settings.clone()));
-        nature.after(BEAT_MS, Happening::Beat(Place::Master(self.id), self.life));
+        env.set_generation(self.id, self.generation, true);
+        env.note(format_args!("master {} starts", self.id));
+        env.executor.spawn_in(self.id, self.process.clone().run(env.settings.clone()));
+        env.after(TICK_MS, SimEvent::Tick(Endpoint::Master(self.id), self.generation));
     }
 
     /// Kills its process. Queued writes are lost.
-    pub fn crash(&mut self, nature: &mut Nature) {
-        nature.note(format_args!("master {} dies", self.id));
+    pub fn crash(&mut self, env: &mut Environment) {
+        env.note(format_args!("master {} dies", self.id));
         lock(&self.process.disk.0).power = Power::Off;
         (self.up, self.services) = (false, None);
-        self.close_streams(nature);
-        nature.executor.kill(self.id);
-        nature.set_life(self.id, self.life, false);
+        self.close_streams(env);
+        env.executor.kill(self.id);
+        env.set_generation(self.id, self.generation, false);
     }
 
-    fn restart(&mut self, nature: &mut Nature) {
-        self.crash(nature);
-        nature.after(500, Happening::Start(Place::Master(self.id)));
+    fn restart(&mut self, env: &mut Environment) {
+        self.crash(env);
+        env.after(500, SimEvent::Start(Endpoint::Master(self.id)));
     }
 
     /// Stops it permanently.
-    pub fn end(&mut self, nature: &mut Nature) {
-        self.crash(nature);
-        nature.masters.retain(|id| *id != self.id);
+    pub fn end(&mut self, env: &mut Environment) {
+        self.crash(env);
+        env.masters.retain(|id| *id != self.id);
     }
 
     /// Makes its writes fail for a while.
@@ -119,44 +119,44 @@ impl Master {
     }
 
     /// Sets `--max-feature-level`, and restarts it if that is a change.
-    pub fn set_max_level(&mut self, level: FeatureLevel, nature: &mut Nature) {
+    pub fn set_max_level(&mut self, level: FeatureLevel, env: &mut Environment) {
         if std::mem::replace(&mut self.process.max_level, level) != level && self.up {
-            self.restart(nature);
+            self.restart(env);
         }
     }
 
     /// Checks its health.
-    pub fn beat(&mut self, nature: &mut Nature) {
-        nature.after(BEAT_MS, Happening::Beat(Place::Master(self.id), self.life));
+    pub fn tick(&mut self, env: &mut Environment) {
+        env.after(TICK_MS, SimEvent::Tick(Endpoint::Master(self.id), self.generation));
         if lock(&self.process.disk.0).power == Power::Off {
-            return self.restart(nature);
+            return self.restart(env);
         }
         let status = self.services.as_ref().map(|it| it.journal.status()).unwrap_or_default();
         if std::mem::replace(&mut self.appended, status.last_index) > status.applied
             || self.term().is_none()
         {
-            self.settled_since = nature.now;
+            self.settled_since = env.now;
         }
         if status.state.contains("lost acknowledged") {
-            nature.oracle.fail("committed entries are never lost or replaced", status.state);
+            env.oracle.fail("committed entries are never lost or replaced", status.state);
         }
         if let Some(cause) = status.stopped.filter(|it| !it.starts_with("cannot write")) {
-            nature.oracle.fail("the journal stops only for disk errors", cause);
+            env.oracle.fail("the journal stops only for disk errors", cause);
         }
     }
 
     /// Serves a read that began when clients had seen entry `known`.
-    pub fn read(&self, known: usize, nature: &Nature) {
-        self.after_barrier(nature, move |services| Report::Read {
+    pub fn read(&self, known: usize, env: &Environment) {
+        self.after_barrier(env, move |services| Report::Read {
             index: services.reader.load().index,
             known,
         });
     }
 
-    fn after_barrier(&self, nature: &Nature, report: impl FnOnce(&Services) -> Report + 'static) {
+    fn after_barrier(&self, env: &Environment, report: impl FnOnce(&Services) -> Report + 'static) {
         let Some(services) = self.term().and_then(|_| self.services.clone()) else { return };
         let reporter = self.process.reporter.clone();
-        nature.executor.spawn_in(self.id, async move {
+        env.executor.spawn_in(self.id, async move {
             if services.journal.read_barrier().await.is_ok() {
                 reporter.send(report(&services));
             }
@@ -164,49 +164,54 @@ impl Master {
     }
 
     /// Handles a request of a scheduler or operator.
-    pub fn ask(&mut self, request: Request, nature: &mut Nature) {
+    pub fn ask(&mut self, request: Request, env: &mut Environment) {
         if let Some(call) = request.call {
-            if nature.has(Bug::AnswerOnReceipt) {
-                self.send(Output::Answer(call, true), nature);
+            if env.has(Bug::AnswerOnReceipt) {
+                self.send(Output::Response(call, true), env);
             }
-            self.after_barrier(nature, |_| Report::Confirmed(Box::new(request)));
-        } else if let Some(frontend) = self.accept(request.session, nature) {
+            self.after_barrier(env, |_| Report::Confirmed(Box::new(request)));
+        } else if let Some(frontend) = self.accept(request.session, env) {
             frontend.submit(request);
         }
     }
 
     /// Handles an agent's message.
-    pub fn receive(&mut self, session: Session, message: from_agent::Message, nature: &mut Nature) {
-        if let Some(frontend) = self.accept(session, nature)
+    pub fn receive(
+        &mut self,
+        session: Session,
+        message: from_agent::Message,
+        env: &mut Environment,
+    ) {
+        if let Some(frontend) = self.accept(session, env)
             && let Err(error) = frontend.receive(session, message)
         {
-            nature.oracle.fail("agents send valid messages", error);
+            env.oracle.fail("agents send valid messages", error);
         }
     }
 
     /// Returns the front end if this master leads, and otherwise redirects the client.
-    fn accept(&mut self, session: Session, nature: &mut Nature) -> Option<&mut Frontend> {
-        if session != OPERATOR && !nature.network.listens(session, End::Master) {
+    fn accept(&mut self, session: Session, env: &mut Environment) -> Option<&mut Frontend> {
+        if session != OPERATOR && !env.network.listens(session, End::Master) {
             return None;
         }
         if self.term().is_none() || self.frontend.is_none() {
             let hint = self.services.as_ref().and_then(|it| it.leader.redirect()?.parse().ok());
-            self.send(Output::Close(session, Some(ToClient::NotLeader(hint))), nature);
+            self.send(Output::Close(session, Some(ToClient::NotLeader(hint))), env);
             return None;
         }
         self.frontend.as_mut()
     }
 
     /// Handles the end of a client's stream.
-    pub fn ended(&mut self, session: Session, nature: &Nature) {
+    pub fn ended(&mut self, session: Session, env: &Environment) {
         if let Some(frontend) = &mut self.frontend
-            && !nature.has(Bug::StreamEndUnheard)
+            && !env.has(Bug::StreamEndUnheard)
         {
             frontend.ended(session);
         }
     }
 
-    pub(super) fn handle(&mut self, report: Report, nature: &mut Nature) {
+    pub(super) fn handle(&mut self, report: Report, env: &mut Environment) {
         let id = self.id;
         match report {
             Report::Opened(services) => self.services = Some(*services),
@@ -216,76 +221,82 @@ impl Master {
                     disk.power != Power::On || disk.full_until.is_some()
                 };
                 if !has_fault && !self.is_corrupt {
-                    nature.oracle.fail("a master restarts from its disk", error);
+                    env.oracle.fail("a master restarts from its disk", error);
                 }
-                self.restart(nature);
+                self.restart(env);
             }
             Report::Applied { previous, entry, after } => {
-                let known = nature.oracle.committed();
-                nature.oracle.applied(previous, &entry, &after.state);
-                if nature.oracle.committed() > known {
-                    let events = nature.oracle.newest.join(" ");
-                    nature.note(format_args!("entry {} is committed: {events}", entry.index));
+                let known = env.oracle.committed();
+                env.oracle.applied(previous, &entry, &after.state);
+                if env.oracle.committed() > known {
+                    let events = env.oracle.newest.join(" ");
+                    env.note(format_args!("entry {} is committed: {events}", entry.index));
                 }
             }
             Report::Restored(snapshot) => {
-                nature.note(format_args!("master {id} loads snapshot {}", snapshot.index));
-                nature.oracle.restored(snapshot.index as usize, &snapshot.state);
+                env.note(format_args!("master {id} loads snapshot {}", snapshot.index));
+                env.oracle.restored(snapshot.index as usize, &snapshot.state);
             }
             Report::Released(release) => {
                 let (index, term) =
-                    (nature.oracle.index_of(&release.state), release.state.cluster.term);
+                    (env.oracle.index_of(&release.state), release.state.cluster.term);
                 let Some(services) = &self.services else { return };
                 let frontend = self.frontend.get_or_insert_with(|| {
-                    nature.note(format_args!("master {id} decides in term {term}"));
-                    nature.oracle.elected(term, (id, self.life));
-                    Frontend::new(services.clone(), term, nature.bug)
+                    env.note(format_args!("master {id} decides in term {term}"));
+                    env.oracle.elected(term, (id, self.generation));
+                    Frontend::new(services.clone(), term, env.bug)
                 });
                 for output in frontend.outputs(*release) {
-                    nature.oracle.released(index, &output);
-                    self.send(output, nature);
+                    env.oracle.released(index, &output);
+                    self.send(output, env);
                 }
             }
             Report::LeadershipLost => {
-                nature.note(format_args!("master {id} no longer leads"));
-                self.close_streams(nature);
+                env.note(format_args!("master {id} no longer leads"));
+                self.close_streams(env);
             }
             Report::Confirmed(request) => {
                 if let Some(rejection) = self.frontend.as_mut().and_then(|it| it.call(*request)) {
-                    self.send(rejection, nature);
+                    self.send(rejection, env);
                 }
             }
             Report::Read { index, known } => {
-                nature.oracle.judge(reads::answered(id, index as usize, known));
-                nature.oracle.reads.told(index as usize);
+                env.oracle.record(reads::answered(id, index as usize, known));
+                env.oracle.reads.observed(index as usize);
             }
             Report::MembershipChanged(result) => {
-                nature.note(format_args!("master {id} changes the membership: {result:?}"));
+                env.note(format_args!("master {id} changes the membership: {result:?}"));
             }
         }
     }
 
-    fn close_streams(&mut self, nature: &mut Nature) {
+    fn close_streams(&mut self, env: &mut Environment) {
         self.frontend = None;
-        self.settled_since = nature.now;
-        nature.break_streams(|_, _, master| master == Place::Master(self.id));
+        self.settled_since = env.now;
+        env.break_streams(|_, _, master| master == Endpoint::Master(self.id));
     }
 
-    fn send(&self, output: Output, nature: &mut Nature) {
+    fn send(&self, output: Output, env: &mut Environment) {
         match output {
-            Output::Tell(session, message) => nature.tell(session, message),
+            Output::ToStream(session, message) => env.send_to_client(session, message),
             Output::Close(session, message) => {
                 if let Some(message) = message {
-                    nature.tell(session, message);
+                    env.send_to_client(session, message);
                 }
-                nature.break_stream(session);
+                env.break_stream(session);
             }
-            Output::Answer(call, taken) => {
-                let delay_ms = nature.delay_ms();
-                if !nature.network.blocks(Place::Master(self.id), Place::Scheduler(call.scheduler))
+            Output::Response(call, accepted) => {
+                let delay_ms = env.delay_ms();
+                if !env
+                    .network
+                    .blocks(Endpoint::Master(self.id), Endpoint::Scheduler(call.scheduler))
                 {
-                    let (scheduler, life, call) = (call.scheduler, call.life, call.number);
-                    nature.after(delay_ms, Happening::Answer { scheduler, life, call, taken });
+                    let (scheduler, generation, call) =
+                        (call.scheduler, call.generation, call.number);
+                    env.after(
+                        delay_ms,
+                        SimEvent::Response { scheduler, generation, call, accepted },
+                    );
                 }
             }
         }

@@ -15,7 +15,7 @@ use super::disk::SimulatedDisk;
 use super::replica::ObservedReplica;
 use super::transport::Link;
 use super::{CLUSTER, Node};
-use crate::happening::Request;
+use crate::sim_event::Request;
 
 #[derive(Debug)]
 pub(super) enum Report {

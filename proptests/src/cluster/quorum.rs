@@ -14,9 +14,9 @@ use super::disk::SimulatedDisk;
 use super::process::{Process, Report, Reporter, change_membership};
 use super::transport::{Link, PeerNetwork};
 use super::{CLUSTER, Change, Master, Node};
+use crate::environment::Environment;
 use crate::executor::lock;
-use crate::happening::Life;
-use crate::nature::Nature;
+use crate::sim_event::Generation;
 
 /// A leader that has committed promptly for this long must meet its deadlines.
 const SETTLED_MS: u64 = 3_000;
@@ -31,7 +31,7 @@ pub struct Quorum {
     /// The membership change in progress.
     pub change: Option<Change>,
     /// The process that is executing it.
-    attempt: Option<(Node, Life)>,
+    attempt: Option<(Node, Generation)>,
     /// The backup that is waiting to be restored, and how far its master had applied.
     backup: Option<(PathBuf, u64)>,
     /// Whether history is pruned at once, so that a lagging member needs a snapshot.
@@ -43,7 +43,7 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    pub(crate) fn new(count: u8, nature: &mut Nature) -> Self {
+    pub(crate) fn new(count: u8, env: &mut Environment) -> Self {
         let (sender, reports) = mpsc::channel();
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
         let mut quorum = Self {
@@ -52,14 +52,14 @@ impl Quorum {
             change: None,
             attempt: None,
             backup: None,
-            prunes: nature.dice.chance(400),
+            prunes: env.rng.chance(400),
             network: Arc::default(),
             sender,
             reports,
             root: root.expect("a temporary directory"),
         };
-        lock(&quorum.network).cuts = nature.network.cuts.clone();
-        quorum.voters = (0..count).map(|_| quorum.add(nature)).collect();
+        lock(&quorum.network).cuts = env.network.cuts.clone();
+        quorum.voters = (0..count).map(|_| quorum.add(env)).collect();
         let founders: BTreeMap<_, _> = (0..count).map(|id| quorum.member(id)).collect();
         for master in &mut quorum.masters {
             master.process.founders = Some(founders.clone());
@@ -77,14 +77,14 @@ impl Quorum {
     }
 
     /// Creates a master with an empty journal.
-    pub(crate) fn add(&mut self, nature: &mut Nature) -> Node {
+    pub(crate) fn add(&mut self, env: &mut Environment) -> Node {
         let dir = self.next_dir();
         let mut identity = Identity::load_or_create(&dir).expect("a new directory");
         identity.join(&dir, self.masters.len() as u64 + 1, CLUSTER).expect("a new identity");
-        self.insert(identity, nature)
+        self.insert(identity, env)
     }
 
-    fn insert(&mut self, identity: Identity, nature: &mut Nature) -> Node {
+    fn insert(&mut self, identity: Identity, env: &mut Environment) -> Node {
         let id = self.masters.len() as Node;
         // Heartbeats dominate the cost of a run. Small limits exercise snapshots, segments and reads from disk.
         let mut config = Config {
@@ -105,14 +105,14 @@ impl Quorum {
             reporter: Reporter(id, self.sender.clone()),
         };
         self.masters.push(Master::new(id, identity.incarnation, process));
-        nature.masters.push(id);
+        env.masters.push(id);
         id
     }
 
     /// Runs the masters' tasks and handles their reports until nothing more happens at this instant.
-    pub fn run(&mut self, nature: &mut Nature) {
+    pub fn run(&mut self, env: &mut Environment) {
         loop {
-            nature.executor.run();
+            env.executor.run();
             let Ok((id, report)) = self.reports.try_recv() else { return };
             if let Report::MembershipChanged(result) = &report {
                 self.attempt = None;
@@ -125,10 +125,10 @@ impl Quorum {
                         .flat_map(|it| it.journal.status().members);
                     let voters: Vec<_> =
                         members.filter(|it| it.voter).map(|it| it.address).collect();
-                    nature.note(format_args!("the voters are [{}]", voters.join(", ")));
+                    env.note(format_args!("the voters are [{}]", voters.join(", ")));
                 }
             }
-            self.masters[usize::from(id)].handle(report, nature);
+            self.masters[usize::from(id)].handle(report, env);
         }
     }
 
@@ -138,22 +138,22 @@ impl Quorum {
     }
 
     /// Returns whether the leader has been undisturbed for some time.
-    pub fn is_settled(&self, nature: &Nature) -> bool {
+    pub fn is_settled(&self, env: &Environment) -> bool {
         self.leader().is_some_and(|leader| {
-            nature.executor.faults(leader.id).paused_until.max(leader.settled_since) + SETTLED_MS
-                < nature.now
+            env.executor.faults(leader.id).paused_until.max(leader.settled_since) + SETTLED_MS
+                < env.now
         })
     }
 
     /// Checks that the feature level is one that every voter allows.
-    pub fn check_level(&self, nature: &mut Nature) {
-        let level = nature.oracle.state().cluster.feature_level;
+    pub fn check_level(&self, env: &mut Environment) {
+        let level = env.oracle.state().cluster.feature_level;
         let mut staying =
             self.voters.iter().filter(|id| self.change.is_none_or(|it| it.leaves != Some(**id)));
         if let Some(id) =
             staying.find(|id| self.masters[usize::from(**id)].process.max_level < level)
         {
-            nature.oracle.fail(
+            env.oracle.fail(
                 "every member supports the feature level",
                 format!("master {id} does not allow level {level}"),
             );
@@ -166,27 +166,27 @@ impl Quorum {
     }
 
     /// Stops resetting connections, and discards a backup that was not restored.
-    pub fn calm(&mut self) {
-        lock(&self.network).is_calm = true;
+    pub fn heal_all(&mut self) {
+        lock(&self.network).is_healed = true;
         self.backup = None;
     }
 
     /// Requests a leadership transfer.
-    pub fn hand_over(&self, to: Node, nature: &Nature) {
+    pub fn hand_over(&self, to: Node, env: &Environment) {
         let Some((id, services)) = self.leader().and_then(|it| Some((it.id, it.services.clone()?)))
         else {
             return;
         };
         let (node, _) = self.member(to);
-        nature.executor.spawn_in(id, async move {
+        env.executor.spawn_in(id, async move {
             let _ = services.journal.transfer(node).await;
         });
     }
 
     /// Sends the pending membership change to the leader, unless an attempt is still running.
-    pub fn retry_change(&mut self, nature: &Nature) {
+    pub fn retry_change(&mut self, env: &Environment) {
         let is_running =
-            self.masters.iter().any(|it| it.up && self.attempt == Some((it.id, it.life)));
+            self.masters.iter().any(|it| it.up && self.attempt == Some((it.id, it.generation)));
         let (Some(change), Some(leader), false) = (self.change, self.leader(), is_running) else {
             return;
         };
@@ -194,11 +194,11 @@ impl Quorum {
         let (joins, leaves) =
             (change.joins.map(|id| self.member(id)), change.leaves.map(|id| self.member(id).0));
         let reporter = leader.process.reporter.clone();
-        nature.executor.spawn_in(leader.id, async move {
+        env.executor.spawn_in(leader.id, async move {
             let result = Box::pin(change_membership(&services.journal, joins, leaves)).await;
             reporter.send(Report::MembershipChanged(result));
         });
-        self.attempt = Some((leader.id, leader.life));
+        self.attempt = Some((leader.id, leader.generation));
     }
 
     /// Returns whether a majority with intact data would remain after the loss of any one disk.
@@ -209,22 +209,22 @@ impl Quorum {
     }
 
     /// Flips a bit in one of a master's segments, if peers can repair it.
-    pub fn flip(&mut self, id: Node, nature: &mut Nature) {
+    pub fn flip(&mut self, id: Node, env: &mut Environment) {
         let segments = files(&self.masters[usize::from(id)].process.config.dir, "history-");
         if !self.prunes
             && self.is_redundant()
-            && let Some(path) = nature.dice.pick(&segments)
+            && let Some(path) = env.rng.pick(&segments)
         {
-            nature.note(format_args!("a segment of master {id} is corrupted"));
+            env.note(format_args!("a segment of master {id} is corrupted"));
             damage(path);
             self.masters[usize::from(id)].is_corrupt = true;
         }
     }
 
     /// Copies the leader's directory. Below level 2, a restore is not expected to be safe.
-    pub(crate) fn back_up(&mut self, nature: &Nature) {
+    pub(crate) fn back_up(&mut self, env: &Environment) {
         let is_possible =
-            self.backup.is_none() && !nature.oracle.state().cluster.feature_level.is_initial();
+            self.backup.is_none() && !env.oracle.state().cluster.feature_level.is_initial();
         let Some(leader) = self.leader().filter(|it| is_possible && !it.is_corrupt && it.id < 100)
         else {
             return;
@@ -238,22 +238,21 @@ impl Quorum {
     }
 
     /// Replaces all masters with one that is restored from the backup. Returns whether there was a backup.
-    pub fn restore(&mut self, nature: &mut Nature) -> bool {
+    pub fn restore(&mut self, env: &mut Environment) -> bool {
         let Some((backup, applied)) = self.backup.take() else { return false };
         for master in &mut self.masters {
-            master.end(nature);
+            master.end(env);
         }
         let address = self.masters.len().to_string();
         match journal::restore(&backup, &self.next_dir(), &address, BackupScope::Full) {
             Ok(recovery) => {
-                nature
-                    .note(format_args!("the backup of entry {} is restored", recovery.last_index));
-                nature.oracle.rewind(applied.min(recovery.last_index));
-                let id = self.insert(recovery.identity, nature);
+                env.note(format_args!("the backup of entry {} is restored", recovery.last_index));
+                env.oracle.rewind(applied.min(recovery.last_index));
+                let id = self.insert(recovery.identity, env);
                 (self.voters, self.change) = (vec![id], None);
-                self.masters[usize::from(id)].start(nature);
+                self.masters[usize::from(id)].start(env);
             }
-            Err(error) => nature.oracle.fail("a backup can be restored", format!("{error:?}")),
+            Err(error) => env.oracle.fail("a backup can be restored", format!("{error:?}")),
         }
         true
     }

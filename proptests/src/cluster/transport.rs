@@ -13,10 +13,10 @@ use master::testing::leader::SimulatedPeers;
 use protocol::quorum::Identity;
 
 use super::Node;
-use crate::dice::Dice;
 use crate::executor::lock;
-use crate::happening::Place;
 use crate::network::Cuts;
+use crate::rng::Rng;
+use crate::sim_event::Endpoint;
 
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,7 +26,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct PeerNetwork {
     pub(super) cuts: Cuts,
     pub(super) round_trip_ms: u64,
-    pub(super) is_calm: bool,
+    pub(super) is_healed: bool,
     listeners: BTreeMap<Node, (Identity, UnboundedSender<Call>)>,
 }
 
@@ -106,7 +106,8 @@ impl Link {
         loop {
             let frame = frames.next().await;
             let is_last = frame.is_none();
-            let is_reset = !lock(&self.network).is_calm && runtime::random().is_multiple_of(2_000);
+            let is_reset =
+                !lock(&self.network).is_healed && runtime::random().is_multiple_of(2_000);
             if is_reset || packets.unbounded_send((self.arrival(), frame)).is_err() || is_last {
                 return;
             }
@@ -114,11 +115,11 @@ impl Link {
     }
 
     fn arrival(&self) -> Instant {
-        let mut dice = Dice::new(runtime::random());
-        let jitter_ms = match dice.below(200) {
-            0 => dice.between(50, 400),
-            1..10 => dice.between(5, 50),
-            _ => dice.between(1, 4),
+        let mut rng = Rng::new(runtime::random());
+        let jitter_ms = match rng.below(200) {
+            0 => rng.between(50, 400),
+            1..10 => rng.between(5, 50),
+            _ => rng.between(1, 4),
         };
         runtime::now() + Duration::from_millis(lock(&self.network).round_trip_ms / 2 + jitter_ms)
     }
@@ -142,7 +143,7 @@ impl Link {
     }
 
     fn is_cut(&self) -> bool {
-        lock(&self.network).cuts.blocks(Place::Master(self.remote), Place::Master(self.local))
+        lock(&self.network).cuts.blocks(Endpoint::Master(self.remote), Endpoint::Master(self.local))
     }
 }
 

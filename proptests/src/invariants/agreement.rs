@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use journal::Committed;
 use statemachine::{EventNumber, State};
 
-use super::{Violation, demand};
+use super::{Violation, require};
 use crate::cluster::Node;
-use crate::happening::Life;
+use crate::sim_event::Generation;
 
 /// How many states are retained. A replica that is further behind is compared once it has caught up.
 const STATES_MAX: usize = 2_000;
-/// Followers share no memory with the oracle, so their state is compared only at every so many entries.
+/// Followers share no memory with the oracle, so their state is compared only at this interval of entries.
 const COMPARE_EVERY: u64 = 8;
 
 /// The committed history.
@@ -27,7 +27,7 @@ pub(super) struct Agreement {
     /// The entry that ends with each event.
     indexes: BTreeMap<EventNumber, usize>,
     state: State,
-    leaders: BTreeMap<u64, (Node, Life)>,
+    leaders: BTreeMap<u64, (Node, Generation)>,
 }
 
 impl Agreement {
@@ -50,9 +50,13 @@ impl Agreement {
         }
     }
 
-    pub(super) fn elected(&mut self, term: u64, leader: (Node, Life)) -> Result<(), Violation> {
+    pub(super) fn elected(
+        &mut self,
+        term: u64,
+        leader: (Node, Generation),
+    ) -> Result<(), Violation> {
         let first = *self.leaders.entry(term).or_insert(leader);
-        demand(first == leader, "a term has one leader", || {
+        require(first == leader, "a term has one leader", || {
             format!("processes {first:?} and {leader:?} lead term {term}")
         })
     }
@@ -61,7 +65,7 @@ impl Agreement {
     pub(super) fn index_of(&self, state: &State) -> Result<usize, Violation> {
         let (events, invariant) = (state.cluster.events, "effects follow the commit");
         let index = self.indexes.get(&events).copied().unwrap_or_default();
-        demand(index > 0, invariant, || format!("event {events} is not committed"))?;
+        require(index > 0, invariant, || format!("event {events} is not committed"))?;
         self.compare(index, state, invariant).map(|()| index)
     }
 
@@ -75,7 +79,7 @@ impl Agreement {
         let index = entry.index;
         let expected = self.entries.range(previous + 1..).next().map(|(_, entry)| entry);
         let is_new = expected.is_none() && previous as usize == self.length();
-        demand(
+        require(
             is_new || expected == Some(entry),
             "committed entries are never lost or replaced",
             || format!("entry {index} of term {} follows entry {previous}", entry.term),
@@ -92,7 +96,7 @@ impl Agreement {
         state: &State,
         invariant: &'static str,
     ) -> Result<(), Violation> {
-        demand(self.states.get(&index).is_none_or(|known| known == state), invariant, || {
+        require(self.states.get(&index).is_none_or(|known| known == state), invariant, || {
             format!("states differ at entry {index}")
         })
     }

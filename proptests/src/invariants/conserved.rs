@@ -5,16 +5,16 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Quantities, Resource, Resources};
 use statemachine::{AgentId, Event, State};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 
-pub(super) fn event(fact: &Fact<'_>) -> Result<(), Violation> {
-    match fact.event {
-        Event::ResourcesConverted(converted) => check(fact.after, converted.agent),
-        Event::AgentReregistered(back) => check(fact.after, back.id),
+pub(super) fn event(transition: &Transition<'_>) -> Result<(), Violation> {
+    match transition.event {
+        Event::ResourcesConverted(converted) => check(transition.after, converted.agent),
+        Event::AgentReregistered(back) => check(transition.after, back.id),
         Event::OffersMade(made) => {
             let mut agents: Vec<_> = made.offers.iter().map(|offer| offer.agent).collect();
             agents.dedup();
-            agents.into_iter().try_for_each(|agent| check(fact.after, agent))
+            agents.into_iter().try_for_each(|agent| check(transition.after, agent))
         }
         _ => Ok(()),
     }
@@ -24,19 +24,19 @@ fn check(state: &State, id: AgentId) -> Result<(), Violation> {
     let Some(agent) = state.agents.get(&id) else { return Ok(()) };
     let has = own(&agent.description.resources);
     let total = own(&agent.total);
-    demand(total == has, "resources are conserved", || {
+    require(total == has, "resources are conserved", || {
         format!(
             "agent {id} has {} but the state records {}",
             agent.description.resources, agent.total
         )
     })?;
-    let out = given_out(state, agent);
-    demand(has.covers(&out), "offers never overlap", || {
+    let out = allocated(state, agent);
+    require(has.covers(&out), "offers never overlap", || {
         format!("agent {id} has {has:?}, and {out:?} of it is offered or in use")
     })
 }
 
-/// How much there is of what is the agent's own, whoever it is reserved for.
+/// Sums the resources that are neither revocable nor shared, whatever their reservation.
 fn own(resources: &Resources) -> Quantities {
     Quantities::of(resources.iter().filter(|resource| is_own(resource)))
 }
@@ -45,7 +45,7 @@ fn is_own(resource: &Resource) -> bool {
     !resource.revocable && !resource.shared
 }
 
-fn given_out(state: &State, agent: &Agent) -> Quantities {
+fn allocated(state: &State, agent: &Agent) -> Quantities {
     let mut out = Quantities::default();
     let offers = agent.offers.iter().filter_map(|offer| state.offers.get(offer));
     offers.for_each(|offer| out.add_all(&own(&offer.resources)));

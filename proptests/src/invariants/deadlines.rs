@@ -6,123 +6,127 @@ use std::collections::BTreeMap;
 use statemachine::framework::FrameworkDisconnected;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Time};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 use crate::world::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, RECONNECT_TIMEOUT_MS};
 
-/// How late a tick may be under a leader that decides undisturbed.
+/// How late a deadline may fire under a stable leader.
 const LATE_MS: u64 = 2_000;
 
-/// Who waits.
+/// The owner of a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Waits {
+enum Owner {
     Framework(FrameworkId),
     Agent(AgentId),
     Offer(OfferId),
 }
 
-/// When a framework that is away may be removed: who hung up has all of its failover timeout.
-fn failover(fact: &Fact<'_>, gone: &FrameworkDisconnected) -> Time {
-    let framework = fact.before.frameworks.get(&gone.id).filter(|_| fact.cause != "Tick");
+/// Returns when a disconnected framework may be removed. One that closed its stream gets its full failover timeout.
+fn failover(transition: &Transition<'_>, gone: &FrameworkDisconnected) -> Time {
+    let framework =
+        transition.before.frameworks.get(&gone.id).filter(|_| transition.cause != "Tick");
     let timeout_ms = framework.map(|framework| framework.description.failover_timeout_ms);
-    timeout_ms.map_or(gone.until, |timeout_ms| fact.at.after_ms(timeout_ms))
+    timeout_ms.map_or(gone.until, |timeout_ms| transition.at.after_ms(timeout_ms))
 }
 
-/// The deadlines that run.
+/// The pending deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
-    running: BTreeMap<Waits, Time>,
+    running: BTreeMap<Owner, Time>,
 }
 
 impl Deadlines {
-    pub(super) fn event(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        match fact.event {
-            Event::LeaderElected(_) => self.await_all(fact),
+    pub(super) fn event(&mut self, transition: &Transition<'_>) -> Result<(), Violation> {
+        match transition.event {
+            Event::LeaderElected(_) => self.await_all(transition),
             Event::FrameworkDisconnected(gone) => {
-                let waits = Waits::Framework(gone.id);
-                if fact.cause == "Tick" {
-                    self.fires(waits, fact)?;
+                let owner = Owner::Framework(gone.id);
+                if transition.cause == "Tick" {
+                    self.fires(owner, transition)?;
                 }
-                self.running.insert(waits, failover(fact, gone));
+                self.running.insert(owner, failover(transition, gone));
             }
             Event::FrameworkRemoved(removed) => {
-                let waits = Waits::Framework(removed.id);
-                if fact.cause == "Tick" {
-                    self.fires(waits, fact)?;
+                let owner = Owner::Framework(removed.id);
+                if transition.cause == "Tick" {
+                    self.fires(owner, transition)?;
                 }
-                self.running.remove(&waits);
+                self.running.remove(&owner);
             }
             Event::FrameworkAdopted(it) => {
-                self.running.insert(Waits::Framework(it.id), it.until);
+                self.running.insert(Owner::Framework(it.id), it.until);
             }
-            Event::FrameworkResubscribed(back) => self.stops(Waits::Framework(back.id)),
+            Event::FrameworkResubscribed(back) => self.stops(Owner::Framework(back.id)),
             Event::AgentDisconnected(gone) => {
-                self.running.insert(Waits::Agent(gone.id), fact.at.after_ms(AGENT_TIMEOUT_MS));
+                self.running
+                    .insert(Owner::Agent(gone.id), transition.at.after_ms(AGENT_TIMEOUT_MS));
             }
             Event::AgentsSpared(spared) => {
                 for agent in &spared.agents {
-                    self.fires(Waits::Agent(*agent), fact)?;
-                    self.running.insert(Waits::Agent(*agent), spared.until);
+                    self.fires(Owner::Agent(*agent), transition)?;
+                    self.running.insert(Owner::Agent(*agent), spared.until);
                 }
             }
-            Event::AgentUnreachable(lost) => self.fires(Waits::Agent(lost.id), fact)?,
-            Event::AgentReregistered(back) => self.stops(Waits::Agent(back.id)),
-            Event::AgentUnregistered(gone) => self.stops(Waits::Agent(gone.id)),
-            Event::AgentGone(gone) => self.stops(Waits::Agent(gone.id)),
-            Event::OffersRescinded(rescinded) if fact.cause == "Tick" => {
+            Event::AgentUnreachable(lost) => self.fires(Owner::Agent(lost.id), transition)?,
+            Event::AgentReregistered(back) => self.stops(Owner::Agent(back.id)),
+            Event::AgentUnregistered(gone) => self.stops(Owner::Agent(gone.id)),
+            Event::AgentGone(gone) => self.stops(Owner::Agent(gone.id)),
+            Event::OffersRescinded(rescinded) if transition.cause == "Tick" => {
                 for offer in &rescinded.offers {
-                    self.fires(Waits::Offer(*offer), fact)?;
+                    self.fires(Owner::Offer(*offer), transition)?;
                 }
             }
             _ => {}
         }
-        self.follow_offers(fact);
+        self.follow_offers(transition);
         Ok(())
     }
 
-    /// Offers come and go with many events: what is on the table is what waits.
-    fn follow_offers(&mut self, fact: &Fact<'_>) {
-        if fact.before.offers.ptr_eq(&fact.after.offers) {
+    /// Tracks the deadlines of outstanding offers, which many events add and remove.
+    fn follow_offers(&mut self, transition: &Transition<'_>) {
+        if transition.before.offers.ptr_eq(&transition.after.offers) {
             return;
         }
-        self.running.retain(|waits, _| match waits {
-            Waits::Offer(offer) => fact.after.offers.contains_key(offer),
-            Waits::Framework(_) | Waits::Agent(_) => true,
+        self.running.retain(|owner, _| match owner {
+            Owner::Offer(offer) => transition.after.offers.contains_key(offer),
+            Owner::Framework(_) | Owner::Agent(_) => true,
         });
-        let until = fact.at.after_ms(OFFER_TIMEOUT_MS);
-        for id in fact.after.offers.keys() {
-            self.running.entry(Waits::Offer(*id)).or_insert(until);
+        let until = transition.at.after_ms(OFFER_TIMEOUT_MS);
+        for id in transition.after.offers.keys() {
+            self.running.entry(Owner::Offer(*id)).or_insert(until);
         }
     }
 
-    /// Whoever was connected to the old leader is awaited.
-    fn await_all(&mut self, fact: &Fact<'_>) {
-        let frameworks = fact.at.after_ms(RECONNECT_TIMEOUT_MS);
-        let agents = fact.at.after_ms(AGENT_TIMEOUT_MS);
-        for framework in fact.before.frameworks.values() {
+    /// Starts the reconnection deadlines of the old leader's clients.
+    fn await_all(&mut self, transition: &Transition<'_>) {
+        let frameworks = transition.at.after_ms(RECONNECT_TIMEOUT_MS);
+        let agents = transition.at.after_ms(AGENT_TIMEOUT_MS);
+        for framework in transition.before.frameworks.values() {
             if framework.connection.is_connected() {
-                self.running.insert(Waits::Framework(framework.id), frameworks);
+                self.running.insert(Owner::Framework(framework.id), frameworks);
             }
         }
-        for agent in fact.before.agents.values() {
+        for agent in transition.before.agents.values() {
             if agent.connection.is_connected() {
-                self.running.insert(Waits::Agent(agent.id), agents);
+                self.running.insert(Owner::Agent(agent.id), agents);
             }
         }
     }
 
-    fn fires(&mut self, waits: Waits, fact: &Fact<'_>) -> Result<(), Violation> {
-        let due = self.running.remove(&waits);
-        demand(due.is_some_and(|due| due <= fact.at), "deadlines fire once and never early", || {
-            format!("{waits:?} at {} though due at {due:?}", fact.at)
-        })
+    fn fires(&mut self, owner: Owner, transition: &Transition<'_>) -> Result<(), Violation> {
+        let due = self.running.remove(&owner);
+        require(
+            due.is_some_and(|due| due <= transition.at),
+            "deadlines fire once and never early",
+            || format!("{owner:?} at {} though due at {due:?}", transition.at),
+        )
     }
 
-    fn stops(&mut self, waits: Waits) {
-        self.running.remove(&waits);
+    fn stops(&mut self, owner: Owner) {
+        self.running.remove(&owner);
     }
 
     pub(super) fn overdue(&self, now: Time) -> Result<(), Violation> {
         let late = self.running.iter().find(|(_, due)| due.after_ms(LATE_MS) < now);
-        demand(late.is_none(), "deadlines fire in time", || format!("{late:?} at {now}"))
+        require(late.is_none(), "deadlines fire in time", || format!("{late:?} at {now}"))
     }
 }

@@ -6,47 +6,50 @@ use statemachine::offer::Offer;
 use statemachine::resources::Resources;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Role, Time};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 
-/// Who refused, for which role, of which agent.
-type Place = (FrameworkId, Role, AgentId);
+/// The framework, role and agent of an offer filter.
+type FilterKey = (FrameworkId, Role, AgentId);
 
-fn place(offer: &Offer) -> Place {
+fn filter_key(offer: &Offer) -> FilterKey {
     (offer.framework, offer.role.clone(), offer.agent)
 }
 
-/// Refusals that count.
+/// The active offer filters.
 #[derive(Debug, Default)]
 pub struct Filters {
-    /// By refusals that nothing has ended since.
-    declined: BTreeMap<OfferId, Place>,
-    refused: BTreeMap<Place, (Resources, Time)>,
+    /// Declined offers whose filter no event has cleared since.
+    declined: BTreeMap<OfferId, FilterKey>,
+    refused: BTreeMap<FilterKey, (Resources, Time)>,
 }
 
 impl Filters {
-    /// A scheduler hears 202 for a DECLINE that it sent `until` less its filter ago. If the offer was
-    /// over by then, nothing was refused (semantics 103).
+    /// Records a DECLINE that received 202, whose filter ends at `until`. Declining an offer that was no longer
+    /// outstanding creates no filter.
     pub fn refused(&mut self, offer: &Offer, until: Time) {
-        let Some(place) = self.declined.remove(&offer.id) else { return };
-        self.refused.insert(place, (offer.resources.clone(), until));
+        let Some(filter_key) = self.declined.remove(&offer.id) else { return };
+        self.refused.insert(filter_key, (offer.resources.clone(), until));
     }
 
-    pub(super) fn event(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        match fact.event {
-            Event::RolesRevived(revived) => self.forget(|place| place.0 == revived.framework),
-            Event::FrameworkDisconnected(gone) => self.forget(|place| place.0 == gone.id),
-            Event::FrameworkRemoved(gone) => self.forget(|place| place.0 == gone.id),
-            Event::AgentUnreachable(lost) => self.forget(|place| place.2 == lost.id),
-            Event::AgentUnregistered(gone) => self.forget(|place| place.2 == gone.id),
-            Event::AgentGone(gone) => self.forget(|place| place.2 == gone.id),
+    pub(super) fn event(&mut self, transition: &Transition<'_>) -> Result<(), Violation> {
+        match transition.event {
+            Event::RolesRevived(revived) => {
+                self.clear(|filter_key| filter_key.0 == revived.framework);
+            }
+            Event::FrameworkDisconnected(gone) => self.clear(|filter_key| filter_key.0 == gone.id),
+            Event::FrameworkRemoved(gone) => self.clear(|filter_key| filter_key.0 == gone.id),
+            Event::AgentUnreachable(lost) => self.clear(|filter_key| filter_key.2 == lost.id),
+            Event::AgentUnregistered(gone) => self.clear(|filter_key| filter_key.2 == gone.id),
+            Event::AgentGone(gone) => self.clear(|filter_key| filter_key.2 == gone.id),
             Event::OffersDeclined(declined) => {
-                let offers = declined.offers.iter().filter_map(|id| fact.before.offers.get(id));
-                self.declined.extend(offers.map(|offer| (offer.id, place(offer))));
+                let offers =
+                    declined.offers.iter().filter_map(|id| transition.before.offers.get(id));
+                self.declined.extend(offers.map(|offer| (offer.id, filter_key(offer))));
             }
             Event::OffersMade(made) => {
                 for offer in &made.offers {
-                    let place = (offer.framework, offer.role.clone(), offer.agent);
-                    self.offered(&place, &offer.resources, fact.at)?;
+                    let filter_key = (offer.framework, offer.role.clone(), offer.agent);
+                    self.offered(&filter_key, &offer.resources, transition.at)?;
                 }
             }
             _ => {}
@@ -54,16 +57,21 @@ impl Filters {
         Ok(())
     }
 
-    fn forget(&mut self, which: impl Fn(&Place) -> bool) {
-        self.refused.retain(|place, _| !which(place));
-        self.declined.retain(|_, place| !which(place));
+    fn clear(&mut self, which: impl Fn(&FilterKey) -> bool) {
+        self.refused.retain(|filter_key, _| !which(filter_key));
+        self.declined.retain(|_, filter_key| !which(filter_key));
     }
 
-    fn offered(&self, place: &Place, resources: &Resources, at: Time) -> Result<(), Violation> {
-        let Some((refused, until)) = self.refused.get(place) else { return Ok(()) };
+    fn offered(
+        &self,
+        filter_key: &FilterKey,
+        resources: &Resources,
+        at: Time,
+    ) -> Result<(), Violation> {
+        let Some((refused, until)) = self.refused.get(filter_key) else { return Ok(()) };
         let filtered = at < *until && refused.contains(resources);
-        demand(!filtered, "offer filters are honored", || {
-            format!("{resources} of agent {} to framework {} at {at}", place.2, place.0)
+        require(!filtered, "offer filters are honored", || {
+            format!("{resources} of agent {} to framework {} at {at}", filter_key.2, filter_key.0)
         })
     }
 }

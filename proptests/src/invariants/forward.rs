@@ -3,14 +3,14 @@
 
 use statemachine::{Event, TaskState};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 
-pub(super) fn event(fact: &Fact<'_>) -> Result<(), Violation> {
-    let Event::TaskUpdated(updated) = fact.event else { return Ok(()) };
-    let Some(task) = fact.before.tasks.get(&updated.key) else {
+pub(super) fn event(transition: &Transition<'_>) -> Result<(), Violation> {
+    let Event::TaskUpdated(updated) = transition.event else { return Ok(()) };
+    let Some(task) = transition.before.tasks.get(&updated.key) else {
         return Ok(());
     };
-    demand(may_become(task.state, updated.latest), "task states only move forward", || {
+    require(may_become(task.state, updated.latest), "task states only move forward", || {
         format!("{:?} went from {:?} to {:?}", updated.key, task.state, updated.latest)
     })
 }
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_road_has_one_direction() {
+    fn task_states_only_advance() {
         assert!(may_become(TaskState::Staging, TaskState::Running));
         assert!(may_become(TaskState::Running, TaskState::Unreachable));
         assert!(may_become(TaskState::Unreachable, TaskState::Running));

@@ -4,34 +4,34 @@ use std::collections::BTreeMap;
 
 use statemachine::resources::Scalar;
 
-use super::{Violation, demand};
-use crate::happening::TaskName;
+use super::{Violation, require};
+use crate::sim_event::TaskName;
 
-/// Every container ever started. Simulated schedulers never use a task id again.
+/// Every container ever started. Simulated schedulers never reuse a task ID.
 #[derive(Debug, Default)]
 pub struct Launches {
     started: BTreeMap<TaskName, u8>,
 }
 
 impl Launches {
-    /// An agent starts a task's container.
+    /// Records that an agent started a task's container.
     pub fn started(&mut self, agent: u8, task: &TaskName) -> Result<(), Violation> {
         let before = self.started.insert(task.clone(), agent);
-        demand(before.is_none(), "no task is launched twice", || {
+        require(before.is_none(), "no task is launched twice", || {
             format!("{task:?} on agent {agent}, before on agent {before:?}")
         })
     }
 
-    /// How many there were.
+    /// Returns the number of launches.
     pub fn count(&self) -> usize {
         self.started.len()
     }
 }
 
-/// An agent's tasks have so many CPUs in all once one more is started, those included whose framework is over and that
-/// have not ended (gaps 51), and the agent has so many: of what the master counts as free, nothing runs.
+/// Checks that the CPUs of an agent's running tasks, including those of removed frameworks, fit its capacity: nothing
+/// runs on resources that the master counts as free.
 pub fn fits(agent: u8, runs: Scalar, has: Scalar) -> Result<(), Violation> {
-    demand(runs <= has, "no agent runs more than it has", || {
+    require(runs <= has, "no agent runs more than it has", || {
         format!("tasks with cpus:{runs} on agent {agent}, which has cpus:{has}")
     })
 }

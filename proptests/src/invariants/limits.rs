@@ -4,21 +4,21 @@
 use statemachine::resources::{Name, Resource, Resources};
 use statemachine::{Role, State};
 
-use super::{Violation, demand};
+use super::{Violation, require};
 
-/// Commands that may take a role further above its limit: agents come back with what they have, and
-/// operators say that they want it so.
-const MAY_PASS: [&str; 3] = ["RegisterAgent", "Update", "SetQuotas"];
+/// Commands that may take a role further above its limit: agents reregister with their tasks, and operators may lower a
+/// limit.
+const MAY_EXCEED: [&str; 3] = ["RegisterAgent", "Update", "SetQuotas"];
 
-/// One command has been decided.
+/// Checks the result of one command.
 pub(super) fn decided(cause: &str, before: &State, after: &State) -> Result<(), Violation> {
-    if MAY_PASS.contains(&cause) {
+    if MAY_EXCEED.contains(&cause) {
         return Ok(());
     }
     for (role, quota) in &after.quotas {
         for (name, limit) in &quota.limits {
             let [then, now] = [before, after].map(|state| consumed(state, role, name));
-            demand(now <= limit.0.max(then), "quota limits are never exceeded", || {
+            require(now <= limit.0.max(then), "quota limits are never exceeded", || {
                 format!(
                     "{cause} gives role {role} {name}:{now} thousandths, and {limit} is the limit"
                 )
@@ -28,7 +28,7 @@ pub(super) fn decided(cause: &str, before: &State, after: &State) -> Result<(), 
     Ok(())
 }
 
-/// Whether the limits of a role, and of those above it, leave it any of the scalar resources among these.
+/// Returns whether the limits of a role and its ancestors leave room for any of these scalar resources.
 pub(super) fn allow_some(state: &State, role: &Role, resources: &Resources) -> bool {
     let quotas = || state.quotas.iter().filter(|(limited, _)| role.is_within(limited));
     let scalars = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus];
@@ -39,7 +39,7 @@ pub(super) fn allow_some(state: &State, role: &Role, resources: &Resources) -> b
     })
 }
 
-/// What a role and those below it have, in thousandths: reservations, used or not, and what is held of
+/// Returns the consumption of a role and its descendants in thousandths: reservations, used or not, and allocated
 /// unreserved resources.
 fn consumed(state: &State, role: &Role, name: &Name) -> i64 {
     let reserved = |it: &&Resource| it.role().is_some_and(|of| of.is_within(role));
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_all_of_its_limit_is_allowed_no_more() {
+    fn a_role_at_its_limit_is_allowed_no_more() {
         let mut world = World::new();
         world.agent("cpus:4;mem:1024");
         world.framework(&["eng/web"]);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_above_a_limit_are_found_and_operators_may_make_them_so() {
+    fn exceeding_a_limit_is_detected_unless_an_operator_lowered_it() {
         let mut world = World::new();
         world.agent("cpus:4;mem:1024");
         world.framework(&["eng/web"]);

@@ -5,69 +5,69 @@ pub mod accounted;
 mod agreement;
 mod conserved;
 mod deadlines;
+mod fairness;
 pub mod filters;
 mod forward;
 pub mod launches;
 mod limits;
-pub mod quiet;
+mod operator_settings;
 pub mod reads;
-mod returns;
+mod removals;
 pub mod streams;
-mod turns;
+pub mod suppression;
 pub mod updates;
 pub mod volumes;
-mod wishes;
 
 use journal::Committed;
 use statemachine::{Batch, Event, State, Time};
 
 use crate::cluster::{EPOCH_MS, Node, Output};
-use crate::happening::Life;
+use crate::sim_event::Generation;
 
 pub use statemachine::invariants::Violation;
 
 /// One committed event, with the state before and after it.
 #[derive(Clone, Copy, Debug)]
-pub struct Fact<'a> {
+pub struct Transition<'a> {
     /// When it was decided.
     pub at: Time,
-    /// The command that it came of.
+    /// The command that caused it.
     pub cause: &'a str,
-    /// What happened.
+    /// The event.
     pub event: &'a Event,
-    /// Before.
+    /// The state before it.
     pub before: &'a State,
-    /// After.
+    /// The state after it.
     pub after: &'a State,
 }
 
-/// All invariants, and the first that broke.
+/// All invariants, and the first violation.
 #[derive(Debug, Default)]
 pub struct Oracle {
-    /// Set once one is broken; the run ends then.
+    /// The first violation, which ends the run.
     pub violation: Option<Violation>,
     /// How many events were checked.
     pub events: u64,
-    /// The names of those in the newest entry.
+    /// The names of the events in the newest entry.
     pub newest: Vec<&'static str>,
-    /// Schedulers' tasks and what is known of them.
+    /// Accepted launches.
     pub accounted: accounted::Accounted,
-    /// Starts of containers.
+    /// Started containers.
     pub launches: launches::Launches,
-    /// Streams that are over.
+    /// Closed streams.
     pub streams: streams::Streams,
     /// Updates and their acknowledgements.
     pub updates: updates::Updates,
-    /// What schedulers refused.
+    /// Offer filters.
     pub filters: filters::Filters,
-    /// Who wants no offers.
-    pub quiet: quiet::Quiet,
-    /// What readers have to see.
+    /// Suppressed frameworks.
+    pub suppression: suppression::Suppression,
+    /// The entries that reads must reflect.
     pub reads: reads::Reads,
     /// Volumes that may be deleted.
     pub volumes: volumes::Volumes,
-    returns: returns::Returns,
-    turns: turns::Turns,
+    removals: removals::Removals,
+    fairness: fairness::Fairness,
     agreement: agreement::Agreement,
     deadlines: deadlines::Deadlines,
 }
@@ -86,23 +86,23 @@ impl Oracle {
         self.events = events;
     }
 
-    /// The committed state, as the first replica folded it.
+    /// Returns the committed state, as the first replica applied it.
     pub fn state(&self) -> &State {
         self.agreement.state()
     }
 
-    /// How many entries are history.
+    /// Returns the index of the newest committed entry.
     pub fn committed(&self) -> usize {
         self.agreement.length()
     }
 
-    /// Something is wrong; only the first counts.
+    /// Records a violation, unless there is an earlier one.
     pub fn fail(&mut self, invariant: &'static str, text: String) {
         self.violation.get_or_insert(Violation { invariant, text });
     }
 
-    /// Takes the finding of an invariant.
-    pub fn judge(&mut self, finding: Result<(), Violation>) {
+    /// Records the result of a check.
+    pub fn record(&mut self, finding: Result<(), Violation>) {
         if let Err(violation) = finding {
             self.violation.get_or_insert(violation);
         }
@@ -111,24 +111,24 @@ impl Oracle {
     /// Returns the committed entry that leads to the state of a release.
     pub fn index_of(&mut self, state: &State) -> usize {
         self.agreement.index_of(state).unwrap_or_else(|violation| {
-            self.judge(Err(violation));
+            self.record(Err(violation));
             0
         })
     }
 
-    /// A master has won an election.
-    pub fn elected(&mut self, term: u64, leader: (Node, Life)) {
+    /// Records that a master won an election.
+    pub fn elected(&mut self, term: u64, leader: (Node, Generation)) {
         let finding = self.agreement.elected(term, leader);
-        self.judge(finding);
+        self.record(finding);
     }
 
-    /// Something was sent that rests on everything up to `index`.
+    /// Checks a message that depends on the entries up to `index`.
     pub fn released(&mut self, index: usize, output: &Output) {
-        self.judge(self.updates.sent(output, index, self.state()));
-        self.reads.told(index);
-        if let Output::Answer(call, taken) = output {
-            self.judge(reads::decided(*call, index));
-            if call.is_late && *taken {
+        self.record(self.updates.sent(output, index, self.state()));
+        self.reads.observed(index);
+        if let Output::Response(call, accepted) = output {
+            self.record(reads::decided(*call, index));
+            if call.is_late && *accepted {
                 let text = format!("a late call of scheduler {} was taken", call.scheduler);
                 self.fail("superseded streams are rejected", text);
             }
@@ -137,7 +137,7 @@ impl Oracle {
 
     /// Checks an entry that a replica has applied after entry `previous`.
     pub fn applied(&mut self, previous: u64, entry: &Committed, state: &State) {
-        self.judge(self.agreement.applied(previous, entry, state));
+        self.record(self.agreement.applied(previous, entry, state));
         let index = entry.index as usize;
         if index > self.agreement.length() && self.violation.is_none() {
             if self.check(entry, index) != *state {
@@ -150,19 +150,19 @@ impl Oracle {
         }
     }
 
-    /// A replica has started from a snapshot.
+    /// Checks a replica that was restored from a snapshot.
     pub fn restored(&mut self, index: usize, state: &State) {
         let finding = self.agreement.compare(index, state, "a snapshot is the state");
-        self.judge(finding);
+        self.record(finding);
     }
 
-    /// Time has passed under a leader that decides undisturbed.
+    /// Checks what must have happened by `now` under a stable leader.
     pub fn waited(&mut self, now: u64) {
-        self.judge(self.deadlines.overdue(Time(EPOCH_MS + now)));
-        self.judge(self.streams.waited(self.state(), now));
+        self.record(self.deadlines.overdue(Time(EPOCH_MS + now)));
+        self.record(self.streams.waited(self.state(), now));
     }
 
-    /// Folds an entry for the first time, and looks at every event of it.
+    /// Applies an entry for the first time, and checks each of its events.
     fn check(&mut self, entry: &Committed, index: usize) -> State {
         let mut after = self.agreement.state().clone();
         let Ok(batch) = Batch::decode(&entry.payload) else { return after };
@@ -178,39 +178,39 @@ impl Oracle {
                 let before = after.clone();
                 statemachine::apply(&mut after, batch.at, event, &mut Vec::new());
                 let (at, cause) = (batch.at, record.cause.as_str());
-                let fact = Fact { at, cause, event, before: &before, after: &after };
-                self.event(&fact, index);
+                let transition = Transition { at, cause, event, before: &before, after: &after };
+                self.event(&transition, index);
             }
-            self.judge(limits::decided(&record.cause, &decided_on, &after));
+            self.record(limits::decided(&record.cause, &decided_on, &after));
         }
         let broken = statemachine::invariants::check(&after).into_iter().next();
-        self.judge(broken.map_or(Ok(()), Err));
+        self.record(broken.map_or(Ok(()), Err));
         after
     }
 
-    fn event(&mut self, fact: &Fact<'_>, index: usize) {
+    fn event(&mut self, transition: &Transition<'_>, index: usize) {
         self.events += 1;
-        self.updates.event(fact, index);
+        self.updates.event(transition, index);
         let findings = [
-            forward::event(fact),
-            conserved::event(fact),
-            wishes::event(fact),
-            self.deadlines.event(fact),
-            self.streams.event(fact),
-            self.filters.event(fact),
-            self.quiet.event(fact, self.events),
-            self.returns.event(fact),
-            self.turns.event(fact),
-            self.accounted.event(fact),
+            forward::event(transition),
+            conserved::event(transition),
+            operator_settings::event(transition),
+            self.deadlines.event(transition),
+            self.streams.event(transition),
+            self.filters.event(transition),
+            self.suppression.event(transition, self.events),
+            self.removals.event(transition),
+            self.fairness.event(transition),
+            self.accounted.event(transition),
         ];
         for finding in findings {
-            self.judge(finding);
+            self.record(finding);
         }
     }
 }
 
-/// A violation unless `holds`.
-fn demand(
+/// Returns a violation unless `holds`.
+fn require(
     holds: bool,
     invariant: &'static str,
     text: impl FnOnce() -> String,

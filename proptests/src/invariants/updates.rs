@@ -6,21 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use statemachine::task::Task;
 use statemachine::{Event, FrameworkMessage, State, UpdateId};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 use crate::cluster::Output;
-use crate::happening::{TaskName, ToClient};
+use crate::sim_event::{TaskName, ToClient};
 
-/// What agents have to say, and what frameworks have acknowledged.
+/// The updates that agents have created, and those that frameworks have acknowledged.
 #[derive(Debug, Default)]
 pub struct Updates {
     made: BTreeMap<(u8, TaskName), Vec<UpdateId>>,
     confirmed: BTreeSet<UpdateId>,
-    /// Since which entry the journal knows it.
+    /// The entry that recorded each acknowledgement.
     pub(super) acknowledged: BTreeMap<UpdateId, usize>,
 }
 
 impl Updates {
-    /// An agent has news of a task.
+    /// Records an update that an agent created.
     pub fn made(&mut self, agent: u8, task: &TaskName, update: UpdateId) {
         self.made.entry((agent, task.clone())).or_default().push(update);
     }
@@ -30,12 +30,12 @@ impl Updates {
         self.made.retain(|(owner, _), _| *owner != agent);
     }
 
-    /// A scheduler sends an acknowledgement.
+    /// Records that a scheduler sent an acknowledgement.
     pub fn confirmed(&mut self, update: UpdateId) {
         self.confirmed.insert(update);
     }
 
-    /// An agent hears of one.
+    /// Checks an acknowledgement that an agent received.
     pub fn heard(
         &self,
         framework: &str,
@@ -43,28 +43,28 @@ impl Updates {
         committed: &State,
     ) -> Result<(), Violation> {
         let over = committed.framework_by_wire_id(framework).is_none();
-        let held = over || self.confirmed.contains(&update);
-        demand(held, "no update is acknowledged except by its framework", || {
+        let is_valid = over || self.confirmed.contains(&update);
+        require(is_valid, "no update is acknowledged except by its framework", || {
             format!("{update:?} of framework {framework}")
         })
     }
 
-    /// The last update of a task is acknowledged; whether its framework is over.
+    /// Checks a task whose last update was acknowledged. `is_removed` is whether its framework was removed.
     pub fn over(&mut self, agent: u8, task: &TaskName, is_removed: bool) -> Result<(), Violation> {
         let made = self.made.remove(&(agent, task.clone())).unwrap_or_default();
-        let untold = made.iter().find(|it| !is_removed && !self.confirmed.contains(*it));
-        demand(untold.is_none(), "every update reaches its framework", || {
-            format!("{untold:?} of task {} was not delivered", task.1)
+        let undelivered = made.iter().find(|it| !is_removed && !self.confirmed.contains(*it));
+        require(undelivered.is_none(), "every update reaches its framework", || {
+            format!("{undelivered:?} of task {} was not delivered", task.1)
         })
     }
 
-    /// Entry `index` is history.
-    pub(super) fn event(&mut self, fact: &Fact<'_>, index: usize) {
-        if let Event::TaskAcknowledged(acknowledged) = fact.event {
+    /// Records an event of the committed entry `index`.
+    pub(super) fn event(&mut self, transition: &Transition<'_>, index: usize) {
+        if let Event::TaskAcknowledged(acknowledged) = transition.event {
             self.acknowledged.insert(acknowledged.update, index);
         }
         // Adoption replaces the journal's record of a task, so the agent's pending update is delivered again.
-        if let Event::TaskAdopted(adopted) = fact.event {
+        if let Event::TaskAdopted(adopted) = transition.event {
             let of_task = self.made.iter().filter(|((_, task), _)| task.1 == adopted.key.task);
             for update in of_task.flat_map(|(_, updates)| updates) {
                 self.acknowledged.remove(update);
@@ -72,15 +72,15 @@ impl Updates {
         }
     }
 
-    /// A leader sends something that rests on entry `index`. What frameworks did long ago is forgotten, and may
-    /// be told again.
+    /// Checks a message that depends on entry `index`. An update may be resent once its acknowledgement has been
+    /// pruned.
     pub(super) fn sent(
         &self,
         output: &Output,
         index: usize,
         committed: &State,
     ) -> Result<(), Violation> {
-        let Output::Tell(_, ToClient::Event(FrameworkMessage::Updated(update))) = output else {
+        let Output::ToStream(_, ToClient::Event(FrameworkMessage::Updated(update))) = output else {
             return Ok(());
         };
         let id = update.status.update;
@@ -90,7 +90,7 @@ impl Updates {
         let is_remembered = known.is_some()
             && (committed.tasks.values().any(|it| remembers(it))
                 || completed.any(|it| remembers(it)));
-        demand(!is_remembered, "acknowledged updates are not resent", || {
+        require(!is_remembered, "acknowledged updates are not resent", || {
             format!(
                 "an update of task {}, acknowledged in entry {known:?}, in {index}",
                 update.task

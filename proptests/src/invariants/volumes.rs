@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use statemachine::resources::Resources;
 
-use super::{Violation, demand};
+use super::{Violation, require};
 
 /// The ids of the volumes that may be deleted. Simulated schedulers never reuse an id.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ impl Volumes {
 
     /// Checks the deletion of a volume's data.
     pub fn deleted(&self, agent: u8, id: &str) -> Result<(), Violation> {
-        demand(self.0.contains(id), "only DESTROY deletes a volume", || {
+        require(self.0.contains(id), "only DESTROY deletes a volume", || {
             format!("volume {id} on agent {agent}")
         })
     }

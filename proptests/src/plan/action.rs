@@ -2,61 +2,61 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Something done to a cluster. Abstract: `pick` chooses among those that are there when it happens,
-/// and everything heals by itself, so that any part of a plan is a plan.
+/// A fault or operator action. `pick` chooses among the targets that exist at the time, and every fault heals by
+/// itself, so any subset of a plan is a valid plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Action {
     /// The leader's process dies.
     CrashLeader {
-        /// Until it starts again.
+        /// The time until it restarts.
         down_ms: u64,
     },
     /// A master's process dies.
     CrashMaster {
-        /// Which.
+        /// Selects the master.
         pick: u8,
-        /// Until it starts again.
+        /// The time until it restarts.
         down_ms: u64,
     },
     /// Every master dies at once.
     CrashMasters {
-        /// Until they start again.
+        /// The time until they restart.
         down_ms: u64,
     },
     /// A master stops for a while, as under SIGSTOP.
     PauseMaster {
-        /// Which.
+        /// Selects the master.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// A master's clock is set.
+    /// A master's clock is stepped.
     SetClock {
-        /// Which.
+        /// Selects the master.
         pick: u8,
-        /// How far ahead of the others it goes from now on.
+        /// Its offset from the true time from then on.
         ahead_ms: u64,
     },
-    /// A master's disk takes nothing more.
+    /// A master's disk is full.
     FillDisk {
-        /// Whose.
+        /// Selects the master.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
     /// A master's disk takes up to a second for every write.
     SlowDisk {
-        /// Whose.
+        /// Selects the master.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// A master's process dies, and a bit of its journal has changed when it starts again.
+    /// A master's process dies, and a bit in its journal is flipped before it restarts.
     FlipBits {
-        /// Which, and which entry.
+        /// Selects the master.
         pick: u8,
-        /// Until it starts again.
+        /// The time until it restarts.
         down_ms: u64,
     },
     /// A master loses power in the middle of its next commit, and restarts.
@@ -90,78 +90,78 @@ pub enum Action {
         /// Time until the upgrade.
         for_ms: u64,
     },
-    /// The leader is cut off from the other masters, but not from its clients.
+    /// The leader is partitioned from the other masters, but not from its clients.
     IsolateLeader {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
     /// Messages from one node to another are lost, in this direction only.
     CutOneWay {
-        /// From whom.
+        /// Selects the sender.
         from: u8,
-        /// To whom.
+        /// Selects the receiver.
         to: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// A node is cut off from everyone.
+    /// A node is partitioned from all others.
     Isolate {
-        /// Which.
+        /// Selects the node.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// A node is cut off from everyone again and again.
+    /// A node is repeatedly partitioned from all others.
     Flap {
-        /// Which.
+        /// Selects the node.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// An agent's process dies; its containers run on.
+    /// An agent's process dies; its containers keep running.
     CrashAgent {
-        /// Which.
+        /// Selects the agent.
         pick: u8,
-        /// Until it starts again.
+        /// The time until it restarts.
         down_ms: u64,
     },
-    /// An agent's machine restarts; its disk stays.
+    /// An agent's host reboots; its disk is kept.
     RebootAgent {
-        /// Which.
+        /// Selects the agent.
         pick: u8,
-        /// Until it starts again.
+        /// The time until it restarts.
         down_ms: u64,
     },
-    /// An agent leaves for good, and comes back as a new one.
+    /// An agent unregisters, and registers again with a new ID.
     RetireAgent {
-        /// Which.
+        /// Selects the agent.
         pick: u8,
     },
     /// A custom executor dies.
     CrashExecutor {
-        /// On which agent.
+        /// Selects the agent.
         pick: u8,
     },
     /// A stream of a scheduler or agent breaks.
     BreakStream {
-        /// Whose.
+        /// Selects the stream.
         pick: u8,
     },
-    /// A scheduler's process dies; its ledger stays.
+    /// A scheduler's process dies; its ledger is kept.
     CrashScheduler {
-        /// Which.
+        /// Selects the scheduler.
         pick: u8,
-        /// Until it starts again.
+        /// The time until it restarts.
         down_ms: u64,
     },
     /// Another instance of a scheduler subscribes while the first is connected.
     TakeOver {
-        /// Of which.
+        /// Selects the scheduler.
         pick: u8,
     },
-    /// A scheduler ends its framework, and starts another.
+    /// A scheduler tears down its framework, and registers another.
     Teardown {
-        /// Which.
+        /// Selects the scheduler.
         pick: u8,
     },
     /// A scheduler kills one of its tasks.
@@ -174,91 +174,91 @@ pub enum Action {
         /// Which scheduler.
         pick: u8,
     },
-    /// A scheduler asks about all its tasks.
+    /// A scheduler reconciles all its tasks.
     Reconcile {
         /// Which scheduler.
         pick: u8,
     },
-    /// An operator empties an agent, and lets it be used again after a while, empty or not.
+    /// An operator drains an agent and later reactivates it, drained or not.
     DrainAgent {
-        /// Which.
+        /// Selects the agent.
         pick: u8,
-        /// Whether it is marked gone once it is empty.
+        /// Whether it is marked gone once it is drained.
         mark_gone: bool,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// An operator wants nothing of an agent offered for a while.
+    /// An operator deactivates an agent for a while.
     DeactivateAgent {
-        /// Which.
+        /// Selects the agent.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// An operator declares an agent lost for good; it comes back as a new one.
+    /// An operator marks an agent gone; it registers again with a new ID.
     MarkAgentGone {
-        /// Which.
+        /// Selects the agent.
         pick: u8,
     },
-    /// A machine is scheduled to go out of service, goes down, and is up again.
+    /// A machine is scheduled for maintenance, goes down, and comes up again.
     MaintainMachine {
-        /// Whose.
+        /// Selects the agent.
         pick: u8,
-        /// Until it goes down.
+        /// The time until it goes down.
         notice_ms: u64,
-        /// Until it is up again.
+        /// The time until it is up again.
         for_ms: u64,
     },
     /// An operator gives a role a quota for a while.
     SetQuota {
         /// Which role.
         pick: u8,
-        /// CPUs that it is guaranteed; none for 0.
+        /// Guaranteed CPUs; no guarantee if 0.
         guaranteed: u8,
-        /// CPUs that it may have at most.
+        /// The limit on CPUs.
         limited: Option<u8>,
-        /// Whether what it has already does not matter.
+        /// Whether the quota is set regardless of current consumption.
         force: bool,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// An operator says how much a role counts.
+    /// An operator sets a role's weight.
     WeighRole {
         /// Which role.
         pick: u8,
-        /// How much, as a multiple of what others do.
+        /// The weight.
         weight: u8,
     },
     /// One more master joins.
     AddMaster,
-    /// A master leaves for good.
+    /// A master is removed permanently.
     RemoveMaster {
-        /// Which.
+        /// Selects the master.
         pick: u8,
     },
-    /// A new master takes the place of another.
+    /// A new master replaces another.
     ReplaceMaster {
-        /// Of which.
+        /// Selects the master to replace.
         pick: u8,
-        /// Whether that one is lost with its disk, if the others can spare it.
+        /// Whether the old master is lost with its disk, if the quorum can tolerate that.
         lost: bool,
     },
-    /// The leader is told to let another master lead.
+    /// Leadership is transferred.
     HandOver {
-        /// Which.
+        /// Selects the new leader.
         pick: u8,
     },
-    /// A scheduler wants no offers for a while.
+    /// A scheduler suppresses offers for a while.
     Suppress {
         /// Which scheduler.
         pick: u8,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
 }
 
 impl Action {
-    /// The longest time that it names.
+    /// Returns the longest time among its parameters.
     pub(super) fn longest_ms(self) -> u64 {
         match self {
             Self::CrashLeader { down_ms }

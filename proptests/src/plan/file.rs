@@ -6,23 +6,23 @@ use std::path::{Path, PathBuf};
 
 use super::{Plan, Shape};
 
-/// Actions in a plan at most.
+/// The maximum number of actions in a plan.
 pub const STEPS_MAX: usize = 10_000;
-/// How long a plan may be, and anything in it: a day of virtual time.
+/// The maximum duration of a plan and of any action in it: a day of virtual time.
 const TIME_MAX_MS: u64 = 86_400_000;
 
-/// A file that is no plan.
+/// Why a plan file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
     /// It cannot be read or written.
     #[error("cannot access plan {0}")]
     Access(PathBuf, #[source] io::Error),
-    /// It is not what it should be.
+    /// It is not a plan in JSON.
     #[error("{0} is not a plan")]
     Malformed(PathBuf, #[source] serde_json::Error),
-    /// It asks for something that cannot be simulated.
+    /// It describes something that cannot be simulated.
     #[error("plan {0} has {1}")]
-    Refused(PathBuf, &'static str),
+    Invalid(PathBuf, &'static str),
 }
 
 impl Plan {
@@ -31,20 +31,20 @@ impl Plan {
         let bytes = fs::read(path).map_err(|error| PlanError::Access(path.into(), error))?;
         let plan: Self = serde_json::from_slice(&bytes)
             .map_err(|error| PlanError::Malformed(path.into(), error))?;
-        match plan.fault() {
+        match plan.validation_error() {
             None => Ok(plan),
-            Some(fault) => Err(PlanError::Refused(path.into(), fault)),
+            Some(validation_error) => Err(PlanError::Invalid(path.into(), validation_error)),
         }
     }
 
-    /// Writes it where [`Plan::read`] finds it.
+    /// Writes the plan in the format that [`Plan::read`] reads.
     pub fn write(&self, path: &Path) -> Result<(), PlanError> {
         let access = |error| PlanError::Access(path.into(), error);
         let text = serde_json::to_string_pretty(self).map_err(io::Error::from).map_err(access)?;
         fs::write(path, text + "\n").map_err(access)
     }
 
-    fn fault(&self) -> Option<&'static str> {
+    fn validation_error(&self) -> Option<&'static str> {
         match self.shape {
             Shape { masters: 1 | 3 | 5, agents: 1..=50, schedulers: 1..=50, tasks: 0..=1000 } => {
                 let waits = self.steps.iter().map(|step| step.after_ms);
@@ -68,7 +68,7 @@ mod tests {
     const SHAPE: Shape = Shape { masters: 3, agents: 3, schedulers: 3, tasks: 5 };
 
     #[test]
-    fn a_plan_is_written_and_read_again() {
+    fn a_plan_survives_a_round_trip() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("plan.json");
         let plan = Plan::generate(7, SHAPE);
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(Plan::read(&path).expect("read"), plan);
     }
 
-    fn refused(text: &str, want: &str) {
+    fn check_rejected(text: &str, want: &str) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("plan.json");
         fs::write(&path, text).expect("written");
@@ -85,22 +85,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_plan_is_named() {
-        refused("{", "is not a plan");
+    fn invalid_plans_are_rejected_with_a_reason() {
+        check_rejected("{", "is not a plan");
         let mut plan = Plan::generate(1, Shape { masters: 2, ..SHAPE });
-        refused(&serde_json::to_string(&plan).expect("json"), "number of masters");
+        check_rejected(&serde_json::to_string(&plan).expect("json"), "number of masters");
         plan.shape = Shape { agents: 0, ..SHAPE };
-        refused(&serde_json::to_string(&plan).expect("json"), "no agents");
+        check_rejected(&serde_json::to_string(&plan).expect("json"), "no agents");
         plan.shape = SHAPE;
         plan.steps[0].after_ms = u64::MAX;
-        refused(&serde_json::to_string(&plan).expect("json"), "more than a day");
+        check_rejected(&serde_json::to_string(&plan).expect("json"), "more than a day");
         let step =
             r#"{"after_ms":1,"action":{"CrashMaster":{"pick":1,"down_ms":18446744073709551615}}}"#;
         let shape = r#""shape":{"masters":3,"agents":1,"schedulers":1,"tasks":1}"#;
-        refused(&format!(r#"{{"seed":1,{shape},"steps":[{step}]}}"#), "more than a day");
-        refused(&format!(r#"{{"seed":1,{shape},"steps":[],"step":[]}}"#), "is not a plan");
+        check_rejected(&format!(r#"{{"seed":1,{shape},"steps":[{step}]}}"#), "more than a day");
+        check_rejected(&format!(r#"{{"seed":1,{shape},"steps":[],"step":[]}}"#), "is not a plan");
         let step = r#"{"after_ms":1,"action":{"CrashMaster":{"pick":1,"down_ms":1,"for_ms":1}}}"#;
-        refused(&format!(r#"{{"seed":1,{shape},"steps":[{step}]}}"#), "is not a plan");
+        check_rejected(&format!(r#"{{"seed":1,{shape},"steps":[{step}]}}"#), "is not a plan");
         let missing = Plan::read(Path::new("/nonexistent/plan")).expect_err("missing");
         assert!(missing.to_string().contains("/nonexistent/plan"), "{missing}");
     }

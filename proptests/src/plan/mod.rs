@@ -1,8 +1,8 @@
 //! The plan of one run: a seed, the cluster's size and a list of actions.
 
 mod action;
-mod draw;
 mod file;
+mod generate;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,15 +13,15 @@ pub use file::{PlanError, STEPS_MAX};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Seed of everything that the plan does not say: delays, habits, losses.
+    /// The seed of everything that the plan leaves open: delays, scheduler behaviour and message loss.
     pub seed: u64,
-    /// How many of each.
+    /// The size of the cluster.
     pub shape: Shape,
-    /// What is done to them.
+    /// The faults and operator actions.
     pub steps: Vec<Step>,
 }
 
-/// How big the cluster is.
+/// The size of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Shape {
@@ -29,24 +29,24 @@ pub struct Shape {
     pub masters: u8,
     /// Agents.
     pub agents: u8,
-    /// Schedulers, of habits in turn.
+    /// Schedulers, with behaviour profiles assigned round-robin.
     pub schedulers: u8,
     /// Tasks that each scheduler must complete.
     pub tasks: u32,
 }
 
-/// One action, some time after the one before.
+/// One action, with its delay after the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// How long after.
+    /// The delay.
     pub after_ms: u64,
-    /// What.
+    /// The action.
     pub action: Action,
 }
 
 impl Plan {
-    /// What of it is done by then.
+    /// Returns the plan without the steps after `end_ms`.
     #[must_use]
     pub fn until(&self, end_ms: u64) -> Self {
         let mut at_ms = 0;

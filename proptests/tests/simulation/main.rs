@@ -1,4 +1,4 @@
-//! Simulated clusters: fresh seeds, old failures, equal traces, and planted faults that must be found.
+//! Simulated clusters: generated seeds, regressions, determinism, and planted bugs that must be detected.
 
 mod determinism;
 mod faults;

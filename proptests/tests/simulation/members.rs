@@ -24,7 +24,7 @@ fn a_master_leaves() {
 }
 
 #[test]
-fn a_master_takes_the_place_of_another() {
+fn a_master_is_replaced() {
     for lost in [false, true] {
         check(1, Action::ReplaceMaster { pick: 0, lost }, "the voters are [1]");
         check(3, Action::ReplaceMaster { pick: 2, lost }, "the voters are [0, 1, 3]");
@@ -32,7 +32,7 @@ fn a_master_takes_the_place_of_another() {
 }
 
 #[test]
-fn a_master_leads_when_it_is_told_to() {
+fn leadership_is_transferred_to_each_master() {
     for pick in 0..3 {
         check(3, Action::HandOver { pick }, &format!("master {pick} decides in term"));
     }

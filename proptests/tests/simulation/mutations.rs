@@ -14,17 +14,17 @@ fn check(bugs: &[Bug]) {
 }
 
 #[test]
-fn bugs_of_the_journal() {
+fn journal_bugs_are_detected() {
     check(&[Bug::AnswerBeforeSync, Bug::LeaderResumesTerm, Bug::ShortHeartbeatDeadline]);
 }
 
 #[test]
-fn bugs_of_the_state_machine() {
+fn state_machine_bugs_are_detected() {
     check(&[Bug::OffersRepeated, Bug::OperationAppliedTwice, Bug::StateGoesBack]);
 }
 
 #[test]
-fn bugs_of_masters_and_agents() {
+fn master_and_agent_bugs_are_detected() {
     check(&[Bug::SendBeforeCommit, Bug::LevelRaisedEarly, Bug::VolumeLostAfterRestore]);
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use proptests::{Plan, run};
 
 #[test]
-fn plans_that_once_failed_hold() {
+fn regression_plans_violate_no_invariant() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/regressions");
     let files = std::fs::read_dir(&folder).expect("the folder is there");
     let mut paths: Vec<_> = files.map(|file| file.expect("readable").path()).collect();

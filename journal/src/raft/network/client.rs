@@ -35,14 +35,14 @@ use crate::types::transport::{Frames, Peer, Transport, TransportError};
 type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
-/// Makes handles on peers for openraft.
+/// Creates peer connections for openraft.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) identity: Arc<RwLock<Identity>>,
 
     pub(crate) peers: PeerHealth,
-    /// Our own log, once there is one: what is sent to peers says how it is chained.
+    /// This member's log, once it is open. Appends carry its hash chain.
     pub(crate) log: WeakLog,
     /// Whether the cluster prunes on low disk space by default.
     pub(crate) auto_prune: Arc<AtomicBool>,
@@ -71,7 +71,7 @@ impl Network {
     }
 }
 
-/// One peer, for one kind of traffic.
+/// A connection to one peer for one kind of traffic.
 pub(crate) struct Connection {
     peer: Arc<dyn Peer>,
     address: Address,
@@ -107,8 +107,8 @@ impl Connection {
         ask: &PeerRequest,
         limit: Duration,
     ) -> Result<PeerResponse, TransportError> {
-        let answer = runtime::timeout(limit, self.exchange(ask)).await;
-        answer.unwrap_or_else(|_| Err(TransportError(format!("no response within {limit:?}"))))
+        let reply = runtime::timeout(limit, self.exchange(ask)).await;
+        reply.unwrap_or_else(|_| Err(TransportError(format!("no response within {limit:?}"))))
     }
 
     /// Sends one request, without a timeout.
@@ -119,12 +119,12 @@ impl Connection {
         };
         let request = self.address.seal(encode(ask)?.into(), hash)?;
         let (node, sent) = (self.address.node, runtime::now());
-        let answer = self.peer.ask(request).await;
-        self.peers.record(node, &answer);
-        if answer.is_ok() && matches!(ask, PeerRequest::PreVote(_)) {
+        let reply = self.peer.ask(request).await;
+        self.peers.record(node, &reply);
+        if reply.is_ok() && matches!(ask, PeerRequest::PreVote(_)) {
             self.peers.record_round_trip(node, runtime::elapsed(sent));
         }
-        decode(&answer?)
+        decode(&reply?)
     }
 
     async fn call(&self, ask: PeerRequest, option: &RPCOption) -> Rpc<PeerResponse> {
@@ -139,8 +139,8 @@ impl Connection {
         let start = self.address.seal(encode(&SnapshotStart { vote })?.into(), None)?;
         let first = futures::stream::iter([Ok(start)]);
         let frames: Frames = Box::pin(first.chain(super::receive::chunks(snapshot)));
-        let answer = self.peer.snapshot(frames).await?;
-        decode::<SnapshotResult>(&answer)?.map_err(TransportError)
+        let reply = self.peer.snapshot(frames).await?;
+        decode::<SnapshotResult>(&reply)?.map_err(TransportError)
     }
 }
 
@@ -168,8 +168,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     {
         let (address, log) = (self.address.clone(), self.log.clone());
         Box::pin(async move {
-            // openraft sits out its backoff when the first request is polled for: connecting before
-            // that would try a peer that is down without any pause
+            // openraft applies its backoff when the first request is polled. Connecting earlier would retry an
+            // unreachable peer without any delay.
             let mut input = input.peekable();
             Pin::new(&mut input).peek().await;
             let pace = Arc::new(FollowerPace::default());
@@ -181,26 +181,26 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             }));
             let (peers, node, log) = (&self.peers, self.address.node, &self.log);
             peers.expect_response(node);
-            let answers = self.peer.append(requests).await;
-            if answers.is_err() {
-                peers.record(node, &answers);
+            let replies = self.peer.append(requests).await;
+            if replies.is_err() {
+                peers.record(node, &replies);
             }
-            let answers = answers.map_err(|error| rpc(&error))?;
-            let answers: BoxStream<'s, _> = Box::pin(answers.map(move |answer| {
-                let answer = answer.and_then(|answer| decode::<AppendResult>(&answer));
-                let answer = answer.and_then(|answer| answer.map_err(TransportError));
-                peers.record(node, &answer);
+            let replies = replies.map_err(|error| rpc(&error))?;
+            let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
+                let reply = reply.and_then(|reply| decode::<AppendResult>(&reply));
+                let reply = reply.and_then(|reply| reply.map_err(TransportError));
+                peers.record(node, &reply);
                 if let Ok(sent) = send_times.try_recv()
-                    && matches!(&answer, Ok(Ok(_) | Err(StreamAppendError::Conflict(_))))
+                    && matches!(&reply, Ok(Ok(_) | Err(StreamAppendError::Conflict(_))))
                 {
                     peers.record_acknowledgement(node, sent);
                 }
-                if let Ok(Ok(Some(matched))) = &answer {
+                if let Ok(Ok(Some(matched))) = &reply {
                     pace.acknowledged(matched.index, log.committed());
                 }
-                answer.map_err(|error| rpc(&error))
+                reply.map_err(|error| rpc(&error))
             }));
-            Ok(answers)
+            Ok(replies)
         })
     }
 
@@ -226,8 +226,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         }
     }
 
-    /// openraft gives this no time-out of its own: a peer that dies mid-way would hang replication
-    /// to it for ever.
+    /// Adds a timeout, which openraft lacks here: a peer that dies during the transfer would block replication to it
+    /// forever.
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -266,9 +266,9 @@ fn rpc(error: &TransportError) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(error))
 }
 
-fn unexpected(answer: PeerResponse) -> RPCError<TypeConfig> {
-    rpc(&TransportError(match answer {
-        PeerResponse::Refused(why) => why,
+fn unexpected(reply: PeerResponse) -> RPCError<TypeConfig> {
+    rpc(&TransportError(match reply {
+        PeerResponse::Refused(reason) => reason,
         _ => "unexpected response type".into(),
     }))
 }
@@ -282,38 +282,38 @@ mod tests {
     use super::*;
     use crate::types::transport::BoxFuture;
 
-    /// A peer that is down, and counts how often it was tried.
+    /// An unreachable peer that counts connection attempts.
     #[derive(Clone, Default)]
-    struct Down(Arc<AtomicUsize>);
+    struct UnreachablePeer(Arc<AtomicUsize>);
 
-    impl Down {
-        fn refuse<T: Send>(&self) -> BoxFuture<'_, Result<T, TransportError>> {
+    impl UnreachablePeer {
+        fn fail<T: Send>(&self) -> BoxFuture<'_, Result<T, TransportError>> {
             self.0.fetch_add(1, Ordering::Relaxed);
             Box::pin(async { Err(TransportError("down".into())) })
         }
     }
 
-    impl Transport for Down {
+    impl Transport for UnreachablePeer {
         fn peer(&self, _node: u64, _address: &str) -> Box<dyn Peer> {
             Box::new(self.clone())
         }
     }
 
-    impl Peer for Down {
+    impl Peer for UnreachablePeer {
         fn ask(&self, _request: Bytes) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-            self.refuse()
+            self.fail()
         }
         fn append(&self, _requests: Frames) -> BoxFuture<'_, Result<Frames, TransportError>> {
-            self.refuse()
+            self.fail()
         }
         fn snapshot(&self, _chunks: Frames) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-            self.refuse()
+            self.fail()
         }
     }
 
     #[test]
     fn a_peer_is_not_tried_while_openraft_backs_off() {
-        let down = Down::default();
+        let down = UnreachablePeer::default();
         let (cluster_id, incarnation) = ("c".into(), "i".into());
         let identity = Identity { format: crate::FORMAT, node: 1, cluster_id, incarnation };
         let identity = Arc::new(RwLock::new(identity));
@@ -321,11 +321,11 @@ mod tests {
         let (transport, peers) = (Arc::new(down.clone()), PeerHealth::default());
         let network = Network { transport, identity, peers, log, auto_prune: Arc::default() };
         let mut connection = network.connect(2, &Member::default());
-        // openraft holds the first request back until the backoff is over
+        // openraft delays the first request until the backoff ends.
         let requests = stream::pending::<AppendEntriesRequest<TypeConfig>>();
         let option = RPCOption::new(Duration::from_secs(1));
-        let answers = connection.stream_append(requests, option).now_or_never();
-        assert!(answers.is_none(), "it waits for the request");
+        let replies = connection.stream_append(requests, option).now_or_never();
+        assert!(replies.is_none(), "it waits for the request");
         assert_eq!(down.0.load(Ordering::Relaxed), 0);
     }
 }

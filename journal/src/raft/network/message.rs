@@ -13,17 +13,16 @@ use crate::storage::identity::Identity;
 use crate::types::raft::{TypeConfig, Vote};
 use crate::types::transport::TransportError;
 
-/// No message is longer than this; transports must carry so much in one piece. A single proposal
-/// must be smaller by some kilobytes.
+/// The maximum message size, which transports must support. A proposal must be some kilobytes smaller.
 pub const MAX_FRAME_BYTES: usize = 64 << 20;
 
-/// A message and whom it is for.
+/// A message and its recipient.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Envelope {
     pub(crate) cluster_id: String,
     pub(crate) node: u64,
     pub(crate) incarnation: String,
-    /// With an append: the sender's hash chain at the last entry of it.
+    /// For an append, the sender's chain hash at its last entry.
     #[serde(default, with = "serde_bytes", skip_serializing_if = "Option::is_none")]
     pub(crate) hash: Option<Vec<u8>>,
     /// Whether the cluster prunes on low disk space by default. Members that join inherit it from their leader.
@@ -33,7 +32,7 @@ pub(crate) struct Envelope {
     pub(crate) body: Vec<u8>,
 }
 
-/// Requests with one answer.
+/// Requests with a single response.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
     Vote(VoteRequest<TypeConfig>),
@@ -45,11 +44,11 @@ pub(crate) enum PeerRequest {
         start: u64,
         end: u64,
     },
-    /// Asks the leader whether it can commit.
+    /// Checks whether the leader can commit.
     Ready,
 }
 
-/// Answers to [`PeerRequest`].
+/// Responses to [`PeerRequest`].
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerResponse {
     Vote(VoteResponse<TypeConfig>),
@@ -57,11 +56,11 @@ pub(crate) enum PeerResponse {
     Transfer(TransferLeaderResponse<TypeConfig>),
     Entries(Vec<(u64, serde_bytes::ByteBuf)>),
     Ready(Result<(), String>),
-    /// Nothing was done; the text says why.
+    /// The request was rejected, for the given reason.
     Refused(String),
 }
 
-/// One answer in a stream of appends.
+/// One response in a stream of appends.
 pub(crate) type AppendResult = Result<StreamAppendResult<TypeConfig>, String>;
 
 /// First frame of a snapshot; the file follows in chunks.
@@ -70,7 +69,7 @@ pub(crate) struct SnapshotStart {
     pub(crate) vote: Vote,
 }
 
-/// Answer to a snapshot.
+/// The response to a snapshot.
 pub(crate) type SnapshotResult = Result<SnapshotResponse<TypeConfig>, String>;
 
 pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, TransportError> {
@@ -96,17 +95,17 @@ fn malformed(error: &dyn std::fmt::Display) -> TransportError {
 }
 
 impl Envelope {
-    /// The message, if it is for the member `identity` says we are.
+    /// Returns the message if it is addressed to the member with this identity.
     pub(crate) fn open(self, identity: &Identity) -> Result<Self, TransportError> {
-        let refuse = |what: String| Err(TransportError(what));
+        let reject = |reason: String| Err(TransportError(reason));
         if self.cluster_id != identity.cluster_id {
-            return refuse(format!("this master belongs to cluster {:?}", identity.cluster_id));
+            return reject(format!("this master belongs to cluster {:?}", identity.cluster_id));
         }
         if self.node != identity.node {
-            return refuse(format!("this is node {}, not node {}", identity.node, self.node));
+            return reject(format!("this is node {}, not node {}", identity.node, self.node));
         }
         if self.incarnation != identity.incarnation {
-            return refuse(format!(
+            return reject(format!(
                 "node {} joined with another data directory: replace it",
                 self.node
             ));
@@ -115,13 +114,13 @@ impl Envelope {
     }
 }
 
-/// A message to the member with this identity.
+/// Encodes a message to the member with this identity.
 #[cfg(test)]
 pub(crate) fn seal(to: &Identity, body: Vec<u8>) -> Result<Bytes, TransportError> {
     seal_append(to, None, body)
 }
 
-/// The same with what an append says of the chain.
+/// Encodes a message with the chain hash of an append.
 #[cfg(test)]
 pub(crate) fn seal_append(
     to: &Identity,
@@ -132,18 +131,18 @@ pub(crate) fn seal_append(
     encode(&Envelope { cluster_id, node: to.node, incarnation, hash, auto_prune: false, body })
 }
 
-/// What a first message from a leader tells a master that has no place in a quorum yet.
+/// The membership that a leader's first message assigns to a master that has not joined a quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invitation {
-    /// The place it is given.
+    /// The assigned node ID.
     pub node: u64,
-    /// The quorum it joins.
+    /// The quorum to join.
     pub cluster_id: String,
 }
 
-/// Reads from any request of a peer's which place it gives to the master with this identity. A
-/// master that waits to be added to a quorum takes it with [`Identity::join`], and opens its
-/// journal then. `None` when the request is meant for somebody else.
+/// Reads the membership that a peer's request assigns to the master with this identity. A master that waits to be added
+/// accepts it with [`Identity::join`], and then opens its journal. Returns `None` if the request is addressed to
+/// another master.
 pub fn invitation(identity: &Identity, request: &[u8]) -> Option<Invitation> {
     let envelope: Envelope = decode(request).ok()?;
     let ours = envelope.incarnation == identity.incarnation && envelope.node != 0;
@@ -155,7 +154,7 @@ mod tests {
     use super::*;
 
     fn identity(node: u64, cluster_id: &str) -> Identity {
-        let (cluster_id, incarnation) = (cluster_id.to_string(), "made today".to_string());
+        let (cluster_id, incarnation) = (cluster_id.to_string(), "current".to_string());
         Identity { format: crate::FORMAT, node, cluster_id, incarnation }
     }
 
@@ -172,30 +171,30 @@ mod tests {
     }
 
     #[test]
-    fn only_the_one_it_is_for_opens_an_envelope() {
+    fn only_the_recipient_opens_an_envelope() {
         let check = |envelope: Envelope, expected: Result<(), &str>| {
             let opened = envelope.open(&identity(2, "ours")).map(|envelope| envelope.body);
             let opened = opened.map_err(|error| error.to_string());
             match expected {
                 Ok(()) => assert_eq!(opened, Ok(b"body".to_vec())),
-                Err(expected) => assert!(opened.expect_err("refused").contains(expected)),
+                Err(expected) => assert!(opened.expect_err("rejected").contains(expected)),
             }
         };
-        check(envelope("ours", 2, "made today"), Ok(()));
-        check(envelope("theirs", 2, "made today"), Err("this master belongs to cluster"));
-        check(envelope("", 2, "made today"), Err("this master belongs to cluster"));
-        check(envelope("ours", 3, "made today"), Err("this is node 2, not node 3"));
+        check(envelope("ours", 2, "current"), Ok(()));
+        check(envelope("theirs", 2, "current"), Err("this master belongs to cluster"));
+        check(envelope("", 2, "current"), Err("this master belongs to cluster"));
+        check(envelope("ours", 3, "current"), Err("this is node 2, not node 3"));
         check(envelope("ours", 2, "lost"), Err("joined with another data directory"));
     }
 
     #[test]
-    fn a_blank_master_learns_its_place_from_what_is_sent_to_it() {
+    fn a_new_master_reads_its_node_id_from_the_first_message() {
         let blank = identity(0, "");
         let invited = |envelope: &Envelope| invitation(&blank, &encode(envelope).expect("encoded"));
-        let place = Invitation { node: 4, cluster_id: "ours".into() };
-        assert_eq!(invited(&envelope("ours", 4, "made today")), Some(place));
+        let assigned = Invitation { node: 4, cluster_id: "ours".into() };
+        assert_eq!(invited(&envelope("ours", 4, "current")), Some(assigned));
         assert_eq!(invited(&envelope("ours", 4, "lost")), None, "meant for its predecessor");
-        assert_eq!(invited(&envelope("ours", 0, "made today")), None);
+        assert_eq!(invited(&envelope("ours", 0, "current")), None);
         assert_eq!(invitation(&blank, b"\xc1 nonsense"), None);
     }
 }

@@ -14,10 +14,10 @@ use crate::types::transport::{Frames, TransportError};
 
 /// Bytes in one frame of a snapshot.
 const CHUNK_BYTES: usize = 1 << 20;
-/// A sender that falls silent for so long is given up.
+/// The maximum wait for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The file as frames.
+/// Streams the file as frames.
 pub(super) fn chunks(
     snapshot: &SnapshotFile,
 ) -> impl Stream<Item = Result<Bytes, TransportError>> + Send + use<> {
@@ -41,7 +41,7 @@ pub(super) async fn receive(
     let path = snapshots.incoming();
     let result = write(&path, &mut frames).await;
     if result.is_err() {
-        // what cannot be removed now is removed when the journal is opened again
+        // A leftover is deleted when the journal is next opened.
         let _ = std::fs::remove_file(&path);
     }
     result
@@ -75,6 +75,6 @@ async fn write(path: &Path, frames: &mut Frames) -> Result<SnapshotFile, Transpo
     checked.map_err(|error| failed("check", &error))
 }
 
-fn failed(what: &str, error: &io::Error) -> TransportError {
-    TransportError(format!("cannot {what} the snapshot: {error}"))
+fn failed(operation: &str, error: &io::Error) -> TransportError {
+    TransportError(format!("cannot {operation} the snapshot: {error}"))
 }

@@ -31,7 +31,7 @@ use crate::types::chain::Hash;
 use crate::types::raft::TypeConfig;
 use crate::types::transport::{Frames, TransportError};
 
-/// Answers peers as long as one run of openraft lasts.
+/// Serves peers for the lifetime of one Raft instance.
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) raft: Raft,
@@ -43,12 +43,12 @@ pub(crate) struct Server {
     pub(crate) auto_prune: Arc<AtomicBool>,
 }
 
-/// Why a leader's entries were refused, when its journal is another; logged once in a run.
+/// Why the entries of a leader with a different history were rejected. Logged once per Raft instance.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Divergence(Arc<OnceLock<String>>);
 
 impl Divergence {
-    /// What was refused first, if anything was.
+    /// Returns the first rejection, if any.
     pub(crate) fn get(&self) -> Option<&str> {
         self.0.get().map(String::as_str)
     }
@@ -62,14 +62,14 @@ impl Divergence {
 
 impl Server {
     pub(crate) async fn ask(&self, request: &[u8]) -> PeerResponse {
-        match self.try_ask(request).await {
+        match self.try_handle(request).await {
             Ok(answer) => answer,
             Err(error) => PeerResponse::Refused(error.to_string()),
         }
     }
 
-    async fn try_ask(&self, request: &[u8]) -> Result<PeerResponse, TransportError> {
-        let refused = |error: &dyn std::fmt::Display| TransportError(error.to_string());
+    async fn try_handle(&self, request: &[u8]) -> Result<PeerResponse, TransportError> {
+        let rejection = |error: &dyn std::fmt::Display| TransportError(error.to_string());
         let DecodedMessage { message, hash, .. } = open(&self.identity, request)?;
         match message {
             PeerRequest::Vote(request) => {
@@ -80,15 +80,15 @@ impl Server {
             }
             PeerRequest::Append(request) => {
                 let mut follow = self.replica.store.downgrade().follow();
-                let request = fitting(request, hash, &mut follow, &self.split)?;
+                let request = validate_append(request, hash, &mut follow, &self.split)?;
                 self.heard.note(&request.vote);
                 self.elections.leader_contact(request.vote).await;
                 let response = self.raft.append_entries(request).await;
-                response.map(PeerResponse::Append).map_err(|error| refused(&error))
+                response.map(PeerResponse::Append).map_err(|error| rejection(&error))
             }
             PeerRequest::Transfer(request) => {
                 let response = self.raft.handle_transfer_leader(request).await;
-                response.map(PeerResponse::Transfer).map_err(|error| refused(&error))
+                response.map(PeerResponse::Transfer).map_err(|error| rejection(&error))
             }
             PeerRequest::Ready => Ok(PeerResponse::Ready(self.can_commit().await)),
             PeerRequest::Entries { start, end } => self.entries(start, end).await,
@@ -110,11 +110,11 @@ impl Server {
         entries.map(answer).map_err(|error| TransportError(error.to_string()))
     }
 
-    /// Gives appends to openraft in order; ends with the reason at the first that is not for us.
+    /// Passes appends to openraft in order. The first invalid append ends the stream with the reason.
     pub(crate) fn append(&self, requests: Frames) -> Frames {
-        let (refuse, refused) = oneshot::channel();
-        // not the server: an idle stream would hold the files of a journal that is shut down
-        let (mut refuse, identity) = (Some(refuse), self.identity.clone());
+        let (reject, rejection) = oneshot::channel();
+        // Clone the fields, not the server: an idle stream would keep the files of a stopped journal open.
+        let (mut reject, identity) = (Some(reject), self.identity.clone());
         let (mut follow, split) = (self.replica.store.downgrade().follow(), self.split.clone());
         let heard = self.heard.clone();
         let inherited = self.auto_prune.clone();
@@ -124,14 +124,14 @@ impl Server {
                 let opened = request.and_then(|request| open(&identity, &request));
                 let opened = opened.and_then(|DecodedMessage { message, hash, auto_prune }| {
                     inherited.fetch_or(auto_prune, Ordering::Relaxed);
-                    fitting(message, hash, &mut follow, &split)
+                    validate_append(message, hash, &mut follow, &split)
                 });
                 opened
                     .inspect(|append| heard.note(&append.vote))
                     .inspect_err(|error| {
-                        if let Some(refuse) = refuse.take() {
-                            // nobody listens any more when the peer hung up
-                            let _ = refuse.send(error.to_string());
+                        if let Some(reject) = reject.take() {
+                            // The receiver is gone if the peer closed the connection.
+                            let _ = reject.send(error.to_string());
                         }
                     })
                     .ok()
@@ -145,15 +145,15 @@ impl Server {
                     append
                 }
             });
-        let answers = self.raft.stream_append(opened).map(|answer| {
+        let responses = self.raft.stream_append(opened).map(|answer| {
             let answer: AppendResult = answer.map_err(|error| error.to_string());
             encode(&answer)
         });
-        let last = stream::once(refused).filter_map(|refused| {
-            let refused: Option<AppendResult> = refused.ok().map(Err);
-            std::future::ready(refused.map(|refused| encode(&refused)))
+        let last = stream::once(rejection).filter_map(|rejection| {
+            let rejection: Option<AppendResult> = rejection.ok().map(Err);
+            std::future::ready(rejection.map(|rejection| encode(&rejection)))
         });
-        Box::pin(answers.chain(last))
+        Box::pin(responses.chain(last))
     }
 
     pub(crate) async fn snapshot(&self, frames: Frames) -> SnapshotResult {
@@ -181,14 +181,14 @@ impl Server {
     }
 }
 
-/// A message, and where an append says that the chain is after it.
+/// A message with the fields of its envelope.
 struct DecodedMessage<T> {
     message: T,
     auto_prune: bool,
     hash: Option<Hash>,
 }
 
-/// The message in `request`, if it is for us.
+/// Decodes `request` if it is addressed to this member.
 fn open<T: DeserializeOwned>(
     identity: &RwLock<Identity>,
     request: &[u8],
@@ -198,7 +198,7 @@ fn open<T: DeserializeOwned>(
     Ok(DecodedMessage { message: decode(&envelope.body)?, hash, auto_prune: envelope.auto_prune })
 }
 
-/// The message in `request`, if it is for the member with this identity.
+/// Decodes `request` if it is addressed to the member with this identity.
 pub(crate) fn opened<T: DeserializeOwned>(
     identity: &Identity,
     request: &[u8],
@@ -206,9 +206,9 @@ pub(crate) fn opened<T: DeserializeOwned>(
     decode(&decode::<Envelope>(request)?.open(identity)?.body)
 }
 
-/// Refuses appends whose entries do not follow one another, or do not fit the chain of what is here:
-/// openraft compares indexes and terms only, and believes the rest.
-fn fitting(
+/// Rejects appends whose entries are not consecutive or do not match the local hash chain. openraft compares only
+/// indexes and terms.
+fn validate_append(
     request: Append,
     hash: Option<Hash>,
     follow: &mut ChainCheck,
@@ -234,8 +234,7 @@ fn consecutive(request: Append) -> Result<Append, TransportError> {
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
-/// The answer as bytes; an answer that cannot be encoded becomes an empty one, which the peer
-/// refuses as malformed.
+/// Encodes a response. On failure it returns no bytes, which the peer rejects as malformed.
 pub(crate) fn to_bytes(answer: &impl serde::Serialize) -> Bytes {
     encode(answer).unwrap_or_default()
 }

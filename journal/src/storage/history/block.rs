@@ -16,14 +16,14 @@ use crate::types::format::{COMPACT_FORMAT, MAX_PROPOSAL_BYTES};
 /// Index of a block's first entry to the block, or in a compact segment to its location.
 pub(super) const BLOCKS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("blocks");
 
-/// A block is complete when its records have so many bytes: one entry costs unpacking them all.
+/// The uncompressed size at which a block is complete. Reading one entry decompresses its whole block.
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
-/// No block has more, packed or not.
+/// The maximum size of a block, compressed or not.
 pub(super) const MAX_BLOCK_BYTES: usize = MAX_PROPOSAL_BYTES + (1 << 20);
-/// zstd's own default: twice the level saves 3 %.
+/// zstd's default. Twice the level saves only 3 %.
 const LEVEL: i32 = 3;
 
-/// Cuts entries, the first chained to `base`, into packed blocks, each with its first index.
+/// Compresses entries that are chained to `base`, and returns each block with its first index.
 pub(super) fn pack(base: Hash, entries: &[Entry]) -> std::io::Result<Vec<(u64, Vec<u8>)>> {
     let mut compressor = zstd::bulk::Compressor::new(LEVEL)?;
     compressor.include_checksum(true)?;
@@ -50,9 +50,8 @@ fn decompress(block: &[u8], decompressor: &mut Decompressor<'_>) -> Option<Bytes
     decompressor.decompress(block, size).ok().map(Bytes::from)
 }
 
-/// The entries of a block, each checked against the one before, and the hash that the first is
-/// chained to.
-fn unpack(
+/// Decompresses a block and verifies its hash chain. Returns the base hash and the entries.
+fn decode_block(
     first: u64,
     block: &[u8],
     decompressor: &mut Decompressor<'_>,
@@ -74,8 +73,7 @@ fn unpack(
     Ok((base, entries))
 }
 
-/// Entries of `range` from the blocks of a segment, checked against one another and against the
-/// entry before.
+/// Reads the entries of `range` from a segment's blocks, and verifies their hash chain.
 pub(super) fn read(
     transaction: &ReadTransaction,
     path: &Path,
@@ -100,7 +98,7 @@ pub(super) fn read(
                 .and_then(|block| compact::decode(first.value(), block))
                 .ok_or(EntryError::Packed(first.value()))
         } else {
-            unpack(first.value(), block.value(), &mut decompressor)
+            decode_block(first.value(), block.value(), &mut decompressor)
         };
         let (base, found) = decoded.map_err(damaged)?;
         match next {
@@ -131,19 +129,21 @@ mod tests {
         chained.collect()
     }
 
-    fn unpack(first: u64, block: &[u8]) -> Result<(Hash, Vec<Entry>), EntryError> {
-        super::unpack(first, block, &mut Decompressor::new().expect("memory"))
+    fn decode_block(first: u64, block: &[u8]) -> Result<(Hash, Vec<Entry>), EntryError> {
+        super::decode_block(first, block, &mut Decompressor::new().expect("memory"))
     }
 
     fn check(sizes: &[usize], blocks: usize) {
         let base = Hash([7; 32]);
         let entries = entries(base, 5, sizes);
-        let packed = pack(base, &entries).expect("packed");
-        assert_eq!(packed.len(), blocks, "{sizes:?}");
-        let unpacked = packed.iter().map(|(first, block)| unpack(*first, block).expect("whole"));
-        let unpacked: Vec<_> = unpacked.collect();
-        assert_eq!(unpacked[0].0, base);
-        let found: Vec<Entry> = unpacked.into_iter().flat_map(|(_, entries)| entries).collect();
+        let compressed = pack(base, &entries).expect("packed");
+        assert_eq!(compressed.len(), blocks, "{sizes:?}");
+        let decoded_blocks =
+            compressed.iter().map(|(first, block)| decode_block(*first, block).expect("intact"));
+        let decoded_blocks: Vec<_> = decoded_blocks.collect();
+        assert_eq!(decoded_blocks[0].0, base);
+        let found: Vec<Entry> =
+            decoded_blocks.into_iter().flat_map(|(_, entries)| entries).collect();
         assert_eq!(found, entries);
     }
 
@@ -156,17 +156,17 @@ mod tests {
     }
 
     #[test]
-    fn every_damaged_or_missing_byte_is_found() {
+    fn every_corrupt_or_missing_byte_is_detected() {
         let base = Hash([7; 32]);
         let (first, good) = pack(base, &entries(base, 5, &[30, 3])).expect("packed").remove(0);
         for at in 0..good.len() {
             let mut bad = good.clone();
             bad[at] ^= 0x10;
-            let same =
-                unpack(first, &bad).is_ok_and(|found| found == unpack(first, &good).unwrap());
-            assert!(unpack(first, &bad).is_err() || same, "byte {at} of {}", good.len());
-            assert!(unpack(first, &good[..at]).is_err(), "cut at {at}");
+            let same = decode_block(first, &bad)
+                .is_ok_and(|found| found == decode_block(first, &good).unwrap());
+            assert!(decode_block(first, &bad).is_err() || same, "byte {at} of {}", good.len());
+            assert!(decode_block(first, &good[..at]).is_err(), "cut at {at}");
         }
-        assert!(unpack(first + 1, &good).is_err(), "the index is in the chain");
+        assert!(decode_block(first + 1, &good).is_err(), "the index is in the chain");
     }
 }

@@ -8,38 +8,38 @@ use super::Segment;
 use crate::types::chain::Hash;
 use crate::types::error::{OpenError, ReadError};
 
-/// The journal's own segments, and as many archived ones as hold more, by their first entries. Neighbours tell the
-/// same history, or have a gap between them.
+/// Returns the journal's own segments plus the archived ones that add entries, ordered by first entry. Neighbours
+/// either agree on the hash chain or have a gap between them.
 pub(crate) fn joined(own: Vec<Segment>, archived: Vec<Segment>) -> Result<Vec<Segment>, OpenError> {
     let mut all: Vec<_> = own.into_iter().map(|segment| (segment, true)).collect();
     all.extend(archived.into_iter().map(|segment| (segment, false)));
-    // stable: of equal ones the journal's own is first
+    // The sort is stable, so the journal's own segment precedes an equal archived one.
     all.sort_by_key(|(segment, _)| (segment.first, Reverse(segment.last.index)));
     let mut kept: Vec<Segment> = Vec::new();
-    // the one that reaches furthest
+    // The segment that ends last so far.
     let mut before: Option<Segment> = None;
     for (segment, is_own) in all {
-        let is_more = before.as_ref().is_none_or(|it| it.last.index < segment.last.index);
+        let extends = before.as_ref().is_none_or(|it| it.last.index < segment.last.index);
         if let Some(before) = &before {
             check(before, &segment)?;
         }
-        if is_more {
+        if extends {
             before = Some(segment.clone());
         }
-        if is_more || is_own {
+        if extends || is_own {
             kept.push(segment);
         }
     }
     Ok(kept)
 }
 
-/// What neither a segment nor the tail holds, from the first entry on up to the newest of them.
+/// Returns the ranges from `first` on that neither a segment nor the tail holds.
 pub(crate) fn gaps(segments: &[Segment], first: u64, tail: Range<u64>) -> Vec<RangeInclusive<u64>> {
     let (mut gaps, mut next) = (Vec::new(), first);
-    let mut held: Vec<_> = segments.iter().map(|it| (it.first, it.last.index + 1)).collect();
-    held.push((tail.start, tail.end));
-    held.sort_unstable();
-    for (start, after) in held {
+    let mut ranges: Vec<_> = segments.iter().map(|it| (it.first, it.last.index + 1)).collect();
+    ranges.push((tail.start, tail.end));
+    ranges.sort_unstable();
+    for (start, after) in ranges {
         if start > next {
             gaps.push(next..=start - 1);
         }
@@ -48,19 +48,19 @@ pub(crate) fn gaps(segments: &[Segment], first: u64, tail: Range<u64>) -> Vec<Ra
     gaps
 }
 
-/// The path of a segment with these entries.
+/// Returns the path of the segment with these entries.
 pub(crate) fn path(dir: &Path, first: u64, last: u64) -> PathBuf {
     dir.join(format!("history-{first:020}-{last:020}.redb"))
 }
 
-/// Whether two segments, which begin in this order, tell the same history as far as that can be seen.
+/// Checks that two segments, ordered by first entry, agree on the hash chain where they touch or overlap.
 fn check(before: &Segment, after: &Segment) -> Result<(), OpenError> {
     let is_same = if after.last.index <= before.last.index {
-        tells(before, after.last.index, after.last.hash)?
+        has_hash_at(before, after.last.index, after.last.hash)?
     } else if after.first == before.first {
         before.base == after.base
     } else if after.first <= before.last.index + 1 {
-        tells(before, after.first - 1, after.base)?
+        has_hash_at(before, after.first - 1, after.base)?
     } else {
         true
     };
@@ -75,9 +75,9 @@ fn check(before: &Segment, after: &Segment) -> Result<(), OpenError> {
     Err(OpenError::Apart { one: before, other: after })
 }
 
-/// Whether `hash` is the chain at an entry of a segment. If that is damaged there nothing speaks against it: who reads
-/// the entry finds a sound copy, or says so.
-pub(crate) fn tells(segment: &Segment, index: u64, hash: Hash) -> Result<bool, OpenError> {
+/// Returns whether a segment has `hash` at `index`. A corrupt entry counts as a match: its reader finds an intact copy
+/// or reports the corruption.
+pub(crate) fn has_hash_at(segment: &Segment, index: u64, hash: Hash) -> Result<bool, OpenError> {
     if index == segment.last.index {
         return Ok(segment.last.hash == hash);
     }

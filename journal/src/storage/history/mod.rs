@@ -2,7 +2,7 @@
 
 mod block;
 mod compact;
-mod held;
+mod direct;
 mod joined;
 mod segment;
 mod subjects;
@@ -12,8 +12,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-pub(crate) use held::{hash_at, held, read_batch};
-pub(crate) use joined::{gaps, joined, path, tells};
+pub(crate) use direct::{hash_at, read_batch, read_unlisted};
+pub(crate) use joined::{gaps, has_hash_at, joined, path};
 pub(crate) use segment::Segment;
 
 pub(crate) use crate::types::format::range_in_name;
@@ -34,7 +34,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Finds the segments in `dir` and checks that they follow one another. Those up to `purged` no longer count.
+    /// Opens the segments in `dir` and checks that they are consecutive. Segments up to `purged` are ignored.
     pub(crate) fn open(
         dir: &Path,
         purged: Option<Mark>,
@@ -43,22 +43,22 @@ impl History {
         let mut paths = paths(dir)?;
         let first = purged.map_or(0, |purged| purged.index + 1);
         paths.retain(|path| range_in_name(path).is_some_and(|(_, last)| last >= first));
-        let (mut segments, mut damaged) = (Vec::new(), None);
+        let (mut segments, mut corrupt) = (Vec::new(), None);
         for path in paths {
             match Segment::open(&path) {
                 Ok(segment) => segments.push(segment),
                 Err(error) => {
-                    damaged = Some((path, error));
+                    corrupt = Some((path, error));
                     break;
                 }
             }
         }
-        // what peers gave lies in other files than what was lost, which may be back
+        // Segments fetched from peers can overlap lost files that were restored since.
         let segments = joined(Vec::new(), segments)?;
         check_start(dir, &segments, purged)?;
         check_gaps(&segments)?;
-        if let Some((path, error)) = damaged {
-            // what lies before it is wanted first: a damaged one is mended from there on
+        if let Some((path, error)) = corrupt {
+            // Report an earlier gap first, because a corrupt segment is repaired from its predecessor's hash.
             let next = segments.last().map_or(first, |before| before.last.index + 1);
             let start = range_in_name(&path).map_or(0, |(start, _)| start);
             return Err(if next < start { lost(&path, next, start - 1) } else { error });
@@ -67,8 +67,8 @@ impl History {
         Ok(Self { dir: dir.to_path_buf(), subjects, segments })
     }
 
-    /// The same with the newest segments alone, as far back as they follow one another and can be opened. None if that
-    /// is lost which the tail goes on from, the entry `base`.
+    /// Opens only the newest consecutive, readable segments. Opens none if the entry `base`, from which the tail
+    /// continues, is lost.
     pub(crate) fn open_newest(
         dir: &Path,
         base: Option<Mark>,
@@ -83,7 +83,7 @@ impl History {
             match Segment::open(path) {
                 Ok(before) if is_next(&before) => segments.insert(0, before),
                 Ok(more) if segments.first().is_some_and(|it| it.first <= more.last.index) => {}
-                // its entries may not have left the tail yet
+                // Its entries may still be in the tail.
                 Err(_) if segments.is_empty() => {}
                 _ => break,
             }
@@ -92,22 +92,22 @@ impl History {
         Ok(Self { dir: dir.to_path_buf(), subjects, segments })
     }
 
-    /// Mark of the newest entry in the history.
+    /// Returns the mark of the newest entry in the history.
     pub(crate) fn last(&self) -> Option<Mark> {
         self.segments().last().map(|segment| segment.last)
     }
 
-    /// Entries of `range` that lie in the history, checked, as many as lie in one segment.
+    /// Reads and verifies the first entries of `range` from one segment.
     pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
         let segments = self.segments();
         let found = segments.iter().find(|segment| segment.contains(range.start));
         found.map_or_else(|| Ok(Vec::new()), |segment| segment.read(range))
     }
 
-    /// Closes `entries`, which follow the newest segment, into a segment of their own.
+    /// Writes `entries`, which follow the newest segment, as a new segment.
     pub(crate) fn close(&self, base: Hash, entries: &[Entry]) -> Result<(), OpenError> {
         let segment = Segment::create(&self.dir, base, entries, self.subjects)?;
-        // an earlier attempt may have failed after it had made its file, and ended elsewhere
+        // A failed earlier attempt may have left a file with the same start and a different end.
         for path in paths(&self.dir)? {
             let begins = range_in_name(&path).is_some_and(|(first, _)| first == segment.first);
             if begins && path != segment.path {
@@ -118,19 +118,19 @@ impl History {
         Ok(())
     }
 
-    /// Puts a segment that was written anew into the place of the old one.
-    pub(crate) fn replace(&self, mended: &Segment) {
-        for segment in self.write().iter_mut().filter(|segment| segment.path == mended.path) {
-            *segment = Arc::new(mended.clone());
+    /// Replaces a segment with its rebuilt version.
+    pub(crate) fn replace(&self, rebuilt: &Segment) {
+        for segment in self.write().iter_mut().filter(|segment| segment.path == rebuilt.path) {
+            *segment = Arc::new(rebuilt.clone());
         }
     }
 
-    /// Lets go of the segments that end at or before `index`. Their files stay until upkeep has seen to them.
+    /// Drops the segments that end at or before `index`. Background maintenance deletes their files later.
     pub(crate) fn purge(&self, index: u64) {
         self.write().retain(|segment| segment.last.index > index);
     }
 
-    /// The segments as of now, oldest first.
+    /// Returns the current segments, oldest first.
     pub(crate) fn segments(&self) -> Vec<Arc<Segment>> {
         self.segments.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -140,7 +140,7 @@ impl History {
     }
 }
 
-/// Where the segments in `dir` lie, oldest first.
+/// Lists the segments in `dir`, oldest first.
 pub(crate) fn paths(dir: &Path) -> Result<Vec<PathBuf>, OpenError> {
     let mut found = Vec::new();
     for file in fs::read_dir(dir).map_err(OpenError::io(dir))? {
@@ -153,7 +153,7 @@ pub(crate) fn paths(dir: &Path) -> Result<Vec<PathBuf>, OpenError> {
     Ok(found.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The last entry and the bytes of each segment in `dir`.
+/// Returns the last index and the size of each segment in `dir`.
 pub(crate) fn sizes(dir: &Path) -> Result<Vec<(u64, u64)>, OpenError> {
     let size = |path: PathBuf| {
         let bytes = fs::metadata(&path).map_err(OpenError::io(&path))?.len();
@@ -162,13 +162,13 @@ pub(crate) fn sizes(dir: &Path) -> Result<Vec<(u64, u64)>, OpenError> {
     paths(dir)?.into_iter().map(size).collect()
 }
 
-/// The segments in `dir` that end at or before `index`.
+/// Lists the segments in `dir` that end at or before `index`.
 pub(crate) fn up_to(dir: &Path, index: u64) -> Result<Vec<PathBuf>, OpenError> {
     let is_before = |path: &PathBuf| range_in_name(path).is_some_and(|(_, last)| last <= index);
     Ok(paths(dir)?.into_iter().filter(is_before).collect())
 }
 
-/// Names the segment that is missing between two.
+/// Fails with the name of the first segment that is missing between two others.
 fn check_gaps(segments: &[Segment]) -> Result<(), OpenError> {
     let mut pairs = segments.windows(2).filter_map(|pair| Some((pair.first()?, pair.last()?)));
     match pairs.find(|(before, after)| before.last.index + 1 < after.first) {
@@ -181,7 +181,7 @@ fn follows(before: &Segment, after: &Segment) -> bool {
     before.last.index + 1 == after.first && before.last.hash == after.base
 }
 
-/// That the segments go on from what was purged.
+/// Checks that the segments continue from the last pruned entry.
 fn check_start(dir: &Path, segments: &[Segment], purged: Option<Mark>) -> Result<(), OpenError> {
     let Some(segment) = segments.first() else { return Ok(()) };
     let (start, base) = purged.map_or((0, Hash::START), |it| (it.index + 1, it.hash));
@@ -190,7 +190,7 @@ fn check_start(dir: &Path, segments: &[Segment], purged: Option<Mark>) -> Result
     }
     let fits = match purged {
         Some(purged) if segment.contains(purged.index) => {
-            tells(segment, purged.index, purged.hash)?
+            has_hash_at(segment, purged.index, purged.hash)?
         }
         _ => segment.base == base,
     };
@@ -200,7 +200,7 @@ fn check_start(dir: &Path, segments: &[Segment], purged: Option<Mark>) -> Result
     Err(OpenError::Apart { one: segment.path.clone(), other: dir.join(TAIL) })
 }
 
-/// That entries are missing which lay in a closed file, or in several, beside this one.
+/// Builds the error for missing entries, whose segments were in the same directory as `beside`.
 pub(crate) fn lost(beside: &Path, first: u64, last: u64) -> OpenError {
     OpenError::Lost(path(beside.parent().unwrap_or(beside), first, last))
 }

@@ -26,10 +26,10 @@ use crate::types::subject::{Subject, Subjects};
 
 /// How many entries are read at a time.
 const READ_AHEAD: u64 = 4096;
-/// Of pages of one file; the system keeps them, too.
+/// redb's page cache for one file. The kernel caches the pages too.
 const CACHE_BYTES: usize = 1 << 20;
 
-/// What is known of a segment without reading its entries.
+/// A segment's metadata.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub(crate) path: PathBuf,
@@ -37,22 +37,22 @@ pub(crate) struct Segment {
     pub(crate) last: Mark,
     /// The hash its first entry is chained to.
     pub(crate) base: Hash,
-    /// When it was closed, since 1970.
+    /// When it was closed, as Unix time.
     pub(crate) closed_at: Duration,
     pub(crate) bytes: u64,
-    /// Its subjects, if they are kept at hand.
+    /// Its subject index, if the file is kept open.
     pub(crate) index: Option<Index>,
-    /// Where a copy of the file may lie once its master has let go of it.
+    /// Directories that may hold a copy after the master has pruned the file.
     pub(crate) archives: Arc<[PathBuf]>,
 }
 
 impl Segment {
-    /// Reads the marks of the segment at `path`.
+    /// Reads the metadata of the segment at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
         guard(path, || Self::open_unguarded(path, false))
     }
 
-    /// The same, and keeps its file open for questions about subjects.
+    /// Reads the metadata, and keeps the file open for lookups by subject.
     pub(crate) fn open_indexed(path: &Path) -> Result<Self, OpenError> {
         guard(path, || Self::open_unguarded(path, true))
     }
@@ -75,7 +75,7 @@ impl Segment {
         if !found.is_empty() && found != check([&base, &mark, &closed_at_ms]) {
             return Err(OpenError::damaged(path, "metadata checksum mismatch"));
         }
-        // one that is damaged is found to be so when somebody asks
+        // A corrupt index is reported on first use.
         let index = is_indexed.then(|| Index::open(transaction, first).ok()).flatten().flatten();
         let parse = || {
             let closed_at_ms = u64::from_le_bytes(closed_at_ms.as_slice().try_into().ok()?);
@@ -109,15 +109,17 @@ impl Segment {
         remove_if_there(&temporary).map_err(OpenError::io(&temporary))?;
         let is_compact = matches!(Identity::load(dir), Ok(Some(it)) if it.format >= COMPACT_FORMAT);
         let written = write(&temporary, base, entries, last, subjects, is_compact);
-        // redb does not say whether what it writes at the end has reached the file
-        let is_whole = |()| match begin_read(&temporary) {
+        // redb does not report errors of the writes with which it closes a file.
+        let check_complete = |()| match begin_read(&temporary) {
             Ok(_) => Ok(()),
             Err(_) => Err(OpenError::damaged(&temporary, "the file was not written completely")),
         };
-        written.map_err(OpenError::redb(&temporary)).and_then(is_whole).inspect_err(|_| {
-            // a disk that is full needs the room; what cannot be removed now is overwritten later
-            let _ = fs::remove_file(&temporary);
-        })?;
+        written.map_err(OpenError::redb(&temporary)).and_then(check_complete).inspect_err(
+            |_| {
+                // Free the space, since the disk may be full. A leftover is overwritten later.
+                let _ = fs::remove_file(&temporary);
+            },
+        )?;
         File::open(&temporary)
             .and_then(|file| file.sync_all())
             .and_then(|()| rename_durably(&temporary, &path))
@@ -129,7 +131,7 @@ impl Segment {
         (self.first..=self.last.index).contains(&index)
     }
 
-    /// Entries of `range` that lie here, checked against the chain from both sides.
+    /// Reads this segment's part of `range`, and checks it against the hashes at both ends.
     pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
         let range = range.start.max(self.first)..range.end.min(self.last.index + 1);
         let read = || {
@@ -151,7 +153,7 @@ impl Segment {
         Ok(entries)
     }
 
-    /// The entries about `subject`; none if it has no index that was made by these rules. An index that is damaged is
+    /// Returns the entries about `subject`, or `None` if the segment has no index for these rules. A corrupt index is
     /// an error.
     pub(crate) fn about(
         &self,
@@ -173,33 +175,36 @@ impl Segment {
         Index::open(self.begin_read()?, self.first).map_err(OpenError::redb(&self.path))
     }
 
-    /// A live master may have let go of the file since it was found.
+    /// Falls back to the open file or an archived copy, because a running master may have pruned the segment.
     fn begin_read(&self) -> Result<Arc<ReadTransaction>, OpenError> {
-        let gone = match begin_read(&self.path) {
-            Err(error) if error.is_absence() => error,
+        let not_found = match begin_read(&self.path) {
+            Err(error) if error.is_not_found() => error,
             opened => return opened.map(Arc::new),
         };
         if let Some(index) = &self.index {
             return Ok(index.file.clone());
         }
-        self.places().find_map(|place| begin_read(&place).ok()).map(Arc::new).ok_or(gone)
+        self.locations()
+            .find_map(|location| begin_read(&location).ok())
+            .map(Arc::new)
+            .ok_or(not_found)
     }
 
-    /// Where the file lies, or a copy of it.
-    fn places(&self) -> impl Iterator<Item = PathBuf> + '_ {
+    /// Returns the file's path, then those of its possible copies.
+    fn locations(&self) -> impl Iterator<Item = PathBuf> + '_ {
         let name = self.path.file_name().unwrap_or_default();
         let copies = self.archives.iter().map(move |archive| archive.join(name));
         std::iter::once(self.path.clone()).chain(copies)
     }
 
-    /// Whether the file is as it was written. Names a damaged entry if that is why it is not.
+    /// Verifies the file's pages and index. The error names a corrupt entry if there is one.
     pub(crate) fn verify_file(&self) -> Result<(), ReadError> {
         self.check_file().or_else(|error| self.verify_entries().and(Err(error.into())))
     }
 
     fn check_file(&self) -> Result<(), OpenError> {
-        // one that cannot be read at all is named by whoever opens it
-        if let Some(bytes) = self.places().find_map(|place| fs::read(place).ok()) {
+        // A file that cannot be read at all is reported when it is opened.
+        if let Some(bytes) = self.locations().find_map(|location| fs::read(location).ok()) {
             check_pages(&self.path, open_copy(&self.path, &bytes)?)?;
         }
         guard(&self.path, || match self.open_index()? {
@@ -208,7 +213,7 @@ impl Segment {
         })
     }
 
-    /// Reads everything once.
+    /// Verifies the file and all its entries.
     pub(crate) fn verify(&self) -> Result<(), ReadError> {
         self.verify_file()?;
         self.verify_entries()

@@ -9,13 +9,12 @@ use tokio::sync::Semaphore;
 
 use super::file::{self, SnapshotFile};
 use super::header::Header;
-use super::spare::{SnapshotSize, spare};
+use super::thinning::{SnapshotSize, spare};
 use crate::storage::identity::rename_durably;
 use crate::types::error::OpenError;
 use crate::types::machine::SnapshotSource;
 
-/// How many snapshots stay whatever they cost: the newest, and one before in case it turns out to be
-/// damaged.
+/// The number of snapshots that are always kept: the newest, and its predecessor in case the newest is corrupt.
 const KEPT: usize = 2;
 
 /// A handle on the snapshots; clones share it.
@@ -30,7 +29,7 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// Finds the newest snapshot in `dir` that is whole. A damaged one is reported and passed over.
+    /// Finds the newest intact snapshot in `dir`. Corrupt ones are logged and skipped.
     pub(crate) fn open(dir: &Path) -> Result<Self, OpenError> {
         remove_leftovers(dir).map_err(OpenError::io(dir))?;
         let newest = newest_good(dir).map_err(OpenError::io(dir))?;
@@ -48,13 +47,13 @@ impl Snapshots {
         self.newest().and_then(|newest| newest.bytes().ok()).unwrap_or(0)
     }
 
-    /// Index of the oldest that is not before `index`.
+    /// Returns the index of the oldest snapshot at or after `index`.
     pub(crate) fn since(&self, index: u64) -> io::Result<Option<u64>> {
         let mut indexes = named(&self.dir)?.into_iter().map(|((index, _), _)| index);
         Ok(indexes.find(|at| *at >= index))
     }
 
-    /// Writes a snapshot, without a name yet. Leaves nothing behind when that fails.
+    /// Writes a snapshot under a temporary name. Leaves nothing behind on failure.
     pub(crate) fn write(
         &self,
         header: &Header,
@@ -63,17 +62,17 @@ impl Snapshots {
         let path = self.dir.join(format!("built-{:020}.snap.tmp", header.mark.index));
         let written = file::write(&path, header, source);
         written.and_then(|()| SnapshotFile::open(&path)).inspect_err(|_| {
-            // a disk that is full needs the room; what cannot be removed now is when it is opened
+            // Free the space, since the disk may be full. A leftover is deleted when the journal is next opened.
             let _ = fs::remove_file(&path);
         })
     }
 
-    /// A new file for a snapshot that is received.
+    /// Returns a temporary path for a snapshot from a peer.
     pub(crate) fn incoming(&self) -> PathBuf {
         self.dir.join(format!("received-{:016x}.snap.tmp", rand::random::<u64>()))
     }
 
-    /// Gives a complete, synced snapshot its name, durably. One that is older than the newest is dropped.
+    /// Durably renames a complete, synced snapshot to its final name. Deletes it instead if a newer one exists.
     pub(crate) fn keep(&self, snapshot: SnapshotFile) -> io::Result<SnapshotFile> {
         let mark = snapshot.header.mark;
         if let Some(newest) = self.newest().filter(|it| it.header.mark.index > mark.index) {
@@ -89,34 +88,34 @@ impl Snapshots {
         Ok(snapshot)
     }
 
-    /// Removes old snapshots that are not worth their room beside a history that begins at `first` and is
-    /// closed up to `closed`; [`spare`] says which those are. Later ones wait until that is known. If entries before `whole`
-    /// are missing, the one stays that the rest is folded from.
+    /// Deletes the old snapshots that [`spare`] selects, for a history that begins at `first`. Snapshots after
+    /// `closed`, the last entry in a segment, cannot be judged yet and stay. If entries before `contiguous` are
+    /// missing, the snapshot from which the rest is replayed stays too.
     pub(crate) fn thin(
         &self,
-        (first, whole): (u64, u64),
+        (first, contiguous): (u64, u64),
         closed: u64,
         since: impl Fn(u64, u64) -> u64,
     ) -> io::Result<()> {
         let mut old = named(&self.dir)?;
         old.truncate(old.len().saturating_sub(KEPT));
         old.retain(|((index, _), _)| *index <= closed.max(first));
-        if whole > first
-            && let Some(base) = old.iter().position(|((index, _), _)| index + 1 >= whole)
+        if contiguous > first
+            && let Some(base) = old.iter().position(|((index, _), _)| index + 1 >= contiguous)
         {
             old.remove(base);
         }
-        let taken: io::Result<Vec<SnapshotSize>> =
+        let sizes: io::Result<Vec<SnapshotSize>> =
             old.iter().map(|((index, _), path)| Ok((*index, fs::metadata(path)?.len()))).collect();
-        let spare = spare(&taken?, first, since);
+        let spare = spare(&sizes?, first, since);
         for (_, path) in old.iter().filter(|((index, _), _)| spare.contains(index)) {
             fs::remove_file(path)?;
         }
         Ok(())
     }
 
-    /// Reads all snapshots, and gives those that are damaged another name: nobody looks at them any more.
-    pub(crate) fn set_damaged_aside(&self) -> io::Result<()> {
+    /// Verifies all snapshots, and renames the corrupt ones so that they are no longer used.
+    pub(crate) fn quarantine_corrupt(&self) -> io::Result<()> {
         for (_, path) in named(&self.dir)? {
             let read = SnapshotFile::open(&path).and_then(|snapshot| snapshot.verify());
             if let Err(error) = read
@@ -135,7 +134,7 @@ impl Snapshots {
     }
 }
 
-/// The newest snapshot in `dir` that is whole. Writes nothing.
+/// Opens the newest intact snapshot in `dir`. Writes nothing.
 pub(crate) fn newest_good(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     for (_, path) in named(dir)?.into_iter().rev() {
         let checked = SnapshotFile::open(&path)
@@ -150,10 +149,10 @@ pub(crate) fn newest_good(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     Ok(None)
 }
 
-/// Index and term of a snapshot, and where it lies.
+/// A snapshot's index and term, and its path.
 pub(crate) type Named = ((u64, u64), PathBuf);
 
-/// The snapshots in `dir` that have their names, oldest first.
+/// Lists the complete snapshots in `dir`, oldest first.
 pub(crate) fn named(dir: &Path) -> io::Result<Vec<Named>> {
     let mut found = Vec::new();
     for file in fs::read_dir(dir)? {
@@ -190,12 +189,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_damaged_snapshot_is_set_aside() {
+    fn a_corrupt_snapshot_is_quarantined() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("snapshot-00000000000000000007-00000000000000000001.snap");
         fs::write(&path, b"nonsense").expect("written");
         let snapshots = Snapshots::open(dir.path()).expect("it is passed over");
-        snapshots.set_damaged_aside().expect("renamed");
+        snapshots.quarantine_corrupt().expect("renamed");
         assert!(!path.exists() && path.with_extension("damaged").exists());
     }
 }

@@ -11,16 +11,16 @@ use crate::storage::identity::private;
 use crate::types::chain::Hash;
 use crate::types::machine::SnapshotSource;
 
-/// Content bytes in one chunk, before it is packed.
+/// Content bytes in one chunk, before compression.
 const CHUNK_BYTES: usize = 1 << 20;
-/// A packed chunk has no more bytes: what cannot be made smaller grows a little.
-const MAX_PACKED_BYTES: usize = CHUNK_BYTES + (CHUNK_BYTES >> 8) + 64;
-/// States are large and written often: zstd's fastest level takes them to a fifth.
+/// The maximum size of a compressed chunk. Incompressible data grows slightly.
+const MAX_COMPRESSED_BYTES: usize = CHUNK_BYTES + (CHUNK_BYTES >> 8) + 64;
+/// States are large and written often, and zstd's fastest level shrinks them to a fifth.
 const LEVEL: i32 = 1;
 /// Hash of the chain of chunk hashes before the first.
 const NO_CHUNKS: Hash = Hash::START;
 
-/// A handle on a complete snapshot. The open file stays readable when the name goes.
+/// A handle on a complete snapshot, which stays readable after the file is deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
@@ -36,22 +36,22 @@ impl SnapshotFile {
         Ok(Self { path: path.to_path_buf(), header, file: Arc::new(file) })
     }
 
-    /// The same open file under the name it was given since.
+    /// Returns the same open file under its new path.
     pub(crate) fn renamed(self, path: &Path) -> Self {
         Self { path: path.to_path_buf(), ..self }
     }
 
-    /// How large it is.
+    /// Returns the file size.
     pub(crate) fn bytes(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
 
-    /// The file itself, from its start, as it is sent to peers.
+    /// Returns a reader of the raw file, as it is sent to peers.
     pub(crate) fn raw(&self) -> RawReader {
         RawReader { file: self.file.clone(), at: 0 }
     }
 
-    /// The content, checked chunk by chunk while it is read.
+    /// Returns a reader of the content, which verifies each chunk.
     pub(crate) fn content(&self) -> io::Result<SnapshotReader> {
         let mut from = BufReader::new(self.raw());
         let packed = Header::read(&mut from)?.packed;
@@ -68,13 +68,13 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Reads everything once.
+    /// Verifies and decompresses all chunks.
     pub(crate) fn verify(&self) -> io::Result<()> {
         io::copy(&mut self.content()?, &mut io::sink()).map(drop)
     }
 }
 
-/// Reads a shared file from its start, whoever else reads it.
+/// Reads a shared file from its start, independently of other readers.
 #[derive(Debug)]
 pub(crate) struct RawReader {
     file: Arc<File>,
@@ -99,8 +99,8 @@ pub(crate) fn write(path: &Path, header: &Header, source: &dyn SnapshotSource) -
     chunks.finish()?.sync_all()
 }
 
-/// Each chunk: length (u32), content, BLAKE3 of the hash before and the content. The end: length 0
-/// and the last of those hashes once more. Length and hash are those of what is written.
+/// Writes chunks: length (u32), content, and BLAKE3 of the previous hash and the content. The trailer is length 0 and
+/// the last hash again. Lengths and hashes are those of the stored bytes.
 struct ChunkWriter {
     to: BufWriter<File>,
     packed: bool,
@@ -134,12 +134,12 @@ impl ChunkWriter {
 
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(CHUNK_BYTES - self.chunk.len());
-        self.chunk.extend_from_slice(&bytes[..taken]);
+        let count = bytes.len().min(CHUNK_BYTES - self.chunk.len());
+        self.chunk.extend_from_slice(&bytes[..count]);
         if self.chunk.len() == CHUNK_BYTES {
             self.write_chunk()?;
         }
-        Ok(taken)
+        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -147,7 +147,7 @@ impl Write for ChunkWriter {
     }
 }
 
-/// Reads content; a damaged or short file is an error, never an early end.
+/// Reads a snapshot's content. A corrupt or truncated file is an error, never an early end.
 #[derive(Debug)]
 pub struct SnapshotReader {
     from: BufReader<RawReader>,
@@ -163,7 +163,7 @@ impl SnapshotReader {
         let mut length = [0; 4];
         self.from.read_exact(&mut length)?;
         let length = u32::from_le_bytes(length) as usize;
-        if length > if self.packed { MAX_PACKED_BYTES } else { CHUNK_BYTES } {
+        if length > if self.packed { MAX_COMPRESSED_BYTES } else { CHUNK_BYTES } {
             return Err(invalid("a chunk is too long"));
         }
         self.chunk.resize(length, 0);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn every_damaged_or_missing_byte_is_found() {
+    fn every_corrupt_or_missing_byte_is_detected() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("snapshot");
         write_snapshot(&path, true, b"state");

@@ -11,14 +11,14 @@ use crate::types::raft::{LogId, RaftMembership, SnapshotMeta, StoredMembership};
 
 /// First bytes of every snapshot.
 const MAGIC: [u8; 8] = *b"MSLTHSNP";
-/// No header is longer than this.
+/// The maximum size of a header.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
 /// The position of a snapshot and the membership at it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) mark: Mark,
-    /// Whether its chunks are packed.
+    /// Whether its chunks are compressed.
     pub(crate) packed: bool,
     pub(crate) membership: StoredMembership,
 }
@@ -41,8 +41,8 @@ impl Header {
         }
     }
 
-    /// Whether a peer may have sent it to this member, for which it can be newer than the log.
-    pub(crate) fn is_of_several(&self, node: u64) -> bool {
+    /// Returns whether the membership has other nodes. Only a snapshot from a peer can be newer than the log.
+    pub(crate) fn has_peers(&self, node: u64) -> bool {
         self.membership.nodes().any(|(id, _)| *id != node)
     }
 

@@ -3,7 +3,7 @@
 mod directory;
 mod file;
 mod header;
-mod spare;
+mod thinning;
 
 pub(crate) use directory::{Named, Snapshots, named, newest_good};
 pub(crate) use file::SnapshotFile;

@@ -25,7 +25,7 @@ impl Cache {
         Self { entries: VecDeque::new(), bytes: 0, max_bytes }
     }
 
-    /// Index of the oldest entry held.
+    /// Returns the index of the oldest cached entry.
     pub(crate) fn first(&self) -> Option<u64> {
         self.entries.front().map(|cached| cached.entry.log_id.index)
     }
@@ -36,7 +36,7 @@ impl Cache {
         self.entries.push_back(CachedEntry { entry, hash, bytes });
     }
 
-    /// Entries of `range` that are held, from its start on; empty when the start is not.
+    /// Iterates over the cached entries of `range`; empty if its start is not cached.
     pub(crate) fn range(&self, range: Range<u64>) -> impl Iterator<Item = (&RaftEntry, usize)> {
         let skip = self.position(range.start).unwrap_or(self.entries.len());
         self.entries
@@ -46,38 +46,39 @@ impl Cache {
             .map(|cached| (&cached.entry, cached.bytes))
     }
 
-    /// The records of `range`, as far as they are held from its start on.
+    /// Encodes the cached entries of `range`; empty if its start is not cached.
     pub(crate) fn records(&self, range: Range<u64>) -> Vec<(u64, Vec<u8>)> {
         let skip = self.position(range.start).unwrap_or(self.entries.len());
-        let held = self.entries.iter().skip(skip);
-        held.take_while(|cached| cached.entry.log_id.index < range.end)
+        let entries = self.entries.iter().skip(skip);
+        entries
+            .take_while(|cached| cached.entry.log_id.index < range.end)
             .map(|cached| (cached.entry.log_id.index, Entry::with_hash(&cached.entry, cached.hash)))
             .map(|(index, entry)| (index, entry.encode()))
             .collect()
     }
 
-    /// The chain up to `index`, when that entry is held.
+    /// Returns the term and chain hash of a cached entry.
     pub(crate) fn hash(&self, index: u64) -> Option<(u64, Hash)> {
         let cached = self.entries.get(self.position(index)?)?;
         Some((crate::types::raft::term_of(&cached.entry.log_id), cached.hash))
     }
 
-    /// Forgets entries from `index` on.
+    /// Drops the entries from `index` on.
     pub(crate) fn truncate(&mut self, index: u64) {
         while self.entries.back().is_some_and(|cached| cached.entry.log_id.index >= index) {
             self.drop_one(VecDeque::pop_back);
         }
     }
 
-    /// Forgets entries up to and with `index`.
+    /// Drops the entries up to and including `index`.
     pub(crate) fn purge(&mut self, index: u64) {
         while self.first().is_some_and(|first| first <= index) {
             self.drop_one(VecDeque::pop_front);
         }
     }
 
-    /// Forgets the oldest entries beyond the limit, but only those before `durable_end`, which can
-    /// be read back from disk.
+    /// Evicts the oldest entries beyond the limit, but only those before `durable_end`, which can be read back from
+    /// disk.
     pub(crate) fn shrink(&mut self, durable_end: u64) {
         while self.bytes > self.max_bytes && self.first().is_some_and(|first| first < durable_end) {
             self.drop_one(VecDeque::pop_front);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn gives_what_it_holds_from_the_start_of_a_range() {
+    fn a_range_is_served_only_if_its_start_is_cached() {
         let cache = cache(5..9);
         check(&cache, 5..7, &[5, 6]);
         check(&cache, 7..99, &[7, 8]);

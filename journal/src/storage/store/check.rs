@@ -12,9 +12,9 @@ use crate::types::format::Mark;
 /// How many entries are read at a time.
 const READ_AHEAD: u64 = 1024;
 
-/// That the tail goes on from the closed files beside it, or from `start` if there are none, and that nothing is missing of
-/// what was committed.
-pub(super) fn check_fit(
+/// Checks that the tail continues from the segments, or from `start` if there are none, and that no committed entry is
+/// missing.
+pub(super) fn check_continuity(
     tail: &Tail,
     state: &TailState,
     history: &History,
@@ -26,7 +26,7 @@ pub(super) fn check_fit(
     let after = |mark: Mark| mark.index + 1;
     let closed = history.last().or(start).map_or(0, after);
     let end = state.entries.map_or(0, |(_, last)| after(last));
-    // not up to a snapshot that a peer sent and that was being installed
+    // This excludes a peer's snapshot whose installation was interrupted.
     let committed = state.committed.map_or(0, |id| id.index + 1);
     let next = match state.entries {
         Some((first, _)) if first > closed => first,
@@ -36,9 +36,9 @@ pub(super) fn check_fit(
     Err(history::lost(tail.path(), closed, next - 1))
 }
 
-/// That the log still has the entry at which a snapshot was taken, or goes on right behind it: all that is newer is there
-/// then.
-pub(super) fn check_held(
+/// Checks that the log has the entry at which a snapshot was taken, or starts right after it, and so has all newer
+/// entries.
+pub(super) fn check_continues_from(
     tail: &Tail,
     state: &TailState,
     history: &History,
@@ -63,7 +63,7 @@ pub(super) fn check_held(
     Err(OpenError::damaged(tail.path(), what))
 }
 
-/// That the tail knows of all segments: what left it is noted there to be committed.
+/// Checks that the tail is not older than a segment: it records entries as committed before they are closed.
 pub(crate) fn check_age(
     tail: &Tail,
     state: &TailState,
@@ -78,8 +78,7 @@ pub(crate) fn check_age(
     Err(OpenError::damaged(tail.path(), what))
 }
 
-/// Reads the whole tail once, so that damage is found before anything is built on it. Gives the
-/// bytes of its entries.
+/// Verifies the whole tail, so that corruption is found before any write. Returns the size of its entries.
 pub(super) fn check_tail(
     tail: &Tail,
     state: &TailState,
@@ -104,7 +103,7 @@ pub(super) fn check_tail(
     Ok(bytes)
 }
 
-/// The hash that the first entry of the tail is chained to.
+/// Returns the hash that the first entry of the tail is chained to.
 fn base_of(first: u64, state: &TailState, history: &History) -> Result<Option<Hash>, ReadError> {
     let Some(before) = first.checked_sub(1) else {
         return Ok(Some(Hash::START));
@@ -116,7 +115,7 @@ fn base_of(first: u64, state: &TailState, history: &History) -> Result<Option<Ha
     Ok(history.read(before..first)?.first().map(|entry| entry.hash))
 }
 
-/// That a tail tells what the segments beside it tell, as far as it still has entries of theirs.
+/// Checks that the tail and the segments agree on the entries that both hold.
 pub(crate) fn check_same(
     tail: &Tail,
     state: &TailState,
@@ -131,7 +130,7 @@ pub(crate) fn check_same(
     });
     let Some((segment, index)) = shared else { return Ok(()) };
     match hash_in(tail, index)? {
-        Some(hash) if history::tells(segment, index, hash)? => Ok(()),
+        Some(hash) if history::has_hash_at(segment, index, hash)? => Ok(()),
         _ => {
             let what = format!("its history diverges from {}", segment.path.display());
             Err(OpenError::damaged(tail.path(), what))
@@ -139,7 +138,7 @@ pub(crate) fn check_same(
     }
 }
 
-/// The chain at an entry of a tail, if it is there.
+/// Returns the chain hash at an entry of the tail, if present.
 pub(crate) fn hash_in(tail: &Tail, index: u64) -> Result<Option<Hash>, OpenError> {
     let entries = tail.read(index..index + 1).map_err(|error| match error {
         ReadError::File(error) => error,

@@ -15,41 +15,41 @@ use crate::types::raft::log_id;
 const TRIM_ENTRIES: usize = 10_000;
 
 impl LogStore {
-    /// Closes the oldest entries of the tail, none after `end`, into a segment of about `limit` bytes. `false` when there
-    /// are less than `enough` bytes of them.
+    /// Moves the oldest entries of the tail, up to `end`, into a segment of about `limit` bytes. Returns `false` if
+    /// they amount to less than `enough` bytes.
     pub(crate) async fn close(&self, end: u64, limit: u64, enough: u64) -> io::Result<bool> {
         let store = self.clone();
-        let close = runtime::spawn_blocking(move || store.close_some(end, limit, enough));
+        let close = runtime::spawn_blocking(move || store.write_segment(end, limit, enough));
         let Some((ends, bytes)) = close.await.map_err(io::Error::other)?? else {
             return Ok(false);
         };
         for end in ends {
             self.trim(end).await?;
         }
-        self.left_tail(bytes);
+        self.record_closed(bytes);
         Ok(true)
     }
 
-    /// Up to where entries may leave the tail, one step after another, and how many bytes all of them take there.
-    fn close_some(
+    /// Writes the segment. Returns the marks at which to trim the tail in steps, and the size of the closed entries.
+    fn write_segment(
         &self,
         end: u64,
         limit: u64,
         enough: u64,
     ) -> io::Result<Option<(Vec<Mark>, u64)>> {
-        // each closes what follows the segment of the one before
+        // Each segment must start where the previous one ends.
         let _one = self.0.closing.lock().unwrap_or_else(PoisonError::into_inner);
         let Some((base, first)) = self.tail_start() else { return Ok(None) };
         let (entries, bytes) = take(first..end.saturating_add(1), limit, |it| self.read_disk(it))?;
         let Some(last) = entries.last().filter(|_| bytes >= enough) else { return Ok(None) };
         self.history().close(base, &entries).map_err(io::Error::other)?;
-        self.note_committed(log_id(last.term, last.index));
+        self.record_committed(log_id(last.term, last.index));
         let steps = entries.chunks(TRIM_ENTRIES).filter_map(<[Entry]>::last);
         Ok(Some((steps.map(Entry::mark).collect(), bytes)))
     }
 }
 
-/// The first entries of `range`, until `limit` bytes are reached.
+/// Reads the first entries of `range`, until `limit` bytes are reached.
 fn take(
     range: Range<u64>,
     limit: u64,

@@ -11,12 +11,12 @@ use crate::types::error::OpenError;
 
 /// Attempts to obtain a copy that is not torn.
 const MAX_TRIES: u32 = 20;
-/// How long a reader waits for a pause between two writes of a live master, and in which steps.
+/// How often, and at what interval, a reader polls for a pause between two writes of a running master.
 const PAUSE_POLLS: u32 = 1000;
 const PAUSE_POLL: Duration = Duration::from_millis(1);
 
-/// Copies the tail into memory, since a live master holds the file, and opening the file of a dead
-/// one would repair it in place.
+/// Copies the tail into memory, because a running master locks the file, and opening the file of a crashed master would
+/// repair it in place.
 pub(crate) fn copy_tail(dir: &Path) -> Result<(Tail, TailState), OpenError> {
     copy_tail_bytes(dir).map(|(tail, state, _)| (tail, state))
 }
@@ -28,7 +28,7 @@ pub(crate) fn copy_tail_bytes(dir: &Path) -> Result<(Tail, TailState, Vec<u8>), 
     loop {
         let bytes = {
             let _pause = pause(dir)?;
-            match read_as_it_is(&path) {
+            match read_current_length(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
                     return Err(OpenError::TailLost(dir.to_path_buf()));
                 }
@@ -43,8 +43,8 @@ pub(crate) fn copy_tail_bytes(dir: &Path) -> Result<(Tail, TailState, Vec<u8>), 
     }
 }
 
-/// A file up to where it ends now. What a master writes meanwhile is not wanted.
-fn read_as_it_is(path: &Path) -> std::io::Result<Vec<u8>> {
+/// Reads a file up to its current length, ignoring what a master appends meanwhile.
+fn read_current_length(path: &Path) -> std::io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let length = file.metadata()?.len();
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
@@ -52,9 +52,8 @@ fn read_as_it_is(path: &Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Holds the lock that a live master takes around each write, and waits for a pause between two. From then on the
-/// master writes over nothing that is copied, but only for so long: the copy may be torn all the same, which its
-/// checksums tell.
+/// Takes the lock that a running master holds during each write. The master then preserves the pages being copied, but
+/// only for a limited time, so the copy may still be torn. Its checksums reveal that.
 fn pause(dir: &Path) -> Result<Option<File>, OpenError> {
     let path = dir.join(READERS);
     let file = match File::open(&path) {

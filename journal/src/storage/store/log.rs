@@ -11,10 +11,10 @@ use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::oneshot;
 
-use super::check::{check_fit, check_held, check_tail};
+use super::chain_check::WeakLog;
+use super::check::{check_continues_from, check_continuity, check_tail};
 use super::copy::copy_tail;
-use super::follow::WeakLog;
-use super::own::{check_member, check_newest};
+use super::ownership::{check_member, check_newest};
 use super::queue::{Completion, Operation, Queue};
 use super::state::State;
 use super::tail::{Disk, Tail, with_remedy};
@@ -32,7 +32,7 @@ use crate::types::raft::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::types::subject::Subjects;
 use crate::types::transport::BoxFuture;
 
-/// How often, and how many times, it is looked whether the store is closed.
+/// The interval and number of polls for the store to close.
 const CLOSE_POLL: Duration = Duration::from_millis(5);
 const CLOSE_POLLS: u32 = 1000;
 
@@ -44,7 +44,7 @@ pub(crate) trait SegmentRepair: Send + Sync {
     fn rebuild<'a>(&'a self, path: &'a Path) -> BoxFuture<'a, Result<Segment, OpenError>>;
 }
 
-/// A handle on the log; clones share it. The writer ends when the last is gone.
+/// A handle on the log. The writer exits when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct LogStore(pub(super) Arc<Shared>);
 
@@ -54,9 +54,9 @@ pub(super) struct Shared {
     pub(super) tail: Tail,
     pub(super) history: Arc<History>,
     pub(super) repairer: Option<Box<dyn SegmentRepair>>,
-    /// Held by who mends a segment.
+    /// Held while a segment is repaired.
     pub(super) repairing: tokio::sync::Mutex<()>,
-    /// Held by who closes a segment.
+    /// Held while a segment is closed.
     pub(super) closing: Mutex<()>,
     writer: Mutex<Option<thread::JoinHandle<()>>>,
     /// Dropped last, when the files are closed.
@@ -67,17 +67,17 @@ impl Drop for Shared {
     fn drop(&mut self) {
         self.queue.close();
         let writer = self.writer.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        // the last handle may be one that a callback held, on the writer's own thread
+        // The last handle may belong to a callback on the writer's own thread.
         if let Some(writer) = writer.filter(|it| it.thread().id() != thread::current().id()) {
-            // a writer that panicked has dropped its callbacks, which is reported there
+            // A writer that panicked has dropped its callbacks, which reports the failure.
             let _ = writer.join();
         }
     }
 }
 
 impl LogStore {
-    /// Opens the log in `dir` and checks the chain of its tail. With `since`, the mark of a snapshot, it begins there
-    /// for openraft, and what is missing or damaged before is let be.
+    /// Opens the log in `dir` and verifies its tail. With `since`, the mark of a snapshot, the log starts there for
+    /// openraft, and missing or corrupt entries before it are ignored.
     pub(crate) fn open(
         dir: &Path,
         cache_bytes: usize,
@@ -86,7 +86,7 @@ impl LogStore {
         repairer: Option<Box<dyn SegmentRepair>>,
         since: Option<Mark>,
     ) -> Result<Self, OpenError> {
-        // before it is opened, which may change it
+        // Check a copy first, because opening may modify the file.
         let checked = copy_tail(dir).and_then(|(copy, _)| copy.check());
         let (tail, tail_state) = Tail::open(dir, disk)?;
         let member = Identity::load(dir)?.unwrap_or_else(Identity::unknown);
@@ -98,17 +98,17 @@ impl LogStore {
             Some(_) => History::open_newest(dir, tail_state.base(), subjects)?,
         });
         let start = if since.is_some() { tail_state.base() } else { tail_state.purged };
-        check_fit(&tail, &tail_state, &history, start).map_err(with_remedy)?;
+        check_continuity(&tail, &tail_state, &history, start).map_err(with_remedy)?;
         let tail_bytes = check_tail(&tail, &tail_state, &history).map_err(|error| match error {
             ReadError::File(error) => error,
             error => OpenError::damaged(tail.path(), Report(&error).to_string()),
         })?;
-        // a vote that cannot be found any more would be given twice
+        // A member that lost its vote could vote twice.
         checked.map_err(with_remedy)?;
         let mut state = State::new(cache_bytes, &tail_state, history.last(), gate);
         state.tail_bytes = tail_bytes;
         if let Some(since) = since {
-            check_held(&tail, &tail_state, &history, since)?;
+            check_continues_from(&tail, &tail_state, &history, since)?;
             state.purged = Some(since);
         }
         let queue = Arc::new(Queue::default());
@@ -147,37 +147,36 @@ impl LogStore {
         self.queue_and_wait(|done| Operation::Trim(mark, done)).await
     }
 
-    /// Bytes of all entries appended since the journal was opened.
+    /// Returns the size of all entries appended since the journal was opened.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.state().appended_bytes
     }
 
-    /// Bytes of the entries in the tail, about.
+    /// Returns the approximate size of the entries in the tail.
     pub(crate) fn tail_bytes(&self) -> u64 {
         self.state().tail_bytes
     }
 
-    /// So many bytes left the tail for the history.
-    pub(super) fn left_tail(&self, bytes: u64) {
+    /// Records that `bytes` moved from the tail into a segment.
+    pub(super) fn record_closed(&self, bytes: u64) {
         let mut state = self.state();
         state.tail_bytes = state.tail_bytes.saturating_sub(bytes);
     }
 
-    /// The first index that is not in the history, and the hash it is chained to.
+    /// Returns the first index that is not in a segment, with the hash it is chained to.
     pub(super) fn tail_start(&self) -> Option<(Hash, u64)> {
         let before = self.0.history.last().or(self.state().base);
         let start = before.map_or((Hash::START, 0), |mark| (mark.hash, mark.index + 1));
         self.last().filter(|last| last.index >= start.1).map(|_| start)
     }
 
-    /// Records of the entries that did not reach the disk.
+    /// Returns the encoded entries that did not reach the disk.
     pub(crate) fn unwritten(&self) -> Vec<(u64, Vec<u8>)> {
         let state = self.state();
         state.cache.records(state.durable_end..u64::MAX)
     }
 
-    /// Appends records that an earlier run could not write. What lies in their place was never
-    /// acknowledged either.
+    /// Appends entries that an earlier Raft instance could not write. The entries they replace were never acknowledged.
     pub(crate) async fn restore(&self, records: Vec<(u64, Vec<u8>)>) -> io::Result<()> {
         let Some((first, _)) = records.first() else { return self.flush().await };
         if let Some(before) = first.checked_sub(1) {
@@ -194,13 +193,13 @@ impl LogStore {
         Ok(())
     }
 
-    /// Refuses to drop what was committed. A leader asks for that only when a majority has forgotten
-    /// what it promised: whoever still has it must not follow.
+    /// Refuses to truncate committed entries. A leader requests that only if a majority has lost acknowledged data, and
+    /// a member that still has the data must not follow it.
     fn keep_committed(&self, from: u64) -> io::Result<()> {
         let Some(committed) = self.committed().filter(|committed| committed.index >= from) else {
             return Ok(());
         };
-        // the commit may be that of a snapshot which is about to replace other entries
+        // The commit index may be that of a snapshot that is about to replace other entries.
         let here = self.mark(committed.index)?;
         if here.is_none_or(|mark| mark.log_id() != committed) {
             return Ok(());
@@ -216,13 +215,13 @@ impl LogStore {
         self.queue_and_wait(|done| Operation::Truncate(from, done)).await
     }
 
-    /// For [`wait_closed`](Self::wait_closed).
+    /// Returns the token for [`wait_closed`](Self::wait_closed).
     pub(crate) fn when_closed(&self) -> Weak<()> {
         Arc::downgrade(&self.0.open)
     }
 
-    /// Waits until nobody holds the store any more and its files are closed, so that they can be
-    /// opened again. Gives up after a while: opening tells then.
+    /// Waits until the store is dropped and its files can be reopened. After a timeout it returns anyway, and opening
+    /// reports the error.
     pub(crate) async fn wait_closed(open: Weak<()>) {
         for _ in 0..CLOSE_POLLS {
             if open.strong_count() == 0 {
@@ -232,24 +231,24 @@ impl LogStore {
         }
     }
 
-    /// Newest entry, durable or not.
+    /// Returns the newest entry, durable or not.
     pub(crate) fn last(&self) -> Option<Mark> {
         self.state().last
     }
 
-    /// A handle that does not keep the files open.
+    /// Returns a handle that does not keep the files open.
     pub(crate) fn downgrade(&self) -> WeakLog {
         WeakLog::new(&self.0)
     }
 
-    /// What is known to be committed.
+    /// Returns the last entry that is known to be committed.
     pub(crate) fn committed(&self) -> Option<LogId> {
         self.state().committed
     }
 
-    /// Notes with the next write that entries up to this one are committed. That comes before one of them leaves the
-    /// tail, or before there is a snapshot with it: so the mark tells whether something is missing when it is opened.
-    pub(crate) fn note_committed(&self, id: LogId) {
+    /// Queues the commit index for the next write. It is persisted before an entry leaves the tail or enters a
+    /// snapshot, so that missing entries are detected when the log is opened.
+    pub(crate) fn record_committed(&self, id: LogId) {
         {
             let mut state = self.state();
             state.committed = state.committed.max(Some(id));
@@ -257,29 +256,29 @@ impl LogStore {
         self.0.queue.push(Operation::Committed(id));
     }
 
-    /// The first index that can be read.
+    /// Returns the first index that can be read.
     pub(crate) fn first(&self) -> u64 {
         self.state().purged.map_or(0, |mark| mark.index + 1)
     }
 
-    /// The first entry from which on nothing is missing: it may lie before those that openraft needs.
+    /// Returns the first index from which no entry is missing. It may precede the entries that openraft uses.
     pub(crate) fn begin(&self) -> u64 {
         let closed = self.0.history.segments().first().map(|segment| segment.first);
         let state = self.state();
         closed.unwrap_or_else(|| state.base.map_or(0, |mark| mark.index + 1)).max(state.kept)
     }
 
-    /// The first entry that is kept, whether it can be read or not.
+    /// Returns the first index that has not been pruned, readable or not.
     pub(crate) fn kept(&self) -> u64 {
         self.state().kept
     }
 
-    /// Remembers the chain at a snapshot that is about to be installed.
+    /// Records the mark of a snapshot that is about to be installed.
     pub(crate) fn remember(&self, mark: Mark) {
         self.state().remember(mark);
     }
 
-    /// The chain at `index`, wherever it lies.
+    /// Returns the mark at `index`, from memory or disk.
     pub(crate) fn mark(&self, index: u64) -> Result<Option<Mark>, ReadError> {
         if let Some(mark) = self.state().mark(index) {
             return Ok(Some(mark));
@@ -294,7 +293,7 @@ impl LogStore {
     ) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         let done: Completion = Box::new(move |result| {
-            // nobody waits any more when the caller was cancelled
+            // The receiver is gone if the caller was cancelled.
             let _ = sender.send(result);
         });
         self.0.queue.push(operation(done));
@@ -334,7 +333,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(committed) = committed else {
             return Ok(());
         };
-        self.note_committed(committed);
+        self.record_committed(committed);
         Ok(())
     }
 
@@ -384,7 +383,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
-        // a snapshot's mark comes first: the log may hold another entry at its index
+        // Prefer a snapshot's mark: the log may hold another entry at its index.
         let known = self.state().known(last.index);
         let mark = match known.filter(|mark| mark.log_id() == last) {
             Some(mark) => Some(mark),

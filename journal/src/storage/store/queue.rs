@@ -18,21 +18,20 @@ pub(crate) enum Operation {
     Append(Vec<(u64, Vec<u8>)>, Completion),
     /// The encoded vote.
     Vote(Vec<u8>, Completion),
-    /// Entries up to here are committed. Waits for another operation to ride along with, since it
-    /// can be learnt anew from peers.
+    /// The commit index. It is written with the next operation, because peers can supply it again.
     Committed(LogId),
-    /// Entries from this index on go: they were never committed.
+    /// Deletes the entries from this index on, which were never committed.
     Truncate(u64, Completion),
-    /// Entries up to this mark left the journal.
+    /// Deletes the entries up to this mark, which were pruned.
     Purge(Mark, Completion),
-    /// Entries up to this mark are in the history now; a slice of them leaves the tail.
+    /// Deletes the entries up to this mark, which are now in a segment.
     Trim(Mark, Completion),
-    /// Nothing but to wait for what was queued before.
+    /// Completes when all earlier operations have.
     Barrier(Completion),
 }
 
 impl Operation {
-    /// What is called when the operation is done, if anything is.
+    /// Returns the operation's callback, if it has one.
     pub(crate) fn into_done(self) -> Option<Completion> {
         match self {
             Self::Committed(_) => None,
@@ -50,7 +49,7 @@ impl Operation {
 /// master sees all committed entries.
 pub(super) const COMMITTED_IDLE: Duration = Duration::from_millis(200);
 
-/// Whoever queues beyond this waits: the disk cannot keep up.
+/// Beyond this many queued operations the disk is not keeping up, and callers block.
 const MAX_WAITING: usize = 65_536;
 
 #[derive(Default)]
@@ -104,8 +103,7 @@ impl Queue {
         }
     }
 
-    /// Everything that waits, in order; waits at most `idle` for something to come. `None` when the
-    /// queue is closed and empty.
+    /// Takes all queued operations, waiting at most `idle` for one. Returns `None` when the queue is closed and empty.
     pub(crate) fn take(&self, idle: Duration) -> Option<VecDeque<Operation>> {
         let mut waiting = self.lock();
         waiting.defers_marks = idle == COMMITTED_IDLE;
@@ -125,7 +123,7 @@ impl Queue {
         Some(taken)
     }
 
-    /// No more operations come; those that wait are still written.
+    /// Rejects further operations. Queued ones are still written.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.wake_writer();
@@ -153,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_everything_in_order_then_ends() {
+    fn operations_are_taken_in_order_until_the_queue_closes() {
         let queue = Queue::default();
         for index in 0..3 {
             queue.push(Operation::Truncate(index, Box::new(|_| {})));
@@ -173,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_answers_at_once() {
+    fn a_closed_queue_fails_operations_immediately() {
         let queue = Queue::default();
         queue.close();
         let (sender, receiver) = mpsc::channel();

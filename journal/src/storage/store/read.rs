@@ -17,27 +17,27 @@ use crate::types::entry::Entry;
 use crate::types::error::{OpenError, ReadError, Report};
 use crate::types::raft::{RaftEntry, TypeConfig, Vote};
 
-/// The most bytes of entries in one append to a peer; an entry larger than this travels alone.
+/// The maximum size of the entries in one append. A larger entry is sent alone.
 const MAX_FRAME_BYTES: usize = 2 << 20;
-/// How long a follower waits whose entries cannot be read, until they are tried again.
+/// The delay before unreadable entries are read again for a follower.
 const READ_RETRY: Duration = Duration::from_secs(2);
 /// How many entries are read from disk at a time.
 const READ_AHEAD: u64 = 1024;
 
-/// Entries on their way out.
+/// Entries being collected for a read.
 struct EntryBatch {
     entries: Vec<RaftEntry>,
-    /// How many more bytes are wanted.
-    room: usize,
-    /// Index of the next.
+    /// The remaining capacity in bytes.
+    capacity: usize,
+    /// The index of the next entry.
     next: u64,
 }
 
 impl EntryBatch {
-    /// Takes the next entry, if there is room.
+    /// Adds the next entry, if capacity remains.
     fn push(&mut self, entry: RaftEntry, bytes: usize) {
-        if self.room > 0 && entry.log_id.index == self.next {
-            self.room = self.room.saturating_sub(bytes.max(1));
+        if self.capacity > 0 && entry.log_id.index == self.next {
+            self.capacity = self.capacity.saturating_sub(bytes.max(1));
             self.next += 1;
             self.entries.push(entry);
         }
@@ -45,8 +45,7 @@ impl EntryBatch {
 }
 
 impl LogStore {
-    /// Entries of `range` from disk, checked; as many as lie together, at most [`READ_AHEAD`].
-    /// Either none, or the first of the range among them.
+    /// Reads and verifies a prefix of `range` from one file, at most [`READ_AHEAD`] entries. The result may be empty.
     pub(crate) fn read_disk(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
         let range = range.start..range.end.min(range.start.saturating_add(READ_AHEAD));
         let found = self.0.history.read(range.clone())?;
@@ -57,11 +56,11 @@ impl LogStore {
         if found.first().is_some_and(|entry| entry.index == range.start) {
             return Ok(found);
         }
-        // it may have moved from the tail into the history between the two looks
+        // The entry may have moved from the tail into a segment between the two reads.
         self.0.history.read(range)
     }
 
-    /// The same for a peer: none that may be another one elsewhere, but also those of files that the log does without.
+    /// Reads entries for a peer: only committed ones, but also from segments that the log does not use.
     pub(crate) fn read_for_peer(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
         let end = range.end.min(self.committed().map_or(0, |committed| committed.index + 1));
         if range.start >= end {
@@ -71,47 +70,47 @@ impl LogStore {
         if read.as_ref().is_ok_and(|entries| !entries.is_empty()) {
             return read;
         }
-        let held = read_batch(self.dir(), range.start..end)?;
-        if held.is_empty() { read } else { Ok(held) }
+        let unlisted = read_batch(self.dir(), range.start..end)?;
+        if unlisted.is_empty() { read } else { Ok(unlisted) }
     }
 
-    /// Where its files lie.
+    /// Returns the data directory.
     pub(crate) fn dir(&self) -> &Path {
         self.0.tail.path().parent().unwrap_or(Path::new("."))
     }
 
-    /// Entries of `range`, at most about `max_bytes` of them but at least one if there is one.
+    /// Reads about `max_bytes` of the entries in `range`, and at least one if there is one.
     async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<RaftEntry>> {
         let next = range.start.max(self.first());
-        let mut taken = EntryBatch { entries: Vec::new(), room: max_bytes, next };
-        while taken.room > 0 && taken.next < range.end {
-            let before = taken.next;
-            self.take_cached(&mut taken, range.end);
-            if taken.room > 0 && taken.next < range.end {
-                for entry in self.read_disk_blocking(taken.next..range.end).await? {
+        let mut batch = EntryBatch { entries: Vec::new(), capacity: max_bytes, next };
+        while batch.capacity > 0 && batch.next < range.end {
+            let before = batch.next;
+            self.take_cached(&mut batch, range.end);
+            if batch.capacity > 0 && batch.next < range.end {
+                for entry in self.read_disk_blocking(batch.next..range.end).await? {
                     let bytes = entry.payload.len();
-                    taken.push(entry.to_raft().map_err(io::Error::other)?, bytes);
+                    batch.push(entry.to_raft().map_err(io::Error::other)?, bytes);
                 }
             }
-            if taken.next == before {
+            if batch.next == before {
                 self.expect_none(before)?;
                 break;
             }
         }
-        Ok(taken.entries)
+        Ok(batch.entries)
     }
 
-    fn take_cached(&self, taken: &mut EntryBatch, end: u64) {
+    fn take_cached(&self, batch: &mut EntryBatch, end: u64) {
         let state = self.state();
-        for (entry, bytes) in state.cache.range(taken.next..end) {
-            taken.push(entry.clone(), bytes);
-            if taken.room == 0 {
+        for (entry, bytes) in state.cache.range(batch.next..end) {
+            batch.push(entry.clone(), bytes);
+            if batch.capacity == 0 {
                 break;
             }
         }
     }
 
-    /// An error when there should be an entry at `index`.
+    /// Fails if the log should have an entry at `index`.
     fn expect_none(&self, index: u64) -> Result<(), ReadError> {
         let state = self.state();
         let first = state.purged.map_or(0, |mark| mark.index + 1);
@@ -122,8 +121,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Entries of `range` as [`read_disk`](Self::read_disk), on a thread that may block. A damaged
-    /// segment is mended first.
+    /// Runs [`read_disk`](Self::read_disk) on a blocking thread. A corrupt segment is repaired first.
     async fn read_disk_blocking(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let durable_end = self.state().durable_end;
         let range = range.start..range.end.min(durable_end);
@@ -146,12 +144,12 @@ impl LogStore {
         read.await.map_err(io::Error::other)
     }
 
-    /// Reads the segment at `path` whole, and writes it anew if it is lost or damaged and still `wanted` then. Whether it
-    /// was.
+    /// Verifies the segment at `path`, and rebuilds it if it is missing or corrupt and `is_needed` still holds. Returns
+    /// whether it was rebuilt.
     pub(crate) async fn mend(
         &self,
         path: &Path,
-        wanted: impl FnOnce() -> Result<bool, OpenError>,
+        is_needed: impl FnOnce() -> Result<bool, OpenError>,
     ) -> Result<bool, OpenError> {
         let _one = self.0.repairing.lock().await;
         let file = path.to_path_buf();
@@ -159,7 +157,7 @@ impl LogStore {
         let (Ok(Err(error)), Some(repairer)) = (read.await, &self.0.repairer) else {
             return Ok(false);
         };
-        if !wanted()? {
+        if !is_needed()? {
             return Ok(false);
         }
         tracing::error!(error = %Report(&error), "a segment is corrupt; repairing it from peers");
@@ -181,7 +179,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<RaftEntry>> {
-        // openraft would stop the leader for good because one follower needs what is damaged here
+        // On an error openraft would stop the leader permanently, only because one follower needs a corrupt entry.
         loop {
             match self.read(start..end, MAX_FRAME_BYTES).await {
                 Err(error) if self.0.repairer.is_some() => {

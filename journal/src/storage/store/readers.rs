@@ -7,13 +7,13 @@ use redb::ReadTransaction;
 
 use super::tail::Tail;
 
-/// How long what a reader copies is kept for it: one that hangs gets a torn copy, and finds out.
+/// How long pages are preserved for a reader. A slower reader gets a torn copy, and detects that.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The file that is locked by whoever copies the tail.
+/// The file that readers lock while they copy the tail.
 pub(crate) struct Readers {
     file: File,
-    /// What somebody copies, and since when.
+    /// The transaction that preserves the pages being copied, and its start.
     copied: Option<(ReadTransaction, Instant)>,
 }
 
@@ -22,15 +22,15 @@ impl Readers {
         Self { file, copied: None }
     }
 
-    /// Lets nobody begin to copy the tail while it is written. Whoever copies it already gets it as it was:
-    /// no page of that is written over meanwhile.
+    /// Keeps readers from starting a copy during a write. For a copy in progress, it keeps the old pages from being
+    /// overwritten.
     pub(super) fn hold_off(&mut self, tail: &Tail) -> WriteGuard<'_> {
         if self.file.try_lock_shared().is_ok() {
             self.copied = None;
             return WriteGuard(Some(&self.file));
         }
         if self.copied.as_ref().is_none_or(|(_, since)| since.elapsed() > TIMEOUT) {
-            // if it cannot be kept the copy may be torn, which is found out
+            // If the pages cannot be preserved, the reader detects a torn copy.
             self.copied = tail.begin_read().ok().map(|kept| (kept, Instant::now()));
         }
         WriteGuard(None)
@@ -42,7 +42,7 @@ pub(super) struct WriteGuard<'a>(Option<&'a File>);
 
 impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
-        // a lock that cannot be let go of now goes with the file
+        // If unlocking fails, the lock is released when the file is closed.
         let _ = self.0.map(File::unlock);
     }
 }

@@ -19,17 +19,17 @@ pub(crate) struct State {
     pub(crate) cache: Cache,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
-    /// The last entry that left the journal, or that openraft does without.
+    /// The last entry that was pruned, or that openraft does not use.
     pub(crate) purged: Option<Mark>,
-    /// The first entry that has not left the journal.
+    /// The first entry that has not been pruned.
     pub(crate) kept: u64,
-    /// What the tail goes on from if there are no closed files.
+    /// The entry from which the tail continues if there are no segments.
     pub(crate) base: Option<Mark>,
     /// The newest entry, or `purged` when there is none.
     pub(crate) last: Option<Mark>,
     /// Entries before this index are on disk.
     pub(crate) durable_end: u64,
-    /// Of the proposals that entered the log here.
+    /// Checks the order of this leader's proposals.
     sequence: Sequence,
     gate: TermGate,
     /// Bytes of all entries appended since the journal was opened.
@@ -41,7 +41,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// As it was on disk: `history` is the newest entry outside the tail.
+    /// Restores the state from disk. `history` is the newest entry in a segment.
     pub(crate) fn new(
         cache_bytes: usize,
         tail: &TailState,
@@ -67,10 +67,10 @@ impl State {
         }
     }
 
-    /// Chains an entry to the newest and keeps it in the cache; gives its index and record.
+    /// Chains an entry to the newest and caches it. Returns its index and encoding.
     ///
-    /// A proposal with a hole before it is left blank. Only the leader that takes the proposal can
-    /// see that: what is replicated and applied comes from this log.
+    /// A proposal that follows a gap becomes a blank entry. Only the proposing leader sees the original: replication
+    /// and the state machine read from this log.
     pub(crate) fn append(&mut self, mut entry: RaftEntry) -> (u64, Vec<u8>) {
         if let EntryPayload::Normal(Payload { ticket: Some(ticket), .. }) = entry.payload
             && !self.sequence.admit(ticket)
@@ -89,22 +89,22 @@ impl State {
         (index, record)
     }
 
-    /// Entries before `end` are on disk now.
+    /// Records that the entries before `end` are on disk.
     pub(crate) fn flushed(&mut self, end: u64) {
-        // what was truncated meanwhile is not on disk any more, whatever was written
+        // Entries that were truncated meanwhile are no longer on disk.
         let newest = self.last.map_or(0, |mark| mark.index + 1);
         self.durable_end = self.durable_end.max(end.min(newest));
         self.cache.shrink(self.durable_end);
     }
 
-    /// Forgets entries after `last`, which is the newest from now on.
+    /// Drops the entries after `last`, which becomes the newest.
     pub(crate) fn truncate(&mut self, from: u64, last: Option<Mark>) {
         self.cache.truncate(from);
         self.last = last;
         self.durable_end = self.durable_end.min(from);
     }
 
-    /// Forgets entries up to and with `mark`.
+    /// Drops the entries up to and including `mark`.
     pub(crate) fn purge(&mut self, mark: Mark) {
         self.cache.purge(mark.index);
         self.purged = Some(mark);
@@ -117,7 +117,7 @@ impl State {
         self.known = self.known.split_off(&mark.index);
     }
 
-    /// Remembers the chain at a snapshot that is about to be installed.
+    /// Records the mark of a snapshot that is about to be installed.
     pub(crate) fn remember(&mut self, mark: Mark) {
         self.known.insert(mark.index, mark);
         while self.known.len() > MAX_KNOWN_MARKS {
@@ -125,12 +125,12 @@ impl State {
         }
     }
 
-    /// The chain at a snapshot at `index`.
+    /// Returns the mark of a received snapshot at `index`.
     pub(crate) fn known(&self, index: u64) -> Option<Mark> {
         self.known.get(&index).copied()
     }
 
-    /// The chain at `index`, as far as memory knows it.
+    /// Returns the mark at `index`, if it is in memory.
     pub(crate) fn mark(&self, index: u64) -> Option<Mark> {
         let cached = self.cache.hash(index).map(|(term, hash)| Mark { index, term, hash });
         let ends = || [self.last, self.purged].into_iter().flatten().find(|m| m.index == index);
@@ -147,7 +147,7 @@ mod tests {
     use crate::types::raft::log_id;
 
     #[test]
-    fn a_proposal_after_a_hole_is_left_blank_and_closes_its_term() {
+    fn a_proposal_after_a_gap_becomes_blank_and_closes_its_term() {
         let gate = TermGate::new();
         let mut state = State::new(1 << 20, &TailState::default(), None, gate.clone());
         for (index, sequence) in [0, 1, 3, 4].into_iter().enumerate() {

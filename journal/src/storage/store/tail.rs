@@ -13,7 +13,7 @@ use redb::{
     WriteTransaction,
 };
 
-use super::written::{self, noted_at, noted_in};
+use super::write_marker::{self, marker_in, read_marker};
 use crate::storage::corruption::{check_pages, guard, open_copy};
 use crate::storage::identity::{private, rename_durably};
 use crate::types::chain::Hash;
@@ -24,21 +24,21 @@ use crate::types::raft::{LogId, Vote};
 
 /// Name of the file in the data directory.
 pub(crate) const TAIL: &str = "tail.redb";
-/// Whoever copies the tail of a live master holds the lock of this file meanwhile.
+/// The file that a reader locks while it copies the tail of a running master.
 pub(crate) const READERS: &str = "readers";
 /// redb's own page cache; the entries that matter are in [`Cache`](super::cache::Cache).
 const PAGE_CACHE_BYTES: usize = 16 << 20;
 
-/// Where the tail lies: a real disk, or one that fails on purpose.
+/// The storage of the tail: a real disk, or one that injects faults.
 pub trait Disk: Send + Sync + 'static {
-    /// Opens the database at `path`, making it when it does not exist.
+    /// Opens the database at `path`, creating it if it does not exist.
     ///
     /// # Errors
     /// Those of redb.
     fn open(&self, path: &Path) -> Result<Database, DatabaseError>;
 }
 
-/// The file system.
+/// The real filesystem.
 #[derive(Clone, Copy, Debug)]
 pub struct RealDisk;
 
@@ -56,8 +56,8 @@ pub(crate) struct Tail {
     database: Arc<DatabaseGuard>,
 }
 
-/// Closes the database when it is dropped. That writes, and may panic when the file is damaged,
-/// which is no reason to end whoever happens to be the last to hold it.
+/// Closes the database on drop. Closing writes and may panic on a corrupt file, which must not crash the thread that
+/// happens to drop it.
 #[derive(Debug)]
 struct DatabaseGuard {
     database: Option<Database>,
@@ -74,58 +74,62 @@ impl Drop for DatabaseGuard {
     fn drop(&mut self) {
         let database = self.database.take();
         let is_closed = catch_unwind(AssertUnwindSafe(|| drop(database))).is_ok();
-        // of a copy nothing is lost
+        // Nothing is lost if a copy fails to close.
         if !is_closed && !self.is_copy {
             tracing::error!("cannot close the journal's tail: the file is corrupt");
         }
     }
 }
 
-/// What the tail says about the journal when it is opened.
+/// The metadata of the tail when it is opened.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TailState {
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<Mark>,
-    /// The last entry that left it for a segment; none in one that a version without this mark wrote last.
+    /// The last entry that moved into a segment; `None` if a version without this mark wrote last.
     pub(crate) closed: Option<Mark>,
     /// First entry in the file, and mark of the last.
     pub(crate) entries: Option<(u64, Mark)>,
-    /// Incarnation of the member that it belongs to, if it says so.
+    /// The incarnation of its member, if recorded.
     pub(crate) incarnation: Option<String>,
-    /// Number of the write that it is as of.
+    /// The sequence number of its last write.
     pub(crate) write: u64,
 }
 
-/// What a master's operator can do about a tail that cannot be read.
+/// The remedy for an unreadable tail.
 const REMEDY: &str = "The file holds this member's newest entries and its vote. Restore a copy made after the member \
          stopped, or replace this member with `mesolith quorum replace`";
 
 impl TailState {
-    /// What its first entry is chained to, as far as it knows.
+    /// Returns the mark that its first entry is chained to, if recorded.
     pub(crate) fn base(&self) -> Option<Mark> {
         [self.purged, self.closed].into_iter().flatten().max_by_key(|mark| mark.index)
     }
 }
 
 impl Tail {
-    /// Opens the tail in `dir`. It must be there: a member that goes on without the tail it had has
-    /// forgotten what it acknowledged and whom it voted for, and what was committed gets lost.
+    /// Opens the tail in `dir`, which must exist: a member that continued without its tail would lose its vote and
+    /// acknowledged entries, and with them committed data.
     pub(crate) fn open(dir: &Path, disk: &dyn Disk) -> Result<(Self, TailState), OpenError> {
         let path = dir.join(TAIL);
         if !path.try_exists().map_err(OpenError::io(&path))? {
             return Err(OpenError::TailLost(dir.to_path_buf()));
         }
-        let noted = noted_at(&path).map_err(OpenError::io(&path))?;
+        let last_synced = read_marker(&path).map_err(OpenError::io(&path))?;
         let open = || {
             let database = disk.open(&path).map_err(OpenError::redb(&path))?;
-            Self::opened(&path, DatabaseGuard { database: Some(database), is_copy: false }, noted)
+            Self::opened(
+                &path,
+                DatabaseGuard { database: Some(database), is_copy: false },
+                last_synced,
+            )
         };
         guard(&path, open).map_err(with_remedy)
     }
 
-    /// Makes the tail in the directory of a member that has promised nothing yet, unless it is there.
-    /// It appears under its name only when it is complete.
+    /// Creates the tail of a member that has neither voted nor acknowledged anything, unless it exists. The file
+    /// appears atomically.
     pub(crate) fn make(dir: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
         let path = dir.join(TAIL);
         if path.try_exists().map_err(OpenError::io(&path))? {
@@ -137,18 +141,18 @@ impl Tail {
     /// Opens a copy of a tail in memory; `path` is where it was copied from.
     pub(crate) fn open_copy(path: &Path, bytes: &[u8]) -> Result<(Self, TailState), OpenError> {
         let database = DatabaseGuard { database: Some(open_copy(path, bytes)?), is_copy: true };
-        guard(path, || Self::opened(path, database, noted_in(bytes)))
+        guard(path, || Self::opened(path, database, marker_in(bytes)))
     }
 
-    /// `noted` is the newest write that is known to have been complete.
+    /// `last_synced` is the newest write that is known to have completed.
     fn opened(
         path: &Path,
         database: DatabaseGuard,
-        noted: Option<u64>,
+        last_synced: Option<u64>,
     ) -> Result<(Self, TailState), OpenError> {
         let tail = Self { path: path.to_path_buf(), database: Arc::new(database) };
         let state = tail.state()?;
-        if noted.is_some_and(|noted| noted > state.write) {
+        if last_synced.is_some_and(|last_synced| last_synced > state.write) {
             let after = state.entries.map(|(_, last)| format!(" after entry {},", last.index));
             let after = after.unwrap_or_default();
             let what = format!("the last write,{after} was synced but cannot be read");
@@ -170,7 +174,7 @@ impl Tail {
         begin().map_err(OpenError::redb(&self.path))
     }
 
-    /// Entries of `range`, checked against the chain. Stops at the first that is not there.
+    /// Reads and verifies the entries of `range`, up to the first that is missing.
     pub(crate) fn read(&self, range: Range<u64>) -> Result<Vec<Entry>, ReadError> {
         guard(&self.path, || {
             let transaction = self.begin_read()?;
@@ -178,14 +182,13 @@ impl Tail {
         })
     }
 
-    /// Ends a copy that nobody else holds, and says whether all of it is as it was written: what entries do not need may be
-    /// damaged, too, and its master needs that.
+    /// Verifies all pages of an unshared copy and closes it. The master also needs the pages that hold no entries.
     pub(crate) fn check(self) -> Result<(), OpenError> {
         let copy = Arc::into_inner(self.database).and_then(|mut it| it.database.take());
         copy.map_or(Ok(()), |copy| check_pages(&self.path, copy))
     }
 
-    /// Writes one entry anew, durably.
+    /// Durably replaces one entry.
     pub(crate) fn replace(&self, entry: &Entry) -> Result<(), OpenError> {
         let write = || -> Result<(), redb::Error> {
             let transaction = self.begin_write()?;
@@ -202,7 +205,7 @@ impl Tail {
     }
 }
 
-/// Says beside what is wrong with the tail what its operator can do.
+/// Adds the remedy to an error about the tail.
 pub(super) fn with_remedy(error: OpenError) -> OpenError {
     match error {
         OpenError::Damaged { path, what } if path.ends_with(TAIL) => {
@@ -220,7 +223,7 @@ fn create(path: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
         }
         _ => {}
     }
-    written::forget(path).map_err(OpenError::io(path))?;
+    write_marker::forget(path).map_err(OpenError::io(path))?;
     let database = disk.open(&temporary).map_err(OpenError::redb(&temporary))?;
     let write = || -> Result<(), redb::Error> {
         let transaction = database.begin_write()?;
@@ -234,7 +237,7 @@ fn create(path: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
     rename_durably(&temporary, path).map_err(OpenError::io(path))
 }
 
-/// Reads the marks of a tail; also used on a copy of a live one.
+/// Reads the metadata of a tail or of a copy.
 pub(crate) fn read_state(
     transaction: &ReadTransaction,
     path: &Path,
@@ -266,7 +269,7 @@ pub(crate) fn read_state(
     let committed = meta.get(key::COMMITTED);
     let committed = committed.map(|it| decode_log_id(it).ok_or_else(|| malformed(key::COMMITTED)));
     let member = meta.get(key::MEMBER).map(|it| String::from_utf8_lossy(it).into_owned());
-    // there is none in a tail that was just made, or by a version without such numbers
+    // It is absent in a new tail, and in one from a version without write numbers.
     let write = meta.get(key::WRITE).and_then(|it| it.as_slice().try_into().ok());
     Ok(TailState {
         vote: vote.map_err(|_| malformed(key::VOTE))?,
@@ -281,7 +284,7 @@ pub(crate) fn read_state(
     })
 }
 
-/// Refuses a file of a format that is none of `readable`, newest first, by name.
+/// Rejects a file whose format is not in `readable`, which lists the newest first.
 pub(crate) fn check_format(
     transaction: &ReadTransaction,
     path: &Path,
@@ -295,7 +298,7 @@ pub(crate) fn check_format(
     Err(OpenError::Format { path: path.to_path_buf(), found, expected })
 }
 
-/// The format that a file says it has.
+/// Reads a file's format number.
 pub(crate) fn format_of(transaction: &ReadTransaction, path: &Path) -> Result<u32, OpenError> {
     let read = || -> Result<Option<Vec<u8>>, redb::Error> {
         let meta = transaction.open_table(META)?;
@@ -306,8 +309,8 @@ pub(crate) fn format_of(transaction: &ReadTransaction, path: &Path) -> Result<u3
     format.ok_or_else(|| OpenError::damaged(path, "it has no format number"))
 }
 
-/// Entries of `range` from any file with an entries table, checked against one another and against
-/// the entry before, when that lies in the same file.
+/// Reads the entries of `range` from any file with an entries table. Verifies their hash chain, including the link to
+/// the previous entry if that is in the same file.
 pub(crate) fn read_entries(
     transaction: &ReadTransaction,
     path: &Path,

@@ -12,7 +12,7 @@ use redb::{ReadableTable, Table};
 use super::queue::{COMMITTED_IDLE, Completion, Operation, Queue};
 use super::readers::Readers;
 use super::tail::{READERS, Tail, TailState};
-use super::written::WriteMarker;
+use super::write_marker::WriteMarker;
 use crate::runtime;
 use crate::storage::identity::Identity;
 use crate::types::error::OpenError;
@@ -20,7 +20,7 @@ use crate::types::fault::Fault;
 use crate::types::format::{ENTRIES, META, decode_log_id, encode_log_id, key};
 use crate::types::raft::LogId;
 
-/// How long the writer sleeps when it owes nothing.
+/// How long the writer sleeps when nothing is pending.
 const IDLE: Duration = Duration::from_secs(3600);
 /// Operations beyond this go into the next transaction, so that no commit takes too long.
 const MAX_TRANSACTION_BYTES: usize = 16 << 20;
@@ -31,12 +31,12 @@ pub(super) struct Writer {
     fault: Fault,
     readers: Readers,
     written: WriteMarker,
-    /// The member's incarnation, as long as the tail does not name it.
+    /// The member's incarnation, until it is recorded in the tail.
     unnamed: Option<String>,
 }
 
 impl Writer {
-    /// Starts the thread that writes what is queued, to the member's own tail.
+    /// Starts the thread that writes queued operations to the tail.
     pub(super) fn start(
         tail: &Tail,
         state: &TailState,
@@ -48,7 +48,7 @@ impl Writer {
         let written = WriteMarker::open(path, state).map_err(OpenError::io(path))?;
         let readers = path.with_file_name(READERS);
         let readers = Readers::new(File::create(&readers).map_err(OpenError::io(&readers))?);
-        // a new one, or that of an older version
+        // A new tail, or one from an older version, has no incarnation.
         let unnamed = Some(member.incarnation).filter(|_| state.incarnation.is_none());
         let writer = Self { tail, queue, fault, readers, written, unnamed };
         #[cfg(feature = "simulation")]
@@ -95,11 +95,11 @@ impl Writer {
         }
     }
 
-    /// A commit mark that cannot be written is given up: kept, it would be tried for ever and nothing else be taken from
-    /// the queue. Who opens the tail again finds out how far it is committed.
+    /// Writes one transaction. A commit mark that cannot be written is dropped, because retrying it would block the
+    /// queue forever. The commit index is learned again after the tail is reopened.
     fn write(&mut self, group: Vec<Operation>, committed: Option<LogId>) {
         let result = match self.fault.tail() {
-            // after an error the file is in doubt: nothing more is written until it is reopened
+            // After an error the file's state is unknown, so nothing is written until it is reopened.
             Some(reason) => Err(io::Error::other(reason)),
             None => self.commit(&group, committed).map_err(|error| {
                 let error = into_io(error);
@@ -126,7 +126,7 @@ impl Writer {
                 apply(operation, &mut entries, &mut meta)?;
             }
             if let Some(committed) = committed {
-                note_committed(&mut meta, committed)?;
+                record_committed(&mut meta, committed)?;
             }
             if let Some(incarnation) = self.unnamed.take() {
                 meta.insert(key::MEMBER, incarnation.as_bytes())?;
@@ -134,7 +134,7 @@ impl Writer {
             meta.insert(key::WRITE, self.written.next().to_le_bytes().as_slice())?;
         }
         self.queue.latency.measure(|| transaction.commit())?;
-        // a commit mark alone may be lost: it is learnt anew
+        // A commit mark alone may be lost: it is learned again.
         if !group.is_empty() {
             self.written.note();
         }
@@ -142,8 +142,8 @@ impl Writer {
     }
 }
 
-/// The operations of the next transaction. Commit marks are taken out and put into `committed`;
-/// one that is alone is written only when the writer is idle.
+/// Takes the operations of the next transaction, and moves commit marks into `committed`. A commit mark is written
+/// alone only when the writer is idle.
 fn next_group(
     operations: &mut VecDeque<Operation>,
     committed: &mut Option<LogId>,
@@ -160,8 +160,8 @@ fn next_group(
             }
         }
     }
-    let ride_alone = idle && committed.is_some();
-    (!group.is_empty() || ride_alone).then_some(group)
+    let writes_mark_alone = idle && committed.is_some();
+    (!group.is_empty() || writes_mark_alone).then_some(group)
 }
 
 fn size(operation: &Operation) -> usize {
@@ -200,8 +200,8 @@ fn apply(
     Ok(())
 }
 
-/// What is known to be committed only grows, in whatever order it is told.
-fn note_committed(meta: &mut Table<'_, &str, &[u8]>, id: LogId) -> Result<(), redb::Error> {
+/// Raises the stored commit index. It never decreases, whatever the order of the calls.
+fn record_committed(meta: &mut Table<'_, &str, &[u8]>, id: LogId) -> Result<(), redb::Error> {
     let known = meta.get(key::COMMITTED)?.and_then(|known| decode_log_id(known.value()));
     if known < Some(id) {
         meta.insert(key::COMMITTED, encode_log_id(&id).as_slice())?;
@@ -231,17 +231,17 @@ mod tests {
     use crate::storage::store::RealDisk;
     use crate::types::raft::log_id;
 
-    /// A commit mark that rode alone and could not be written was tried for ever; nobody else was answered.
+    /// Regression test: a failing write of a lone commit mark was retried forever and blocked all other operations.
     #[test]
-    fn after_a_failure_everybody_is_answered() {
+    fn all_operations_complete_after_a_failure() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        Tail::make(dir.path(), &RealDisk).expect("made");
+        Tail::make(dir.path(), &RealDisk).expect("created");
         let (tail, state) = Tail::open(dir.path(), &RealDisk).expect("opened");
         let (queue, fault) = (Arc::new(Queue::default()), Fault::default());
         fault.report_tail(&io::Error::other("no space left"));
         let writing = Writer::start(&tail, &state, Identity::unknown(), Arc::clone(&queue), fault);
         queue.push(Operation::Committed(log_id(1, 1)));
-        // by then it is written by itself; a writer that is slower is asked for both at once
+        // By then the mark is written alone. A slower writer takes both operations at once.
         thread::sleep(COMMITTED_IDLE * 2);
         let (sender, receiver) = mpsc::channel();
         let done = move |result: io::Result<()>| sender.send(result.is_err()).expect("listening");

@@ -16,39 +16,42 @@ use statemachine::resources::Scalar;
 use super::Agent;
 use super::settings::NullOutlet;
 use crate::client::container::{Awaited, SERVICE};
-use crate::client::{Container, ContainerEvent, Fate};
-use crate::happening::Happening;
+use crate::client::{Container, ContainerEvent, ProcessState};
+use crate::environment::Environment;
 use crate::invariants::launches;
-use crate::nature::Nature;
+use crate::sim_event::SimEvent;
 
 pub(super) const PROCESS: Process = Process { pid: 2, start_time_ticks: 1 };
 const TASK_MS_MAX: u64 = 8_000;
 
 impl Agent {
     /// Kills one of its custom executors.
-    pub fn crash_executor(&mut self, nature: &mut Nature) {
+    pub fn crash_executor(&mut self, env: &mut Environment) {
         let custom: Vec<_> =
             self.containers.all.iter().filter(|(_, it)| it.command.is_none()).collect();
-        if let Some((id, _)) = nature.dice.pick(&custom) {
-            self.schedule(id, 1, exit(9, None), nature);
+        if let Some((id, _)) = env.rng.pick(&custom) {
+            self.schedule(id, 1, exit(9, None), env);
         }
     }
 
     /// Handles an event in a container, whether or not the agent is running.
-    pub fn process(&mut self, id: &str, event: ContainerEvent, nature: &mut Nature) {
-        let container =
-            self.containers.all.get_mut(id).filter(|it| !matches!(it.fate, Fate::Ended(_)));
+    pub fn process(&mut self, id: &str, event: ContainerEvent, env: &mut Environment) {
+        let container = self
+            .containers
+            .all
+            .get_mut(id)
+            .filter(|it| !matches!(it.process_state, ProcessState::Ended(_)));
         let Some(container) = container else { return };
         match event {
             ContainerEvent::Start => {
-                container.fate = Fate::Running;
+                container.process_state = ProcessState::Running;
                 match container.command.clone() {
-                    Some(task) => self.run_task(id, &task, nature),
-                    None => self.schedule(id, 50, ContainerEvent::Subscribe, nature),
+                    Some(task) => self.run_task(id, &task, env),
+                    None => self.schedule(id, 50, ContainerEvent::Subscribe, env),
                 }
             }
             ContainerEvent::Exit(exit) => {
-                container.fate = Fate::Ended(exit);
+                container.process_state = ProcessState::Ended(exit);
                 container.cpus.clear();
             }
             ContainerEvent::Subscribe if container.command.is_some() => {}
@@ -66,7 +69,7 @@ impl Agent {
             }
         }
         self.notify(id);
-        self.drain(nature);
+        self.drain(env);
     }
 
     pub(super) fn schedule(
@@ -74,29 +77,29 @@ impl Agent {
         id: &str,
         within_ms: u64,
         event: ContainerEvent,
-        nature: &mut Nature,
+        env: &mut Environment,
     ) {
-        let delay_ms = nature.dice.between(1, within_ms);
-        nature.after(delay_ms, Happening::Container(self.number, id.to_owned(), event));
+        let delay_ms = env.rng.between(1, within_ms);
+        env.after(delay_ms, SimEvent::Container(self.number, id.to_owned(), event));
     }
 
-    pub(super) fn launch(&mut self, executor: ExecutorKey, id: &str, nature: &mut Nature) {
+    pub(super) fn launch(&mut self, executor: ExecutorKey, id: &str, env: &mut Environment) {
         let task = self.state.task_in(&executor, id);
         let command = task.and_then(|key| self.state.tasks.get(&key)?.info.as_deref().cloned());
         let container = Container {
             executor,
             command,
-            fate: Fate::Starting,
+            process_state: ProcessState::Starting,
             awaited: Some(Awaited::Start),
             cpus: BTreeMap::new(),
             unacknowledged: call::Subscribe::default(),
         };
         self.containers.all.insert(id.to_owned(), container);
-        self.schedule(id, 50, ContainerEvent::Start, nature);
+        self.schedule(id, 50, ContainerEvent::Start, env);
     }
 
-    pub(super) fn kill(&self, id: &str, grace: Duration, nature: &mut Nature) {
-        self.schedule(id, grace.as_millis() as u64, exit(9, Some(KillReason::Ordered)), nature);
+    pub(super) fn kill(&self, id: &str, grace: Duration, env: &mut Environment) {
+        self.schedule(id, grace.as_millis() as u64, exit(9, Some(KillReason::Ordered)), env);
     }
 
     pub(super) fn wait_for(&mut self, id: &str, awaited: Awaited) {
@@ -109,11 +112,11 @@ impl Agent {
     fn notify(&mut self, id: &str) {
         let Some(container) = self.containers.all.get_mut(id) else { return };
         let (executor, container_id) = (container.executor.clone(), id.to_owned());
-        self.inputs.push_back(match (container.awaited, &container.fate) {
-            (Some(Awaited::Start), Fate::Running | Fate::Ended(_)) => {
+        self.inputs.push_back(match (container.awaited, &container.process_state) {
+            (Some(Awaited::Start), ProcessState::Running | ProcessState::Ended(_)) => {
                 Input::Started { executor, container_id, process: PROCESS, networks: Vec::new() }
             }
-            (Some(Awaited::Exit), Fate::Ended(exit)) => {
+            (Some(Awaited::Exit), ProcessState::Ended(exit)) => {
                 Input::Exited { executor, container_id, exit: exit.clone() }
             }
             _ => return,
@@ -121,16 +124,15 @@ impl Agent {
         container.awaited = None;
     }
 
-    fn run_task(&mut self, id: &str, task: &v1::TaskInfo, nature: &mut Nature) {
+    fn run_task(&mut self, id: &str, task: &v1::TaskInfo, env: &mut Environment) {
         let Some(container) = self.containers.all.get_mut(id) else { return };
         let (framework, task_id) =
             (container.executor.framework_id.as_str(), task.task_id.value.as_str());
-        nature.note(format_args!("agent {} launches {task_id} of {framework}", self.number));
-        let finding =
-            nature.oracle.launches.started(self.number, &(framework.into(), task_id.into()));
-        nature.oracle.judge(finding);
+        env.note(format_args!("agent {} launches {task_id} of {framework}", self.number));
+        let finding = env.oracle.launches.started(self.number, &(framework.into(), task_id.into()));
+        env.oracle.record(finding);
         container.cpus.insert(task_id.to_owned(), cpus(&task.resources));
-        let (status, state) = if nature.dice.chance(850) {
+        let (status, state) = if env.rng.chance(850) {
             (0, TaskState::TaskFinished)
         } else {
             (1 << 8, TaskState::TaskFailed)
@@ -140,10 +142,10 @@ impl Agent {
             None => ContainerEvent::Finish(task_id.to_owned(), state),
         };
         if task.name != SERVICE {
-            self.schedule(id, TASK_MS_MAX, end, nature);
+            self.schedule(id, TASK_MS_MAX, end, env);
         }
         let used = self.containers.all.values().flat_map(|it| it.cpus.values()).sum();
-        nature.oracle.judge(launches::fits(
+        env.oracle.record(launches::fits(
             self.number,
             Scalar(used),
             Scalar(cpus(&self.info.resources)),
@@ -151,29 +153,29 @@ impl Agent {
     }
 
     /// Passes an event to a custom executor.
-    pub(super) fn deliver(&mut self, key: &ExecutorKey, event: Event, nature: &mut Nature) {
+    pub(super) fn deliver(&mut self, key: &ExecutorKey, event: Event, env: &mut Environment) {
         let found = self
             .containers
             .all
             .iter_mut()
-            .find(|(_, it)| it.executor == *key && it.fate == Fate::Running);
+            .find(|(_, it)| it.executor == *key && it.process_state == ProcessState::Running);
         let Some((id, container)) = found else { return };
         let (id, pending) = (id.clone(), &mut container.unacknowledged);
         if event.r#type() == event::Type::Shutdown {
-            self.schedule(&id, 500, exit(0, None), nature);
+            self.schedule(&id, 500, exit(0, None), env);
         } else if let Some(done) = event.acknowledged {
             pending.unacknowledged_tasks.retain(|task| task.task_id != done.task_id);
             pending.unacknowledged_updates.retain(|update| update.status.uuid() != done.uuid);
         } else if let Some(event::Launch { task }) = event.launch {
             pending.unacknowledged_tasks.push(task.clone());
-            self.run_task(&id, &task, nature);
+            self.run_task(&id, &task, env);
             self.update(&id, &task.task_id.value, TaskState::TaskRunning);
         } else if let Some(kill) = event.kill {
             self.schedule(
                 &id,
                 500,
                 ContainerEvent::Finish(kill.task_id.value, TaskState::TaskKilled),
-                nature,
+                env,
             );
         }
     }

@@ -7,15 +7,15 @@ use protocol::agents::from_agent;
 use statemachine::UpdateId;
 
 use super::Agent;
-use crate::client::Fate;
+use crate::client::ProcessState;
 use crate::client::container::Awaited;
-use crate::happening::{Happening, Place};
-use crate::nature::Nature;
+use crate::environment::Environment;
+use crate::sim_event::{Endpoint, SimEvent};
 
 impl Agent {
-    pub(super) fn persist(&mut self, event: &Event, nature: &mut Nature) {
+    pub(super) fn persist(&mut self, event: &Event, env: &mut Environment) {
         self.checkpoint.push(rmp_serde::to_vec_named(event).expect("an event encodes"));
-        let oracle = &mut nature.oracle;
+        let oracle = &mut env.oracle;
         match event {
             Event::UpdateStored { framework_id, status } => {
                 let task = (framework_id.as_str().into(), status.task_id.value.as_str().into());
@@ -33,34 +33,35 @@ impl Agent {
                         &(key.framework_id.into(), key.task_id.into()),
                         is_removed,
                     );
-                    oracle.judge(finding);
+                    oracle.record(finding);
                 }
             }
             _ => {}
         }
     }
 
-    pub(super) fn execute(&mut self, effect: Effect, nature: &mut Nature) {
+    pub(super) fn execute(&mut self, effect: Effect, env: &mut Environment) {
         match effect {
-            Effect::Greet(_, hello) => nature
-                .send_from_agent(self.connection.session(), from_agent::Message::Hello(*hello)),
-            Effect::Send(message) => nature.send_from_agent(self.connection.ready(), *message),
+            Effect::Greet(_, hello) => {
+                env.send_from_agent(self.connection.session(), from_agent::Message::Hello(*hello));
+            }
+            Effect::Send(message) => env.send_from_agent(self.connection.ready(), *message),
             Effect::Attach(_) => {
-                self.connection.welcomed(nature.now);
+                self.connection.welcomed(env.now);
                 self.sends_inventory = false;
             }
-            Effect::ConfirmWelcome(_, false) => self.connection.hang_up(nature),
-            Effect::Launch(executor, container) => self.launch(executor, &container.id, nature),
+            Effect::ConfirmWelcome(_, false) => self.connection.close_stream(env),
+            Effect::Launch(executor, container) => self.launch(executor, &container.id, env),
             Effect::AwaitStart(_, id) => self.wait_for(&id, Awaited::Start),
             Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
-            Effect::Kill { container_id, grace } => self.kill(&container_id, grace, nature),
+            Effect::Kill { container_id, grace } => self.kill(&container_id, grace, env),
             Effect::Discard { container_id, .. } => {
-                self.containers
-                    .all
-                    .retain(|id, it| *id != container_id || it.fate == Fate::Running);
+                self.containers.all.retain(|id, it| {
+                    *id != container_id || it.process_state == ProcessState::Running
+                });
                 self.inputs.push_back(Input::Discarded { container_id });
             }
-            Effect::Tell { executor, event, .. } => self.deliver(&executor, *event, nature),
+            Effect::Tell { executor, event, .. } => self.deliver(&executor, *event, env),
             Effect::ChangeVolumes { executor, container_id, new, .. } => {
                 let outcomes = new.into_iter().map(|volume| (volume, Ok(()))).collect();
                 self.inputs.push_back(Input::VolumesChanged { executor, container_id, outcomes });
@@ -68,14 +69,14 @@ impl Agent {
             Effect::Volumes(volumes) => {
                 for (volume, generation) in std::mem::replace(&mut self.volumes, volumes) {
                     if self.volumes.get(&volume) != Some(&generation) {
-                        nature.oracle.judge(nature.oracle.volumes.deleted(self.number, &volume.id));
+                        env.oracle.record(env.oracle.volumes.deleted(self.number, &volume.id));
                     }
                 }
             }
             Effect::Again(message) => self.inputs.push_back(Input::Directive(message)),
             Effect::Stop(_) => {
-                self.crash(nature);
-                nature.after(1_000, Happening::Start(Place::Agent(self.number)));
+                self.crash(env);
+                env.after(1_000, SimEvent::Start(Endpoint::Agent(self.number)));
             }
             // Isolation, checks and client containers are not simulated.
             _ => {}

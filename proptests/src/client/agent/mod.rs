@@ -22,21 +22,21 @@ use statemachine::Session;
 
 use self::containers::PROCESS;
 use self::settings::{NullOutlet, settings};
-use super::{Connection, ContainerEvent, Containers, Fate};
+use super::{Connection, ContainerEvent, Containers, ProcessState};
 use crate::cluster::EPOCH_MS;
-use crate::happening::{Happening, Life, Place, ToClient};
-use crate::nature::Nature;
+use crate::environment::Environment;
+use crate::sim_event::{Endpoint, Generation, SimEvent, ToClient};
 
 /// Interval between two checks of the timers.
-const BEAT_MS: u64 = 200;
+const TICK_MS: u64 = 200;
 
 /// An agent and its host.
 #[derive(Debug)]
 pub struct Agent {
     /// Its number in the simulation.
     pub number: u8,
-    /// How often it was started.
-    pub life: Life,
+    /// The number of times it was started.
+    pub generation: Generation,
     /// Whether its process exists.
     pub up: bool,
     /// Its containers.
@@ -64,7 +64,7 @@ impl Agent {
         };
         Self {
             number,
-            life: 0,
+            generation: 0,
             up: false,
             containers: Containers::default(),
             info,
@@ -75,7 +75,7 @@ impl Agent {
             live: LiveState::default(),
             settings: settings(number, 0),
             inputs: VecDeque::new(),
-            connection: Connection::new(Place::Agent(number)),
+            connection: Connection::new(Endpoint::Agent(number)),
             sends_inventory: false,
         }
     }
@@ -91,13 +91,13 @@ impl Agent {
     }
 
     /// Starts its process, which replays the checkpoint and recovers the containers.
-    pub(crate) fn start(&mut self, nature: &mut Nature) {
-        self.life += 1;
+    pub(crate) fn start(&mut self, env: &mut Environment) {
+        self.generation += 1;
         (self.up, self.sends_inventory) = (true, false);
         self.connection.reset();
-        self.settings = settings(self.number, self.life);
+        self.settings = settings(self.number, self.generation);
         self.live = LiveState::default();
-        nature.note(format_args!("agent {} starts", self.number));
+        env.note(format_args!("agent {} starts", self.number));
         let before = std::mem::take(&mut self.state);
         if before.is_gone {
             // The operator replaces the disk.
@@ -108,24 +108,22 @@ impl Agent {
             apply(&mut self.state, &rmp_serde::from_slice(bytes).expect("a checkpoint event"));
         }
         if !before.is_gone && before != self.state {
-            nature
-                .oracle
-                .fail("an agent's checkpoint is its state", format!("agent {}", self.number));
+            env.oracle.fail("an agent's checkpoint is its state", format!("agent {}", self.number));
         }
         let known = self.state.containers().into_iter();
-        let found: Vec<_> = known.map(|(key, id)| (key, self.recover(&id, nature), id)).collect();
+        let found: Vec<_> = known.map(|(key, id)| (key, self.recover(&id, env), id)).collect();
         let (boot, info) = (self.boots.to_string(), self.info.clone());
-        self.transition(nature, |core| {
+        self.transition(env, |core| {
             core.start(&boot, &info);
             for (key, found, id) in found {
                 core.take_up(&key, &id, found, Vec::new());
             }
         });
-        self.drain(nature);
-        nature.after(1, Happening::Beat(Place::Agent(self.number), self.life));
+        self.drain(env);
+        env.after(1, SimEvent::Tick(Endpoint::Agent(self.number), self.generation));
     }
 
-    fn recover(&mut self, id: &str, nature: &mut Nature) -> RecoveredContainer {
+    fn recover(&mut self, id: &str, env: &mut Environment) -> RecoveredContainer {
         let Some(container) = self.containers.all.get_mut(id) else {
             return RecoveredContainer::Gone(Exit {
                 killed: Some(KillReason::Reboot),
@@ -133,37 +131,37 @@ impl Agent {
             });
         };
         container.awaited = None;
-        if container.fate == Fate::Starting {
+        if container.process_state == ProcessState::Starting {
             self.containers.all.remove(id);
             return RecoveredContainer::NeverRan;
         }
-        self.schedule(id, 500, ContainerEvent::Subscribe, nature);
+        self.schedule(id, 500, ContainerEvent::Subscribe, env);
         RecoveredContainer::Adopted { process: Some(PROCESS) }
     }
 
     /// Kills its process; the containers keep running.
-    pub fn crash(&mut self, nature: &mut Nature) {
-        nature.note(format_args!("agent {} dies", self.number));
+    pub fn crash(&mut self, env: &mut Environment) {
+        env.note(format_args!("agent {} dies", self.number));
         self.up = false;
-        nature.break_streams(|_, client, _| client == Place::Agent(self.number));
+        env.break_streams(|_, client, _| client == Endpoint::Agent(self.number));
     }
 
     /// Kills its process and its containers.
-    pub fn reboot(&mut self, nature: &mut Nature) {
-        self.crash(nature);
+    pub fn reboot(&mut self, env: &mut Environment) {
+        self.crash(env);
         self.containers.all.clear();
         self.boots += 1;
     }
 
     /// Makes it unregister. It then restarts with a new id.
-    pub fn retire(&mut self, nature: &mut Nature) {
-        self.take(Input::Unregister, nature);
+    pub fn retire(&mut self, env: &mut Environment) {
+        self.take(Input::Unregister, env);
     }
 
     /// Reconnects if necessary, and fires the timers that are due.
-    pub fn beat(&mut self, nature: &mut Nature) {
-        nature.after(BEAT_MS, Happening::Beat(Place::Agent(self.number), self.life));
-        if self.connection.open(self.life, nature).is_some() {
+    pub fn tick(&mut self, env: &mut Environment) {
+        env.after(TICK_MS, SimEvent::Tick(Endpoint::Agent(self.number), self.generation));
+        if self.connection.open(self.generation, env).is_some() {
             let (reply, _) = oneshot::channel();
             self.take(
                 if self.sends_inventory {
@@ -171,89 +169,86 @@ impl Agent {
                 } else {
                     Input::Greeting { reply }
                 },
-                nature,
+                env,
             );
         }
-        if !nature.calm && nature.dice.chance(10) {
-            let amounts = [("cpus", nature.dice.below(4)), ("mem", nature.dice.below(1024))];
+        if !env.healed && env.rng.chance(10) {
+            let amounts = [("cpus", env.rng.below(4)), ("mem", env.rng.below(1024))];
             let estimate =
                 amounts.into_iter().filter(|it| it.1 > 0).map(|(name, amount)| v1::Resource {
                     revocable: Some(v1::resource::RevocableInfo {}),
                     ..v1::Resource::scalar(name, amount as f64)
                 });
-            self.take(Input::Estimated(estimate.collect()), nature);
+            self.take(Input::Estimated(estimate.collect()), env);
         }
         while let Some(timer) = self.live.timers.take_due(runtime::now()) {
-            self.take(Input::Due(timer), nature);
+            self.take(Input::Due(timer), env);
         }
     }
 
     /// Handles the end of a stream.
-    pub fn ended(&mut self, session: Session, nature: &mut Nature) {
+    pub fn ended(&mut self, session: Session, env: &mut Environment) {
         if self.connection.is(session) {
-            self.connection.lost(None, nature);
-            self.take(Input::Disconnected, nature);
+            self.connection.lost(None, env);
+            self.take(Input::Disconnected, env);
         }
     }
 
     /// Handles a message from a master.
-    pub fn hear(&mut self, session: Session, message: ToClient, nature: &mut Nature) {
+    pub fn receive_message(&mut self, session: Session, message: ToClient, env: &mut Environment) {
         let message = match message {
             _ if !self.connection.is(session) => return,
             ToClient::Agent(message) => message,
             ToClient::NotLeader(hint) => {
-                self.connection.lost(hint, nature);
-                return self.take(Input::Disconnected, nature);
+                self.connection.lost(hint, env);
+                return self.take(Input::Disconnected, env);
             }
             _ => return,
         };
         if let to_agent::Message::Acknowledge(it) = &*message {
             let update = effects::update_id(&it.uuid);
-            nature.oracle.judge(nature.oracle.updates.heard(
+            env.oracle.record(env.oracle.updates.heard(
                 &it.framework_id,
                 update,
-                nature.oracle.state(),
+                env.oracle.state(),
             ));
         }
         match *message {
             to_agent::Message::Welcome(welcome) => {
                 let (reply, _) = oneshot::channel();
-                self.take(
-                    Input::Welcomed { welcome, outbound: Arc::new(NullOutlet), reply },
-                    nature,
-                );
+                self.take(Input::Welcomed { welcome, outbound: Arc::new(NullOutlet), reply }, env);
             }
             to_agent::Message::InventoryRequest(_) => self.sends_inventory = true,
-            _ => self.take(Input::Directive(message), nature),
+            _ => self.take(Input::Directive(message), env),
         }
     }
 
-    fn take(&mut self, input: Input, nature: &mut Nature) {
+    fn take(&mut self, input: Input, env: &mut Environment) {
         self.inputs.push_back(input);
-        self.drain(nature);
+        self.drain(env);
     }
 
-    fn drain(&mut self, nature: &mut Nature) {
+    fn drain(&mut self, env: &mut Environment) {
         while let Some(input) = self.inputs.pop_front() {
             if self.up {
-                self.transition(nature, |core| core.take(input));
+                self.transition(env, |core| core.take(input));
             }
         }
     }
 
     /// Runs the core, persists its events, and then executes its effects.
-    fn transition(&mut self, nature: &mut Nature, step: impl FnOnce(&mut Transition<'_>)) {
-        let clock = (EPOCH_MS + nature.now) as f64 / 1000.0;
+    fn transition(&mut self, env: &mut Environment, step: impl FnOnce(&mut Transition<'_>)) {
+        let clock = (EPOCH_MS + env.now) as f64 / 1000.0;
         let mut core =
             Transition::new(&mut self.state, &mut self.live, &self.settings, runtime::now(), clock);
         step(&mut core);
         core.resize();
         let (events, effects) = (core.events, core.effects);
         for event in &events {
-            self.persist(event, nature);
+            self.persist(event, env);
         }
         for effect in effects {
-            self.execute(effect, nature);
+            self.execute(effect, env);
         }
     }
 }

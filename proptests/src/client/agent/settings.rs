@@ -8,9 +8,9 @@ use agent_core::outlet::Outlet;
 use journal::runtime;
 use uuid::Uuid;
 
-use crate::happening::Life;
+use crate::sim_event::Generation;
 
-pub(super) fn settings(number: u8, life: Life) -> Settings {
+pub(super) fn settings(number: u8, generation: Generation) -> Settings {
     Settings {
         work_dir: "/agent".into(),
         ip: format!("127.0.1.{number}"),
@@ -23,7 +23,7 @@ pub(super) fn settings(number: u8, life: Life) -> Settings {
         recovery_timeout: Duration::from_secs(900),
         environment: Vec::new(),
         host_environment: Vec::new(),
-        session_id: format!("{number}.{life}"),
+        session_id: format!("{number}.{generation}"),
         limited: Vec::new(),
         docker_stop_timeout: Duration::ZERO,
         default_container: None,

@@ -8,135 +8,140 @@ use statemachine::offer::Offer;
 use statemachine::task::{Kill, Reconcile, ShutdownExecutor};
 use statemachine::{Command, TaskId, Time};
 
-use super::{Habit, Scheduler};
-use crate::happening::{Call, Request};
-use crate::nature::Nature;
+use super::{Behavior, Scheduler};
+use crate::environment::Environment;
+use crate::sim_event::{Call, Request};
 
-/// A call that ends a service is made again when no answer has come for this long.
+/// The kill of a service is retried if no response arrives for this long.
 const KILL_AGAIN_MS: u64 = 5_000;
 
-/// A call whose answer is awaited.
+/// A call that awaits its response.
 #[derive(Clone, Debug)]
 pub(super) enum Awaited {
     Launched(Vec<TaskId>),
     Declined(Arc<Offer>, Time),
-    /// With how many events there were when it was asked.
+    /// Holds the number of events at the time of the call.
     Suppressed(u64),
     Revived,
     Killed(TaskId),
 }
 
 impl Scheduler {
-    /// Makes a call; twice, if that is its habit.
-    pub(super) fn call(&mut self, command: Command, awaited: Option<Awaited>, nature: &mut Nature) {
+    /// Sends a call; twice, if that is this scheduler's behaviour.
+    pub(super) fn call(
+        &mut self,
+        command: Command,
+        awaited: Option<Awaited>,
+        env: &mut Environment,
+    ) {
         let (Some(session), Some(framework)) = (self.connection.ready(), self.framework()) else {
             return;
         };
         self.calls += 1;
-        let (scheduler, life, number) = (self.number, self.life, self.calls);
-        let known = nature.oracle.reads.known();
-        let call = Call { scheduler, life, framework, number, known, is_late: false };
+        let (scheduler, generation, number) = (self.number, self.generation, self.calls);
+        let known = env.oracle.reads.known();
+        let call = Call { scheduler, generation, framework, number, known, is_late: false };
         if let Some(awaited) = awaited {
             self.awaited.insert(self.calls, awaited);
         }
-        nature.note(format_args!("scheduler {} calls {}", self.number, command.name()));
+        env.note(format_args!("scheduler {} calls {}", self.number, command.name()));
         let request = Request { session, command, call: Some(call) };
-        if self.habit == Habit::Duplicating {
-            nature.call(request.clone());
+        if self.behavior == Behavior::Duplicating {
+            env.call(request.clone());
         }
-        nature.call(request);
+        env.call(request);
     }
 
-    /// A call was answered: 202, or else.
-    pub fn answered(&mut self, call: u64, taken: bool, nature: &mut Nature) {
-        let Some(awaited) = self.awaited.remove(&call).filter(|_| taken) else { return };
+    /// Handles the response to a call.
+    pub fn answered(&mut self, call: u64, accepted: bool, env: &mut Environment) {
+        let Some(awaited) = self.awaited.remove(&call).filter(|_| accepted) else { return };
         let Some(framework) = self.framework() else { return };
         match awaited {
             Awaited::Launched(tasks) => {
-                let finding = nature.oracle.accounted.promised(framework, &tasks);
-                nature.oracle.judge(finding);
+                let finding = env.oracle.accounted.promised(framework, &tasks);
+                env.oracle.record(finding);
             }
-            Awaited::Declined(offer, until) => nature.oracle.filters.refused(&offer, until),
-            Awaited::Suppressed(since) => nature.oracle.quiet.suppressed(framework, since),
+            Awaited::Declined(offer, until) => env.oracle.filters.refused(&offer, until),
+            Awaited::Suppressed(since) => env.oracle.suppression.suppressed(framework, since),
             Awaited::Revived => self.suppressed = false,
             Awaited::Killed(task) => {
-                if let Some(mine) = self.disk.under_way.get_mut(&task) {
-                    mine.killed = true;
-                    mine.kill_at = None;
+                if let Some(tracked) = self.disk.active.get_mut(&task) {
+                    tracked.killed = true;
+                    tracked.kill_at = None;
                 }
             }
         }
     }
 
-    /// Kills services that have served.
-    pub(super) fn end_services(&mut self, nature: &mut Nature) {
+    /// Kills the services that have run long enough.
+    pub(super) fn end_services(&mut self, env: &mut Environment) {
         let Some(framework) = self.framework() else { return };
-        let under_way = self.disk.under_way.iter_mut();
-        let due = under_way.filter(|(_, mine)| mine.kill_at.is_some_and(|at| at <= nature.now));
-        let due = due.map(|(task, mine)| {
-            mine.kill_at = Some(nature.now + KILL_AGAIN_MS);
+        let active = self.disk.active.iter_mut();
+        let due = active.filter(|(_, tracked)| tracked.kill_at.is_some_and(|at| at <= env.now));
+        let due = due.map(|(task, tracked)| {
+            tracked.kill_at = Some(env.now + KILL_AGAIN_MS);
             task.clone()
         });
         for task in due.collect::<Vec<_>>() {
             let kill = Kill { framework, task: task.clone(), agent: None, policy: Bytes::new() };
-            self.call(kill.into(), Some(Awaited::Killed(task)), nature);
+            self.call(kill.into(), Some(Awaited::Killed(task)), env);
         }
     }
 
     /// Kills one of its tasks.
-    pub fn kill(&mut self, nature: &mut Nature) {
-        let tasks: Vec<_> = self.disk.under_way.keys().cloned().collect();
-        if let (Some(framework), Some(task)) = (self.framework(), nature.dice.pick(&tasks)) {
+    pub fn kill(&mut self, env: &mut Environment) {
+        let tasks: Vec<_> = self.disk.active.keys().cloned().collect();
+        if let (Some(framework), Some(task)) = (self.framework(), env.rng.pick(&tasks)) {
             let kill = Kill { framework, task: task.clone(), agent: None, policy: Bytes::new() };
-            self.call(kill.into(), None, nature);
+            self.call(kill.into(), None, env);
         }
     }
 
     /// Shuts one of its executors down.
-    pub fn shutdown_executor(&mut self, nature: &mut Nature) {
+    pub fn shutdown_executor(&mut self, env: &mut Environment) {
         let executors: Vec<_> = self
             .disk
-            .under_way
+            .active
             .values()
-            .filter_map(|mine| Some((mine.agent, mine.executor.clone()?)))
+            .filter_map(|tracked| Some((tracked.agent, tracked.executor.clone()?)))
             .collect();
         if let (Some(framework), Some((agent, executor))) =
-            (self.framework(), nature.dice.pick(&executors))
+            (self.framework(), env.rng.pick(&executors))
         {
             let (agent, executor) = (Some(*agent), (&**executor).into());
-            self.call(ShutdownExecutor { framework, agent, executor }.into(), None, nature);
+            self.call(ShutdownExecutor { framework, agent, executor }.into(), None, env);
         }
     }
 
-    /// Asks about all its tasks.
-    pub fn reconcile(&mut self, nature: &mut Nature) {
+    /// Reconciles all its tasks.
+    pub fn reconcile(&mut self, env: &mut Environment) {
         if let Some(framework) = self.framework() {
-            self.call(Reconcile { framework, tasks: Vec::new() }.into(), None, nature);
+            self.call(Reconcile { framework, tasks: Vec::new() }.into(), None, env);
         }
     }
 
-    /// Wants no offers for now.
-    pub fn suppress(&mut self, nature: &mut Nature) {
+    /// Suppresses offers.
+    pub fn suppress(&mut self, env: &mut Environment) {
         if let Some(framework) = self.framework() {
             self.suppressed = true;
-            let awaited = Awaited::Suppressed(nature.oracle.events);
+            let awaited = Awaited::Suppressed(env.oracle.events);
             let suppress = Suppress { framework, roles: Vec::new() };
-            self.call(suppress.into(), Some(awaited), nature);
+            self.call(suppress.into(), Some(awaited), env);
         }
     }
 
-    /// Wants offers again. It goes on wanting until the call is taken: it may be lost on the way.
-    pub fn revive(&mut self, nature: &mut Nature) {
+    /// Revives offers. It counts as suppressed until the call is accepted, because the call may be lost.
+    pub fn revive(&mut self, env: &mut Environment) {
         if let Some(framework) = self.framework() {
             let revive = Revive { framework, roles: Vec::new() };
-            self.call(revive.into(), Some(Awaited::Revived), nature);
+            self.call(revive.into(), Some(Awaited::Revived), env);
         }
     }
 
-    /// Ends its framework.
-    pub fn teardown(&mut self, nature: &mut Nature) {
+    /// Tears down its framework.
+    pub fn teardown(&mut self, env: &mut Environment) {
         if let Some(framework) = self.framework() {
-            self.call(Teardown { framework }.into(), None, nature);
+            self.call(Teardown { framework }.into(), None, env);
         }
     }
 }

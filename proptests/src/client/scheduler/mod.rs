@@ -1,10 +1,10 @@
 //! A simulated scheduler that runs a fixed number of tasks, acknowledges updates and reconciles.
 
+mod behavior;
 mod call;
-mod habit;
-mod keep;
 mod ledger;
-mod take;
+mod offers;
+mod stateful;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,190 +13,192 @@ use statemachine::offer::OfferConstraints;
 use statemachine::task::Reconcile;
 use statemachine::{FrameworkId, FrameworkMessage, OfferId, Session, State};
 
-pub use habit::Habit;
+pub use behavior::Behavior;
 
+use self::behavior::description;
 use self::call::Awaited;
-use self::habit::description;
 use self::ledger::Ledger;
 use super::Connection;
 use crate::cluster::EPOCH_MS;
-use crate::happening::{Happening, Life, Place, Request, ToClient};
-use crate::nature::Nature;
+use crate::environment::Environment;
+use crate::sim_event::{Endpoint, Generation, Request, SimEvent, ToClient};
 use crate::world::OFFER_TIMEOUT_MS;
 
-/// Between two looks at the timers.
-const BEAT_MS: u64 = 500;
-/// What has been so for this long it should know of.
-const KNOWN_MS: u64 = 3_000;
+/// The interval between two checks of the timers.
+const TICK_MS: u64 = 500;
+/// The time within which a connected scheduler must receive an offer.
+const DELIVERY_MS: u64 = 3_000;
 
 /// A scheduler.
 #[derive(Debug)]
 pub struct Scheduler {
     /// Its number in the simulation.
     pub number: u8,
-    /// How often it was started.
-    pub life: Life,
-    /// Whether its process is there.
+    /// The number of times it was started.
+    pub generation: Generation,
+    /// Whether its process exists.
     pub up: bool,
-    /// What kind it is.
-    pub habit: Habit,
-    /// It ends its framework for good once its goal is reached.
+    /// Its behaviour profile.
+    pub behavior: Behavior,
+    /// Whether it tears down its framework permanently.
     pub leaving: bool,
     goal: u32,
     description: Description,
     connection: Connection,
     disk: Ledger,
-    /// The offers it has heard of since its stream began.
-    heard: BTreeSet<OfferId>,
+    /// The offers received on the current stream.
+    received_offers: BTreeSet<OfferId>,
     awaited: BTreeMap<u64, Awaited>,
     calls: u64,
     suppressed: bool,
 }
 
 impl Scheduler {
-    /// A scheduler that was never started and wants `goal` tasks finished.
-    pub fn new(number: u8, goal: u32, nature: &mut Nature) -> Self {
+    /// Creates a stopped scheduler that must finish `goal` tasks.
+    pub fn new(number: u8, goal: u32, env: &mut Environment) -> Self {
         Self {
             number,
-            life: 0,
+            generation: 0,
             up: false,
-            habit: Habit::of(number),
+            behavior: Behavior::of(number),
             leaving: false,
             goal,
-            description: description(number, nature),
-            connection: Connection::new(Place::Scheduler(number)),
+            description: description(number, env),
+            connection: Connection::new(Endpoint::Scheduler(number)),
             disk: Ledger::default(),
-            heard: BTreeSet::new(),
+            received_offers: BTreeSet::new(),
             awaited: BTreeMap::new(),
             calls: 0,
             suppressed: false,
         }
     }
 
-    /// How far it is from its goal.
+    /// Returns the number of tasks left to finish.
     pub fn missing(&self) -> u32 {
         self.goal.saturating_sub(self.disk.finished)
     }
 
-    /// Whether it has nothing left to wait for.
+    /// Returns whether it has reached its goal and has no active tasks.
     pub fn is_done(&self) -> bool {
-        self.missing() == 0 && self.disk.under_way.is_empty()
+        self.missing() == 0 && self.disk.active.is_empty()
     }
 
-    /// Its framework, once it has one.
+    /// Returns its framework, once it has one.
     pub fn framework(&self) -> Option<FrameworkId> {
         self.disk.framework.as_ref().map(|(id, _)| *id)
     }
 
-    /// An offer that its framework has held for long, and that it was never told of.
-    pub fn unheard(&self, state: &State, nature: &Nature) -> Option<OfferId> {
-        let now = nature.now;
-        let session = self.connection.ready_since(now.saturating_sub(KNOWN_MS))?;
-        nature.network.stream(session).filter(|stream| !stream.broken)?;
+    /// Returns an offer that has been outstanding for long and was never delivered to it.
+    pub fn undelivered_offer(&self, state: &State, env: &Environment) -> Option<OfferId> {
+        let now = env.now;
+        let session = self.connection.ready_since(now.saturating_sub(DELIVERY_MS))?;
+        env.network.stream(session).filter(|stream| !stream.broken)?;
         let framework = state.frameworks.get(&self.framework()?)?;
         let is_old = |offer: &&OfferId| {
             let until = state.offers.get(*offer).and_then(|offer| offer.until);
-            until.is_some_and(|until| until.0 < EPOCH_MS + now + OFFER_TIMEOUT_MS - KNOWN_MS)
+            until.is_some_and(|until| until.0 < EPOCH_MS + now + OFFER_TIMEOUT_MS - DELIVERY_MS)
         };
         let mut old = framework.offers.iter().filter(is_old);
-        old.find(|offer| !self.heard.contains(*offer) && framework.session() == Some(session))
-            .copied()
+        old.find(|offer| {
+            !self.received_offers.contains(*offer) && framework.session() == Some(session)
+        })
+        .copied()
     }
 
-    /// Its process starts.
-    pub fn start(&mut self, nature: &mut Nature) {
-        self.life += 1;
+    /// Starts its process.
+    pub fn start(&mut self, env: &mut Environment) {
+        self.generation += 1;
         self.up = true;
         self.suppressed = false;
         self.connection.reset();
-        nature.note(format_args!("scheduler {} starts", self.number));
-        nature.after(1, Happening::Beat(Place::Scheduler(self.number), self.life));
+        env.note(format_args!("scheduler {} starts", self.number));
+        env.after(1, SimEvent::Tick(Endpoint::Scheduler(self.number), self.generation));
     }
 
-    /// Its process dies.
-    pub fn crash(&mut self, nature: &mut Nature) {
-        nature.note(format_args!("scheduler {} dies", self.number));
+    /// Kills its process.
+    pub fn crash(&mut self, env: &mut Environment) {
+        env.note(format_args!("scheduler {} dies", self.number));
         self.up = false;
-        self.heard.clear();
+        self.received_offers.clear();
         self.awaited.clear();
-        let place = Place::Scheduler(self.number);
-        nature.break_streams(|_, client, _| client == place);
+        let endpoint = Endpoint::Scheduler(self.number);
+        env.break_streams(|_, client, _| client == endpoint);
     }
 
-    /// Another instance, with the same ledger, subscribes while the first is still connected.
-    pub fn take_over(&mut self, nature: &mut Nature) {
-        self.life += 1;
-        self.heard.clear();
+    /// Subscribes another instance with the same ledger while the first is still connected.
+    pub fn take_over(&mut self, env: &mut Environment) {
+        self.generation += 1;
+        self.received_offers.clear();
         self.awaited.clear();
         self.connection.reset();
-        nature.after(1, Happening::Beat(Place::Scheduler(self.number), self.life));
+        env.after(1, SimEvent::Tick(Endpoint::Scheduler(self.number), self.generation));
     }
 
-    /// Looks at its timers.
-    pub fn beat(&mut self, nature: &mut Nature) {
-        nature.after(BEAT_MS, Happening::Beat(Place::Scheduler(self.number), self.life));
+    /// Checks its timers.
+    pub fn tick(&mut self, env: &mut Environment) {
+        env.after(TICK_MS, SimEvent::Tick(Endpoint::Scheduler(self.number), self.generation));
         if self.leaving && self.disk.framework.is_none() {
             return;
         }
-        if let Some(session) = self.connection.open(self.life, nature) {
+        if let Some(session) = self.connection.open(self.generation, env) {
             let command = self.subscribe(session).into();
-            nature.send(Request { session, command, call: None });
+            env.send(Request { session, command, call: None });
         }
         if self.leaving {
-            return self.teardown(nature);
+            return self.teardown(env);
         }
-        self.write_off(nature);
-        self.end_services(nature);
-        self.doubt(nature);
-        if nature.calm && self.suppressed {
-            self.revive(nature);
+        self.write_off(env);
+        self.end_services(env);
+        self.reconcile_stale(env);
+        if env.healed && self.suppressed {
+            self.revive(env);
         }
     }
 
-    /// Its stream is over.
-    pub fn ended(&mut self, session: Session, nature: &mut Nature) {
+    /// Handles the end of its stream.
+    pub fn ended(&mut self, session: Session, env: &mut Environment) {
         if self.connection.is(session) {
-            self.lost(None, nature);
+            self.lost(None, env);
         }
     }
 
-    fn lost(&mut self, hint: Option<u8>, nature: &mut Nature) {
-        self.heard.clear();
-        self.connection.lost(hint, nature);
+    fn lost(&mut self, hint: Option<u8>, env: &mut Environment) {
+        self.received_offers.clear();
+        self.connection.lost(hint, env);
         if self.leaving {
-            // the stream ends without a word after a TEARDOWN; a new SUBSCRIBE would be refused
-            nature.note(format_args!("scheduler {} lost its stream while leaving", self.number));
+            // After a TEARDOWN the stream ends without a message, and a new SUBSCRIBE would be rejected.
+            env.note(format_args!("scheduler {} lost its stream while leaving", self.number));
         }
     }
 
-    /// Something arrives over its stream.
-    pub fn hear(&mut self, session: Session, message: ToClient, nature: &mut Nature) {
+    /// Handles a message on its stream.
+    pub fn receive_message(&mut self, session: Session, message: ToClient, env: &mut Environment) {
         if !self.connection.is(session) {
             return;
         }
         match message {
-            ToClient::NotLeader(hint) => self.lost(hint, nature),
+            ToClient::NotLeader(hint) => self.lost(hint, env),
             ToClient::Subscribed(id, wire_id) => {
                 self.disk.framework = Some((id, wire_id));
-                self.connection.welcomed(nature.now);
-                nature.oracle.streams.subscribed(id, session);
+                self.connection.welcomed(env.now);
+                env.oracle.streams.subscribed(id, session);
                 let all = Reconcile { framework: id, tasks: Vec::new() };
-                self.call(all.into(), None, nature);
+                self.call(all.into(), None, env);
             }
             ToClient::Refused(text) => {
-                nature.note(format_args!("scheduler {} is rejected: {text}", self.number));
-                self.begin_anew();
-                self.lost(None, nature);
+                env.note(format_args!("scheduler {} is rejected: {text}", self.number));
+                self.reset_framework();
+                self.lost(None, env);
             }
-            ToClient::Event(event) => self.event(event, nature),
+            ToClient::Event(event) => self.event(event, env),
             ToClient::Agent(_) => {}
         }
     }
 
-    /// Its framework is over: what it had under way is lost with it.
-    fn begin_anew(&mut self) {
+    /// Discards its removed framework and that framework's tasks.
+    fn reset_framework(&mut self) {
         self.disk.framework = None;
-        self.disk.under_way.clear();
+        self.disk.active.clear();
     }
 
     fn subscribe(&self, session: Session) -> Subscribe {
@@ -209,17 +211,17 @@ impl Scheduler {
         }
     }
 
-    fn event(&mut self, event: FrameworkMessage, nature: &mut Nature) {
+    fn event(&mut self, event: FrameworkMessage, env: &mut Environment) {
         match event {
             FrameworkMessage::Offers(offers) => {
                 for offer in &offers {
-                    self.offered(offer, nature);
+                    self.offered(offer, env);
                 }
             }
-            FrameworkMessage::Updated(update) => self.updated(&update, nature),
-            FrameworkMessage::OperationUpdated(update) => self.operation_updated(&update, nature),
-            FrameworkMessage::Failure(_) | FrameworkMessage::Closed => self.lost(None, nature),
-            // an inverse offer that is not answered is one too
+            FrameworkMessage::Updated(update) => self.updated(&update, env),
+            FrameworkMessage::OperationUpdated(update) => self.operation_updated(&update, env),
+            FrameworkMessage::Failure(_) | FrameworkMessage::Closed => self.lost(None, env),
+            // Ignoring an inverse offer is a valid response.
             FrameworkMessage::Rescinded(_)
             | FrameworkMessage::InverseOffers(_)
             | FrameworkMessage::InverseRescinded(_)

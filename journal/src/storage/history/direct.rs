@@ -8,24 +8,24 @@ use crate::types::chain::Hash;
 use crate::types::entry::Entry;
 use crate::types::error::OpenError;
 
-/// The first entries of `range`, as many as one file has; none if no file has the first whole.
-pub(crate) fn held(dir: &Path, range: Range<u64>) -> Result<Vec<Entry>, OpenError> {
-    let segments = with(dir, range.start)?;
+/// Reads the first entries of `range` from one file. Returns none if no file has an intact first entry.
+pub(crate) fn read_unlisted(dir: &Path, range: Range<u64>) -> Result<Vec<Entry>, OpenError> {
+    let segments = containing(dir, range.start)?;
     let mut read = segments.iter().filter_map(|segment| segment.read(range.clone()).ok());
     Ok(read.next().unwrap_or_default())
 }
 
-/// The chain at an entry.
+/// Returns the chain hash at an entry.
 pub(crate) fn hash_at(dir: &Path, index: u64) -> Result<Option<Hash>, OpenError> {
     let hash = |segment: &Segment| match segment.last {
         last if last.index == index => Some(last.hash),
         _ => segment.read(index..index + 1).ok()?.first().map(|entry| entry.hash),
     };
-    Ok(with(dir, index)?.iter().find_map(hash))
+    Ok(containing(dir, index)?.iter().find_map(hash))
 }
 
-/// The files that can be opened and have this entry.
-fn with(dir: &Path, index: u64) -> Result<Vec<Segment>, OpenError> {
+/// Opens the readable segments that contain `index`.
+fn containing(dir: &Path, index: u64) -> Result<Vec<Segment>, OpenError> {
     let mut paths = paths(dir)?;
     paths.retain(|path| {
         range_in_name(path).is_some_and(|(first, last)| (first..=last).contains(&index))
@@ -37,5 +37,5 @@ fn with(dir: &Path, index: u64) -> Result<Vec<Segment>, OpenError> {
 pub(crate) fn read_batch(dir: &Path, range: Range<u64>) -> Result<Vec<Entry>, OpenError> {
     const ENTRIES_MAX: u64 = 1024;
     let range = range.start..range.end.min(range.start.saturating_add(ENTRIES_MAX));
-    if range.is_empty() { Ok(Vec::new()) } else { held(dir, range) }
+    if range.is_empty() { Ok(Vec::new()) } else { read_unlisted(dir, range) }
 }

@@ -1,12 +1,11 @@
 //! Selects the old snapshots to delete, keeping enough for fast replay at any index.
 
-/// A snapshot's last entry, and its bytes.
+/// A snapshot's last index and its size in bytes.
 pub(crate) type SnapshotSize = (u64, u64);
 
-/// Those of `snapshots` (oldest first) that are not worth their room: from before the history's first
-/// entry, or with less history since the one before than they take themselves. So all of them together take
-/// no more than the history does, however large the state is. `since` gives the bytes of history between
-/// two entries.
+/// Selects from `snapshots` (oldest first) those that precede the history's first entry, or that are larger than the
+/// history since the previous retained snapshot. Snapshots therefore never take more space than the history, however
+/// large the state is. `since` returns the bytes of history between two entries.
 pub(crate) fn spare(
     snapshots: &[SnapshotSize],
     first: u64,
@@ -37,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_take_no_more_room_than_the_history() {
+    fn snapshots_take_no_more_space_than_the_history() {
         check(&[], 0, &[]);
         check(&[(10, 100), (20, 100), (30, 100)], 0, &[]);
         check(&[(10, 150), (20, 150), (30, 150), (40, 150)], 0, &[20, 40]);

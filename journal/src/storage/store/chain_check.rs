@@ -22,7 +22,7 @@ impl WeakLog {
         Self(Arc::downgrade(shared))
     }
 
-    /// The chain after the last entry of an append that is sent from this log.
+    /// Returns the chain hash at the last entry of an append that is sent from this log.
     pub(crate) fn hash_after(&self, request: &Append) -> Option<Hash> {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)?;
         self.hash(last)
@@ -33,14 +33,13 @@ impl WeakLog {
         Some(LogStore(self.0.upgrade()?).committed()?.index)
     }
 
-    /// Checks appends that come one after another.
+    /// Starts checking a stream of appends.
     pub(crate) fn follow(self) -> ChainCheck {
         ChainCheck { log: self, last: None }
     }
 
-    /// The first of these entries, which a leader in `term` sends, in whose place another is known to be
-    /// committed here. What was committed in a later term only shows that the leader is deposed, and
-    /// openraft tells it so.
+    /// Returns the first of the entries from a leader in `term` that conflicts with a committed entry. A conflict with
+    /// an entry from a later term only shows that the leader is deposed, which openraft reports to it.
     fn replaced<'a>(&self, term: u64, mut ids: impl Iterator<Item = &'a LogId>) -> Option<LogId> {
         let log = LogStore(self.0.upgrade()?);
         let committed = log.committed()?.index;
@@ -52,7 +51,7 @@ impl WeakLog {
         ids.find(|at| at.index <= committed && differs(at)).copied()
     }
 
-    /// The chain at an entry, if it is here. What cannot be read is told by whoever needs it.
+    /// Returns the chain hash at an entry, if present. Read errors are reported by the code that needs the entry.
     fn hash(&self, at: LogId) -> Option<Hash> {
         let log = LogStore(self.0.upgrade()?);
         let mark = log.mark(at.index).ok().flatten()?;
@@ -60,17 +59,16 @@ impl WeakLog {
     }
 }
 
-/// Follows a stream of appends: they are checked when they come, and one may come before the one
-/// before it is in the log.
+/// Checks a stream of appends on arrival. An append may arrive before its predecessor is in the log.
 pub(crate) struct ChainCheck {
     log: WeakLog,
-    /// The end of the append before.
+    /// The end of the previous append.
     last: Option<(LogId, Hash)>,
 }
 
 impl ChainCheck {
-    /// Refuses an append that would replace what is committed, or after which the chain here would not
-    /// be `expected`. One that does not begin at an entry that is here is refused by openraft.
+    /// Rejects an append that would replace a committed entry, or after which the local chain hash would not be
+    /// `expected`. openraft rejects an append whose previous entry is not in the log.
     pub(crate) fn check(
         &mut self,
         request: &Append,

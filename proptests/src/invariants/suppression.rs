@@ -4,38 +4,42 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::{Event, FrameworkId};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 
-/// Who wants no offers.
+/// The frameworks that have suppressed offers.
 #[derive(Debug, Default)]
-pub struct Quiet {
+pub struct Suppression {
     suppressed: BTreeSet<FrameworkId>,
-    /// When each last wanted offers, in events.
-    wanted: BTreeMap<FrameworkId, u64>,
+    /// The number of events when each last revived or resubscribed.
+    revived_at: BTreeMap<FrameworkId, u64>,
 }
 
-impl Quiet {
-    /// A scheduler hears 202 for a SUPPRESS that it sent when there had been so many events.
+impl Suppression {
+    /// Records a SUPPRESS that received 202 and was sent after `since` events.
     pub fn suppressed(&mut self, framework: FrameworkId, since: u64) {
-        if self.wanted.get(&framework).is_none_or(|at| *at <= since) {
+        if self.revived_at.get(&framework).is_none_or(|at| *at <= since) {
             self.suppressed.insert(framework);
         }
     }
 
-    pub(super) fn event(&mut self, fact: &Fact<'_>, number: u64) -> Result<(), Violation> {
-        let wants = match fact.event {
+    pub(super) fn event(
+        &mut self,
+        transition: &Transition<'_>,
+        number: u64,
+    ) -> Result<(), Violation> {
+        let framework = match transition.event {
             Event::RolesRevived(revived) => revived.framework,
             Event::FrameworkResubscribed(back) => back.id,
             Event::OffersMade(made) => {
                 let offer = made.offers.iter().find(|it| self.suppressed.contains(&it.framework));
-                return demand(offer.is_none(), "suppressed roles receive no offers", || {
+                return require(offer.is_none(), "suppressed roles receive no offers", || {
                     format!("{offer:?}")
                 });
             }
             _ => return Ok(()),
         };
-        self.suppressed.remove(&wants);
-        self.wanted.insert(wants, number);
+        self.suppressed.remove(&framework);
+        self.revived_at.insert(framework, number);
         Ok(())
     }
 }

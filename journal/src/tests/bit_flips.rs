@@ -13,7 +13,7 @@ use crate::types::fault::Fault;
 use crate::types::gate::TermGate;
 use crate::{Reader, RealDisk};
 
-/// A journal that was stopped, with segments, a tail and a snapshot.
+/// Returns the directory of a stopped journal with segments, a tail and a snapshot.
 fn journal() -> &'static Path {
     static DIR: OnceLock<tempfile::TempDir> = OnceLock::new();
     let dir = DIR.get_or_init(|| {
@@ -46,9 +46,9 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Marks lie in one page, of which older versions may lie in others that are not in use any more.
+/// The metadata is in one page, but unused pages may hold older versions of it.
 #[test]
-fn marks_that_changed_are_found_and_a_vote_is_not_forgotten() {
+fn corrupt_metadata_is_detected_and_no_vote_is_lost() {
     let check = |prefix: &str, name: &str| {
         let dir = tempfile::tempdir().expect("a temporary directory");
         copy(journal(), dir.path());
@@ -87,7 +87,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn a_flipped_bit_is_found_or_harmless(file: prop::sample::Index, bit: prop::sample::Index) {
+    fn a_flipped_bit_is_detected_or_harmless(file: prop::sample::Index, bit: prop::sample::Index) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         copy(journal(), dir.path());
         let files = files(dir.path());

@@ -10,120 +10,120 @@ use statemachine::task::{ExecutorSpec, GroupSpec, TaskSpec};
 use statemachine::{TaskId, Time, resources::Name, testing};
 
 use super::call::Awaited;
-use super::ledger::Mine;
-use super::{Habit, Scheduler};
+use super::ledger::TrackedTask;
+use super::{Behavior, Scheduler};
 use crate::client::container::{POD, SERVICE};
 use crate::cluster::EPOCH_MS;
-use crate::nature::Nature;
+use crate::environment::Environment;
 
-/// Tasks under way at most.
-const UNDER_WAY_MAX: usize = 8;
-/// What every task needs.
+/// The maximum number of active tasks.
+const ACTIVE_MAX: usize = 8;
+/// The resources of every task.
 pub(super) const NEEDS: &str = "cpus:1;mem:128";
 
 impl Scheduler {
-    pub(super) fn offered(&mut self, offer: &Arc<Offer>, nature: &mut Nature) {
-        self.heard.insert(offer.id);
-        let moody = !nature.calm && nature.dice.chance(500);
-        match self.habit {
-            Habit::Silent if moody => {}
-            Habit::Picky if moody => self.decline(offer, 10, nature),
-            Habit::Keeping => self.keep(offer, nature),
-            _ => self.take(offer, nature),
+    pub(super) fn offered(&mut self, offer: &Arc<Offer>, env: &mut Environment) {
+        self.received_offers.insert(offer.id);
+        let misbehaves = !env.healed && env.rng.chance(500);
+        match self.behavior {
+            Behavior::Silent if misbehaves => {}
+            Behavior::Picky if misbehaves => self.decline(offer, 10, env),
+            Behavior::Stateful => self.handle_stateful_offer(offer, env),
+            _ => self.take(offer, env),
         }
     }
 
-    pub(super) fn decline(&mut self, offer: &Arc<Offer>, seconds: u32, nature: &mut Nature) {
-        let until = Time(EPOCH_MS + nature.now + u64::from(seconds) * 1000);
+    pub(super) fn decline(&mut self, offer: &Arc<Offer>, seconds: u32, env: &mut Environment) {
+        let until = Time(EPOCH_MS + env.now + u64::from(seconds) * 1000);
         let (framework, offers) = (offer.framework, vec![offer.id]);
         let decline = Decline { framework, offers, refuse_seconds: Some(f64::from(seconds)) };
-        self.call(decline.into(), Some(Awaited::Declined(offer.clone(), until)), nature);
+        self.call(decline.into(), Some(Awaited::Declined(offer.clone(), until)), env);
     }
 
     /// Returns the filter for an offer that it cannot use.
-    pub(super) fn refuse_seconds(&self, nature: &Nature) -> u32 {
+    pub(super) fn refuse_seconds(&self, env: &Environment) -> u32 {
         match self.missing() {
-            _ if nature.short_filters => 1,
+            _ if env.short_filters => 1,
             0 => 30,
             _ => 5,
         }
     }
 
-    /// How many more tasks it wants to launch at present.
-    pub(super) fn wanted(&self) -> usize {
-        let wanted = (self.missing() as usize).saturating_sub(self.disk.under_way.len());
-        wanted.min(UNDER_WAY_MAX.saturating_sub(self.disk.under_way.len()))
+    /// Returns how many more tasks it can launch now.
+    pub(super) fn launchable(&self) -> usize {
+        let launchable = (self.missing() as usize).saturating_sub(self.disk.active.len());
+        launchable.min(ACTIVE_MAX.saturating_sub(self.disk.active.len()))
     }
 
-    /// Launches as much as it wants and the offer holds.
-    fn take(&mut self, offer: &Arc<Offer>, nature: &mut Nature) {
+    /// Launches as many tasks as it needs and the offer fits.
+    fn take(&mut self, offer: &Arc<Offer>, env: &mut Environment) {
         let cpus = offer.resources.scalar(&Name::Cpus).0 / 1100;
         let mem = offer.resources.scalar(&Name::Mem).0 / 140_000;
-        let count = self.wanted().min(cpus.min(mem).max(0) as usize);
+        let count = self.launchable().min(cpus.min(mem).max(0) as usize);
         if count == 0 {
-            return self.decline(offer, self.refuse_seconds(nature), nature);
+            return self.decline(offer, self.refuse_seconds(env), env);
         }
-        let together = nature.dice.chance(200) && !is_revocable(offer);
-        let tasks: Vec<_> = (0..count).map(|_| self.task(offer, together, nature)).collect();
+        let as_group = env.rng.chance(200) && !is_revocable(offer);
+        let tasks: Vec<_> = (0..count).map(|_| self.task(offer, as_group, env)).collect();
         let ids = tasks.iter().map(|task| task.id.clone()).collect();
-        let refuse_seconds = nature.dice.chance(500).then_some(1.0);
-        self.accept(offer, vec![launch(tasks, together)], (refuse_seconds, ids), nature);
+        let refuse_seconds = env.rng.chance(500).then_some(1.0);
+        self.accept(offer, vec![launch(tasks, as_group)], (refuse_seconds, ids), env);
     }
 
-    /// Takes an offer: does these operations, which launch these tasks, with it.
+    /// Accepts an offer with these operations, which launch these tasks.
     pub(super) fn accept(
         &mut self,
         offer: &Offer,
         operations: Vec<Operation>,
         (refuse_seconds, tasks): (Option<f64>, Vec<TaskId>),
-        nature: &mut Nature,
+        env: &mut Environment,
     ) {
         let text = format!("{}-O{}", crate::cluster::CLUSTER, offer.id).into();
         let offers = vec![OfferReference { id: Some(offer.id), text }];
         let accept = Accept { framework: offer.framework, offers, operations, refuse_seconds };
-        self.call(accept.into(), Some(Awaited::Launched(tasks)), nature);
+        self.call(accept.into(), Some(Awaited::Launched(tasks)), env);
     }
 
-    /// The next task, written into the ledger before it is asked for.
-    fn task(&mut self, offer: &Offer, together: bool, nature: &mut Nature) -> TaskSpec {
+    /// Creates the next task, and records it in the ledger before it is launched.
+    fn task(&mut self, offer: &Offer, as_group: bool, env: &mut Environment) -> TaskSpec {
         let is_revocable = is_revocable(offer);
-        let custom = self.habit == Habit::Greedy && nature.dice.chance(500) && !is_revocable;
-        let executor = match (together, custom) {
+        let custom = self.behavior == Behavior::Greedy && env.rng.chance(500) && !is_revocable;
+        let executor = match (as_group, custom) {
             (true, _) => Some(Arc::from(POD)),
-            (false, true) => Some(Arc::from(if nature.dice.chance(500) { "x" } else { "y" })),
+            (false, true) => Some(Arc::from(if env.rng.chance(500) { "x" } else { "y" })),
             (false, false) => None,
         };
-        let id = self.note_task(offer, executor.clone(), nature);
+        let id = self.note_task(offer, executor.clone(), env);
         let needs = testing::resources(NEEDS);
-        let serves = self.habit == Habit::Serving;
+        let serves = self.behavior == Behavior::Serving;
         let payload = task_payload(&id, if serves { SERVICE } else { "job" });
         TaskSpec {
             id,
             agent: Some(offer.agent),
             resources: if is_revocable { testing::revocable(&needs) } else { needs },
-            executor: executor.filter(|_| !together).map(|id: Arc<str>| executor_spec(&id)),
+            executor: executor.filter(|_| !as_group).map(|id: Arc<str>| executor_spec(&id)),
             payload,
             fault: None,
         }
     }
 
-    /// Writes a new task into the ledger.
+    /// Records a new task in the ledger.
     pub(super) fn note_task(
         &mut self,
         offer: &Offer,
         executor: Option<Arc<str>>,
-        nature: &Nature,
+        env: &Environment,
     ) -> TaskId {
         self.disk.launched += 1;
         let id: TaskId = format!("s{}.{}", self.number, self.disk.launched).into();
-        self.disk.under_way.insert(id.clone(), Mine::new(offer.agent, executor, nature.now));
+        self.disk.active.insert(id.clone(), TrackedTask::new(offer.agent, executor, env.now));
         id
     }
 }
 
-/// Each task for itself, or all as a group.
-fn launch(tasks: Vec<TaskSpec>, together: bool) -> Operation {
-    if !together {
+/// Launches the tasks individually, or as a group.
+fn launch(tasks: Vec<TaskSpec>, as_group: bool) -> Operation {
+    if !as_group {
         return Operation::Launch(tasks);
     }
     Operation::LaunchGroup(GroupSpec { executor: executor_spec(POD), tasks, fault: None })
@@ -149,7 +149,7 @@ fn executor_spec(id: &str) -> ExecutorSpec {
     }
 }
 
-/// Whether it is an offer of what an agent lends out.
+/// Returns whether the offer has revocable resources.
 fn is_revocable(offer: &Offer) -> bool {
     offer.resources.iter().any(|resource| resource.revocable)
 }

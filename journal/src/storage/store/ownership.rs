@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use super::tail::{Tail, TailState};
-use super::written::noted_beside;
+use super::write_marker::read_marker_file;
 use crate::storage::identity::Identity;
 use crate::types::error::OpenError;
 
-/// That a tail belongs to this member, as far as both say.
+/// Checks that a tail belongs to this member, if both name an incarnation.
 pub(crate) fn check_member(
     tail: &Tail,
     state: &TailState,
@@ -20,14 +20,14 @@ pub(crate) fn check_member(
     Err(OpenError::OtherTail { tail: tail.path().into(), what: "the file of another member" })
 }
 
-/// That nothing was written to the tail in `dir` after what it has. A copy that was made while its master ran may lack some.
+/// Checks that the tail in `dir` includes the member's last write. A copy taken from a running master may not.
 pub(super) fn check_newest(dir: &Path, tail: &Tail, state: &TailState) -> Result<(), OpenError> {
-    let noted = match noted_beside(dir) {
-        // the next write brings another
+    let last_write = match read_marker_file(dir) {
+        // The next write replaces the corrupt marker.
         Err(OpenError::Damaged { .. }) => None,
-        noted => noted?,
+        last_write => last_write?,
     };
-    if noted.is_none_or(|noted| noted <= state.write) {
+    if last_write.is_none_or(|last_write| last_write <= state.write) {
         return Ok(());
     }
     let what = "older than this member's last write";

@@ -13,23 +13,23 @@ fn frames(frames: Vec<Bytes>) -> Frames {
     Box::pin(futures::stream::iter(frames.into_iter().map(Ok)))
 }
 
-/// Sends `body` through every door, sealed and not.
+/// Sends `body` to every handler, with and without an envelope.
 async fn send(journal: &Journal, body: &[u8]) {
     let sealed = seal(&journal.identity(), body.to_vec()).expect("sealed");
     for request in [Bytes::copy_from_slice(body), sealed] {
-        let answer = decode::<PeerResponse>(&journal.handle_ask(request.clone()).await);
-        assert!(matches!(answer, Ok(PeerResponse::Refused(_))), "{body:?} was taken");
-        let answers = journal.handle_append(frames(vec![request.clone(), request.clone()]));
-        let answers: Vec<_> = answers.collect().await;
-        assert_eq!(answers.len(), 1, "one refusal of {body:?}, then the end");
-        let answer = journal.handle_snapshot(frames(vec![request.clone(), request])).await;
-        let refused: Result<Result<(), String>, TransportError> = decode(&answer);
-        assert!(matches!(refused, Ok(Err(_))), "{body:?} was installed");
+        let response = decode::<PeerResponse>(&journal.handle_ask(request.clone()).await);
+        assert!(matches!(response, Ok(PeerResponse::Refused(_))), "{body:?} was taken");
+        let responses = journal.handle_append(frames(vec![request.clone(), request.clone()]));
+        let responses: Vec<_> = responses.collect().await;
+        assert_eq!(responses.len(), 1, "one refusal of {body:?}, then the end");
+        let response = journal.handle_snapshot(frames(vec![request.clone(), request])).await;
+        let result: Result<Result<(), String>, TransportError> = decode(&response);
+        assert!(matches!(result, Ok(Err(_))), "{body:?} was installed");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nonsense_is_refused_and_the_journal_goes_on() {
+async fn malformed_messages_are_rejected_and_the_journal_continues() {
     let quorum = Quorum::form(1, |_| {}).await;
     let journal = &quorum.nodes[&1].journal;
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -41,7 +41,7 @@ async fn nonsense_is_refused_and_the_journal_goes_on() {
     for variant in 0..16 {
         send(journal, &[variant, 0x54]).await;
     }
-    // a header that promises gigabytes
+    // Headers that announce gigabytes.
     send(journal, &[0xc6, 0xff, 0xff, 0xff, 0xff]).await;
     send(journal, &[0xdd, 0xff, 0xff, 0xff, 0xff]).await;
     quorum.commit(0..10).await;
@@ -49,7 +49,7 @@ async fn nonsense_is_refused_and_the_journal_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_breaks_off_leaves_nothing_behind() {
+async fn an_interrupted_snapshot_transfer_leaves_no_files() {
     let quorum = Quorum::form(1, |_| {}).await;
     let journal = &quorum.nodes[&1].journal;
     // Otherwise background maintenance takes the first snapshot, which also has a temporary file.
@@ -62,9 +62,9 @@ async fn a_snapshot_that_breaks_off_leaves_nothing_behind() {
         Ok(Bytes::from(vec![0; 1000])),
         Err(TransportError("the sender died".into())),
     ]));
-    let answer = journal.handle_snapshot(broken).await;
-    let refused: Result<(), String> = decode(&answer).expect("an answer");
-    assert!(refused.expect_err("refused").contains("the sender died"));
+    let response = journal.handle_snapshot(broken).await;
+    let result: Result<(), String> = decode(&response).expect("a response");
+    assert!(result.expect_err("rejected").contains("the sender died"));
     let left = std::fs::read_dir(quorum.dir(1)).expect("readable");
     let left = left.filter(|file| {
         let path = file.as_ref().map(std::fs::DirEntry::path).unwrap_or_default();

@@ -9,41 +9,41 @@ use statemachine::resources::{Resource, Resources};
 use statemachine::{testing, testing::command_task};
 
 use super::Scheduler;
-use super::take::{NEEDS, task_payload};
-use crate::nature::Nature;
+use super::offers::{NEEDS, task_payload};
+use crate::environment::Environment;
 
-/// Nobody else is offered what is reserved for it.
+/// A role that no other scheduler uses, so its reservations are offered only to this one.
 pub(super) const ROLE: &str = "keep";
 /// Megabytes of a volume.
 const VOLUME_MB: u32 = 64;
 
 impl Scheduler {
-    pub(super) fn keep(&mut self, offer: &Arc<Offer>, nature: &mut Nature) {
-        let is_kept = |resource: &Resource| resource.dynamic_reservation().is_some();
-        let kept = offer.resources.filtered(is_kept);
-        let volumes = kept.filtered(|resource| resource.volume_id().is_some());
-        if self.wanted() == 0 {
-            if kept.is_empty() {
-                return self.decline(offer, self.refuse_seconds(nature), nature);
+    pub(super) fn handle_stateful_offer(&mut self, offer: &Arc<Offer>, env: &mut Environment) {
+        let is_reserved = |resource: &Resource| resource.dynamic_reservation().is_some();
+        let reservations = offer.resources.filtered(is_reserved);
+        let volumes = reservations.filtered(|resource| resource.volume_id().is_some());
+        if self.launchable() == 0 {
+            if reservations.is_empty() {
+                return self.decline(offer, self.refuse_seconds(env), env);
             }
-            return self.give_back(offer, &kept, &volumes, nature);
+            return self.release(offer, &reservations, &volumes, env);
         }
         let reserved = testing::reserved(&testing::resources(NEEDS), ROLE);
         match volumes.iter().next() {
-            Some(volume) if kept.contains(&reserved) => {
+            Some(volume) if reservations.contains(&reserved) => {
                 let one = [volume.clone()].into_iter().collect();
-                self.launch_on(offer, &testing::plus(&reserved, &one), Vec::new(), nature);
+                self.launch_on(offer, &testing::plus(&reserved, &one), Vec::new(), env);
             }
-            _ => self.reserve(offer, &reserved, nature),
+            _ => self.reserve(offer, &reserved, env),
         }
     }
 
-    /// Reserves for one more task, if the offer has so much that is nobody's.
-    fn reserve(&mut self, offer: &Arc<Offer>, reserved: &Resources, nature: &mut Nature) {
+    /// Reserves resources for one more task, if the offer has enough unreserved.
+    fn reserve(&mut self, offer: &Arc<Offer>, reserved: &Resources, env: &mut Environment) {
         let space = testing::resources(&format!("disk:{VOLUME_MB}"));
         let needed = testing::plus(&testing::resources(NEEDS), &space);
         if !offer.resources.contains(&needed) {
-            return self.decline(offer, self.refuse_seconds(nature), nature);
+            return self.decline(offer, self.refuse_seconds(env), env);
         }
         let name = format!("{}.{}", self.number, self.disk.launched);
         let volume = testing::volume(&name, ROLE, VOLUME_MB);
@@ -52,7 +52,7 @@ impl Scheduler {
             Operation::Convert(Request::Reserve(Ok(all)), Some(name.as_str().into())),
             Operation::create(Ok(volume.clone())),
         ];
-        self.launch_on(offer, &testing::plus(reserved, &volume), operations, nature);
+        self.launch_on(offer, &testing::plus(reserved, &volume), operations, env);
     }
 
     fn launch_on(
@@ -60,37 +60,37 @@ impl Scheduler {
         offer: &Arc<Offer>,
         resources: &Resources,
         mut operations: Vec<Operation>,
-        nature: &mut Nature,
+        env: &mut Environment,
     ) {
-        let id = self.note_task(offer, None, nature);
+        let id = self.note_task(offer, None, env);
         let mut task = command_task(&id, offer.agent, "");
         task.resources = resources.clone();
         task.payload = task_payload(&id, "job");
         operations.push(Operation::Launch(vec![task]));
-        self.accept(offer, operations, (Some(0.0), vec![id]), nature);
+        self.accept(offer, operations, (Some(0.0), vec![id]), env);
     }
 
-    fn give_back(
+    fn release(
         &mut self,
         offer: &Offer,
-        kept: &Resources,
+        reservations: &Resources,
         volumes: &Resources,
-        nature: &mut Nature,
+        env: &mut Environment,
     ) {
         let mut operations = Vec::new();
         if !volumes.is_empty() {
-            nature.oracle.volumes.destroy_requested(volumes);
+            env.oracle.volumes.destroy_requested(volumes);
             operations.push(Operation::destroy(Ok(volumes.clone())));
         }
-        let reserved = kept.iter().map(Resource::without_volume).collect();
+        let reserved = reservations.iter().map(Resource::without_volume).collect();
         operations.push(Operation::unreserve(Ok(reserved)));
-        self.accept(offer, operations, (Some(0.0), Vec::new()), nature);
+        self.accept(offer, operations, (Some(0.0), Vec::new()), env);
     }
 
-    pub(super) fn operation_updated(&mut self, update: &OperationUpdate, nature: &mut Nature) {
+    pub(super) fn operation_updated(&mut self, update: &OperationUpdate, env: &mut Environment) {
         if let (Some(id), Some(framework)) = (update.update, self.framework()) {
             let operation = update.operation.clone();
-            self.call(Acknowledge { framework, operation, update: id }.into(), None, nature);
+            self.call(Acknowledge { framework, operation, update: id }.into(), None, env);
         }
     }
 }

@@ -20,45 +20,45 @@ async fn a_member_that_lost_its_tail_does_not_start() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     let (leader, _) = quorum.leader().await;
-    let robbed = leader % 3 + 1;
-    quorum.stop(robbed).await;
-    let tail = quorum.dir(robbed).join(TAIL);
+    let affected = leader % 3 + 1;
+    quorum.stop(affected).await;
+    let tail = quorum.dir(affected).join(TAIL);
     fs::remove_file(&tail).expect("removed");
-    let error = quorum.start(robbed).await.expect_err("refused");
+    let error = quorum.start(affected).await.expect_err("rejected");
     assert!(matches!(error, OpenError::TailLost(_)), "{error}");
     assert!(error.to_string().contains("Replace this member"), "{error}");
-    assert!(!tail.exists(), "nothing was made in its place");
-    let error = Reader::open(quorum.dir(robbed)).expect_err("not to be read");
+    assert!(!tail.exists(), "no new tail was created");
+    let error = Reader::open(quorum.dir(affected)).expect_err("not to be read");
     assert!(matches!(error, OpenError::TailLost(_)), "{error}");
     quorum.commit(10..20).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_remembers_what_was_committed_does_not_follow_those_who_forgot() {
+async fn a_member_rejects_a_majority_that_lost_committed_entries() {
     let mut quorum = Quorum::form(3, |_| {}).await;
     quorum.commit(0..10).await;
     let (witness, _) = quorum.leader().await;
-    let (forgetful, away) = (witness % 3 + 1, (witness + 1) % 3 + 1);
+    let (rolled_back, stopped) = (witness % 3 + 1, (witness + 1) % 3 + 1);
     quorum.agree(0..10).await;
-    quorum.stop(away).await;
-    quorum.stop(forgetful).await;
-    let tail = quorum.dir(forgetful).join(TAIL);
+    quorum.stop(stopped).await;
+    quorum.stop(rolled_back).await;
+    let tail = quorum.dir(rolled_back).join(TAIL);
     let old = fs::read(&tail).expect("readable");
     let written = fs::read(tail.with_file_name("written")).expect("readable");
-    quorum.start(forgetful).await.expect("started");
+    quorum.start(rolled_back).await.expect("started");
     quorum.commit(10..20).await;
     quorum.agree(0..20).await;
     quorum.stop(witness).await;
-    quorum.stop(forgetful).await;
-    let before = Reader::open(quorum.dir(witness)).expect("opened").verify().expect("sound");
+    quorum.stop(rolled_back).await;
+    let before = Reader::open(quorum.dir(witness)).expect("opened").verify().expect("intact");
 
-    // its directory comes back from an old copy
+    // Its directory is restored from an old copy.
     fs::write(&tail, old).expect("written");
-    let error = quorum.start(forgetful).await.expect_err("its tail alone is older");
+    let error = quorum.start(rolled_back).await.expect_err("its tail alone is older");
     assert!(matches!(error, OpenError::OtherTail { .. }), "{error}");
     fs::write(tail.with_file_name("written"), written).expect("written");
-    quorum.start(forgetful).await.expect("its files are whole");
-    quorum.start(away).await.expect("started");
+    quorum.start(rolled_back).await.expect("its files are intact");
+    quorum.start(stopped).await.expect("started");
     quorum.commit(100..105).await;
     quorum.start(witness).await.expect("started");
     let journal = quorum.nodes[&witness].journal.clone();
@@ -68,16 +68,16 @@ async fn who_remembers_what_was_committed_does_not_follow_those_who_forgot() {
     .await;
     drop(journal);
     quorum.stop(witness).await;
-    let after = Reader::open(quorum.dir(witness)).expect("opened").verify().expect("sound");
+    let after = Reader::open(quorum.dir(witness)).expect("opened").verify().expect("intact");
     assert_eq!((after.entries, after.hash), (before.entries, before.hash), "it kept all it had");
 }
 
-/// Sends an empty append that begins at the entry `at`, as another leader in a later term would.
+/// Sends an empty append that follows the entry `at`, as the leader of a later term would.
 async fn heartbeat(journal: &Journal, at: (u64, u64), hash: Option<Vec<u8>>) -> String {
     heartbeat_in(50, journal, at, hash).await
 }
 
-/// The same, in this term.
+/// Sends an empty append in the given term.
 async fn heartbeat_in(
     term: u64,
     journal: &Journal,
@@ -92,14 +92,14 @@ async fn heartbeat_in(
     };
     let body = encode(&PeerRequest::Append(request)).expect("encoded").to_vec();
     let request = seal_append(&journal.identity(), hash, body).expect("sealed");
-    match decode::<PeerResponse>(&journal.handle_ask(request).await).expect("an answer") {
-        PeerResponse::Refused(why) => why,
+    match decode::<PeerResponse>(&journal.handle_ask(request).await).expect("a response") {
+        PeerResponse::Refused(reason) => reason,
         _ => "taken".into(),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_append_that_does_not_fit_what_is_here_is_refused() {
+async fn an_append_that_conflicts_with_the_local_log_is_rejected() {
     let quorum = Quorum::form(1, |_| {}).await;
     quorum.commit(0..3).await;
     let journal = &quorum.nodes[&1].journal;
@@ -108,20 +108,20 @@ async fn an_append_that_does_not_fit_what_is_here_is_refused() {
     })
     .await;
     let (term, last, hash) = (status.term, status.last_index, status.hash.expect("a journal"));
-    // one that was deposed still sends what it had: nothing is lost
+    // A deposed leader may still send its entries, which does not indicate data loss.
     assert_eq!(heartbeat_in(0, journal, (0, last), None).await, "taken");
     let state = journal.status().state;
     assert!(!state.contains("lost"), "{state}");
-    let refused = heartbeat(journal, (term, last), Some(vec![7; 32])).await;
-    assert!(refused.contains("differ before entry"), "{refused}");
-    let refused = heartbeat(journal, (40, last), Some(hash.0.to_vec())).await;
-    assert!(refused.contains("conflicts with a committed entry"), "{refused}");
-    let refused = heartbeat(journal, (40, 1), None).await;
-    assert!(refused.contains("entry 1 conflicts with a committed entry"), "{refused}");
+    let rejection = heartbeat(journal, (term, last), Some(vec![7; 32])).await;
+    assert!(rejection.contains("differ before entry"), "{rejection}");
+    let rejection = heartbeat(journal, (40, last), Some(hash.0.to_vec())).await;
+    assert!(rejection.contains("conflicts with a committed entry"), "{rejection}");
+    let rejection = heartbeat(journal, (40, 1), None).await;
+    assert!(rejection.contains("entry 1 conflicts with a committed entry"), "{rejection}");
     assert_eq!(heartbeat(journal, (term, last), Some(hash.0.to_vec())).await, "taken");
 }
 
-/// A log with one entry for each of these terms.
+/// Creates a log with one entry for each of these terms.
 async fn log(dir: &Path, terms: &[u64]) -> LogStore {
     Identity::load_or_create(dir).expect("a new identity");
     Tail::make(dir, &RealDisk).expect("a new tail");
@@ -134,37 +134,37 @@ async fn log(dir: &Path, terms: &[u64]) -> LogStore {
         let entry = RaftEntry { log_id: log_id(*term, index), payload };
         let (sender, receiver) = TypeConfig::oneshot();
         log.append([entry], IOFlushed::signal(sender)).await.expect("queued");
-        receiver.await.expect("answered").expect("written");
+        receiver.await.expect("completed").expect("written");
     }
     log
 }
 
 #[tokio::test]
-async fn what_was_committed_is_never_truncated() {
+async fn committed_entries_are_never_truncated() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut log = log(dir.path(), &[1, 1, 2, 2]).await;
     log.save_committed(Some(log_id(2, 2))).await.expect("saved");
     log.truncate_after(Some(log_id(1, 1))).await.expect_err("entry 2 is committed");
     log.truncate_after(None).await.expect_err("and so are those before it");
     assert_eq!(log.last().map(|last| last.index), Some(3), "nothing is gone");
-    log.truncate_after(Some(log_id(2, 2))).await.expect("what is not committed may go");
+    log.truncate_after(Some(log_id(2, 2))).await.expect("uncommitted entries can be truncated");
     assert_eq!(log.last().map(|last| last.index), Some(2));
 }
 
-/// redb goes back to the write before when it cannot read the newest, as after a crash.
+/// redb rolls back to the previous write when it cannot read the newest, as after a crash.
 #[tokio::test]
-async fn what_had_reached_the_disk_is_missed() {
+async fn the_loss_of_a_synced_write_is_detected() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let log = log(dir.path(), &[1, 1, 1]).await;
     let path = dir.path().join(TAIL);
-    let whole = fs::read(&path).expect("readable");
+    let original = fs::read(&path).expect("readable");
     let last = |bytes: &[u8]| {
         let opened = Tail::open_copy(&path, bytes);
         opened.map(|(_, state)| state.entries.map(|(_, last)| last.index))
     };
     let mut missed = Vec::new();
-    for at in (0..whole.len()).filter(|at| whole[*at] != 0).step_by(11) {
-        let mut bytes = whole.clone();
+    for at in (0..original.len()).filter(|at| original[*at] != 0).step_by(11) {
+        let mut bytes = original.clone();
         bytes[at] ^= 1;
         match last(&bytes) {
             Ok(last) => assert_eq!(last, Some(2), "byte {at}"),
@@ -177,12 +177,12 @@ async fn what_had_reached_the_disk_is_missed() {
     fs::write(&path, &torn).expect("written");
     let error = Tail::open(dir.path(), &RealDisk).expect_err("it lacks what was acknowledged");
     assert!(error.to_string().contains("after entry 1, was synced"), "{error}");
-    // without the note it may have been the power that was cut
+    // Without the marker, this is indistinguishable from a power failure.
     torn[4080..4096].fill(0);
     assert_eq!(last(&torn).expect("as after a crash"), Some(1));
 }
 
-/// What verifying a journal of these terms says, of which `committed` (term, index) was committed.
+/// Checks the result of verifying a journal with these terms, in which `committed` (term, index) is committed.
 async fn check(terms: &[u64], committed: (u64, u64), expected: Result<(), &str>) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut log = log(dir.path(), terms).await;
@@ -201,7 +201,7 @@ async fn check(terms: &[u64], committed: (u64, u64), expected: Result<(), &str>)
 }
 
 #[tokio::test]
-async fn a_journal_without_what_was_committed_is_not_sound() {
+async fn a_journal_that_lacks_committed_entries_fails_verification() {
     check(&[1, 1, 2], (2, 2), Ok(())).await;
     check(&[1, 1, 2], (1, 1), Ok(())).await;
     check(&[1, 1, 2], (1, 5), Err("it ends at entry 2, but entry 5 was committed")).await;

@@ -7,73 +7,73 @@ use std::sync::Arc;
 use protocol::agents::from_agent;
 use statemachine::{Session, Settings};
 
-use crate::agenda::Agenda;
 use crate::bug::Bug;
 use crate::cluster::Node;
-use crate::dice::Dice;
+use crate::event_queue::EventQueue;
 use crate::executor::Executor;
-use crate::happening::{End, Happening, Life, Place, Request, ToClient};
 use crate::invariants::Oracle;
 use crate::network::Network;
 use crate::plan::Plan;
+use crate::rng::Rng;
+use crate::sim_event::{End, Endpoint, Generation, Request, SimEvent, ToClient};
 use crate::trace::Trace;
 
 /// Seeds with these bits set use short offer filters.
 pub(crate) const SHORT_FILTER_SEEDS: u64 = 0b111;
 
-/// The surroundings.
+/// The environment of one run.
 #[derive(Debug)]
-pub struct Nature {
+pub struct Environment {
     /// Virtual milliseconds since the start.
     pub now: u64,
     /// The run's randomness.
-    pub dice: Dice,
-    /// What is to come.
-    pub agenda: Agenda<Happening>,
+    pub rng: Rng,
+    /// The scheduled events.
+    pub event_queue: EventQueue<SimEvent>,
     /// The masters' tasks.
     pub executor: Rc<Executor>,
-    /// What was.
+    /// The trace so far.
     pub trace: Trace,
-    /// Streams and cuts.
+    /// Streams and partitions.
     pub network: Network,
-    /// What must hold.
+    /// The invariants.
     pub oracle: Oracle,
     /// The leader's flags, the same for all masters.
     pub settings: Arc<Settings>,
-    /// The planted fault, if there is one.
+    /// The planted bug, if any.
     pub bug: Option<Bug>,
-    /// All faults are over.
-    pub calm: bool,
+    /// Whether all faults have ended.
+    pub healed: bool,
     /// Whether schedulers decline for only a second, which provokes starvation but multiplies the cost of a run.
     pub short_filters: bool,
-    /// The masters that there are, in order; all clients know them.
+    /// The existing masters, in order. All clients know them.
     pub masters: Vec<Node>,
-    lives: std::collections::BTreeMap<Node, (Life, bool)>,
+    generations: std::collections::BTreeMap<Node, (Generation, bool)>,
 }
 
-impl Nature {
-    /// The surroundings of one run.
+impl Environment {
+    /// Creates the environment of one run.
     pub fn new(plan: &Plan, settings: Settings, bug: Option<Bug>, trace: Trace) -> Self {
         let executor = Rc::new(Executor::new(plan.seed, bug));
         journal::runtime::install(Some(executor.clone()));
         Self {
             now: 0,
             executor,
-            dice: Dice::new(plan.seed),
-            agenda: Agenda::default(),
+            rng: Rng::new(plan.seed),
+            event_queue: EventQueue::default(),
             trace,
             network: Network::default(),
             oracle: Oracle::default(),
             settings: Arc::new(settings),
             bug,
-            calm: false,
+            healed: false,
             short_filters: plan.seed & SHORT_FILTER_SEEDS == SHORT_FILTER_SEEDS,
             masters: Vec::new(),
-            lives: std::collections::BTreeMap::new(),
+            generations: std::collections::BTreeMap::new(),
         }
     }
 
-    /// Whether this is the planted fault.
+    /// Returns whether `bug` is planted.
     pub fn has(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
     }
@@ -83,44 +83,44 @@ impl Nature {
         self.trace.note(self.now, what);
     }
 
-    /// Plans something.
-    pub fn after(&mut self, delay_ms: u64, happening: Happening) {
-        self.agenda.plan(self.now + delay_ms, happening);
+    /// Schedules an event.
+    pub fn after(&mut self, delay_ms: u64, sim_event: SimEvent) {
+        self.event_queue.plan(self.now + delay_ms, sim_event);
     }
 
-    /// How long a message is under way: mostly short, sometimes not.
+    /// Returns a message's latency, which is usually short.
     pub fn delay_ms(&mut self) -> u64 {
-        match self.dice.below(100) {
-            0..90 => self.dice.between(1, 4),
-            90..98 => self.dice.between(5, 50),
-            _ => self.dice.between(50, 400),
+        match self.rng.below(100) {
+            0..90 => self.rng.between(1, 4),
+            90..98 => self.rng.between(5, 50),
+            _ => self.rng.between(50, 400),
         }
     }
 
-    /// The master to try after this one.
+    /// Returns the master to try after this one.
     pub fn master_after(&self, master: Node) -> Node {
         let next = self.masters.iter().find(|next| **next > master);
         next.or(self.masters.first()).copied().unwrap_or_default()
     }
 
-    /// A master's process has started or stopped.
-    pub fn set_life(&mut self, master: Node, life: Life, up: bool) {
-        self.lives.insert(master, (life, up));
+    /// Records that a master's process started or stopped.
+    pub fn set_generation(&mut self, master: Node, generation: Generation, up: bool) {
+        self.generations.insert(master, (generation, up));
     }
 
-    /// A new stream to a master; none if it cannot be reached.
-    pub fn open(&mut self, client: (Place, Life), master: Node) -> Option<Session> {
-        let (life, up) = self.lives.get(&master).copied().unwrap_or_default();
-        let (there, back) = (client.0, Place::Master(master));
+    /// Opens a stream to a master, if it is reachable.
+    pub fn open(&mut self, client: (Endpoint, Generation), master: Node) -> Option<Session> {
+        let (generation, up) = self.generations.get(&master).copied().unwrap_or_default();
+        let (there, back) = (client.0, Endpoint::Master(master));
         if !up || !self.network.connects(there, back) {
             return None;
         }
-        Some(self.network.open(client, (master, life)))
+        Some(self.network.open(client, (master, generation)))
     }
 
-    /// Sends a request over a stream of this client.
+    /// Sends a request on a client's stream.
     pub fn send(&mut self, request: Request) {
-        self.transmit(request.session, |master| Happening::Ask {
+        self.transmit(request.session, |master| SimEvent::Ask {
             master,
             request: Box::new(request),
         });
@@ -129,7 +129,7 @@ impl Nature {
     /// Sends an agent's message, if the agent has a stream.
     pub fn send_from_agent(&mut self, session: Option<Session>, message: from_agent::Message) {
         if let Some(session) = session {
-            self.transmit(session, |master| Happening::FromAgent {
+            self.transmit(session, |master| SimEvent::FromAgent {
                 master,
                 session,
                 message: Box::new(message),
@@ -137,68 +137,67 @@ impl Nature {
         }
     }
 
-    fn transmit(&mut self, session: Session, arrival: impl FnOnce(Node) -> Happening) {
+    fn transmit(&mut self, session: Session, arrival: impl FnOnce(Node) -> SimEvent) {
         let Some(stream) = self.network.stream(session) else { return };
         let (client, master) = (stream.client.0, stream.master.0);
-        if self.network.blocks(client, Place::Master(master)) {
+        if self.network.blocks(client, Endpoint::Master(master)) {
             return self.break_stream(session);
         }
         let at_ms = self.now + self.delay_ms();
         if let Some(at_ms) = self.network.arrival(session, End::Master, at_ms) {
-            self.agenda.plan(at_ms, arrival(master));
+            self.event_queue.plan(at_ms, arrival(master));
         }
     }
 
-    /// Sends a call to the master at the other end of a stream, over a connection of its own: it may
-    /// overtake others, and may be lost.
+    /// Sends a call to the master of a stream on a separate connection, so it may be reordered or lost.
     pub fn call(&mut self, request: Request) {
         let Some(stream) = self.network.stream(request.session) else { return };
         let (client, master) = (stream.client.0, stream.master.0);
-        let lost = !self.calm && self.dice.chance(5);
-        if !lost && !self.network.blocks(client, Place::Master(master)) {
+        let lost = !self.healed && self.rng.chance(5);
+        if !lost && !self.network.blocks(client, Endpoint::Master(master)) {
             let delay_ms = self.delay_ms();
-            self.after(delay_ms, Happening::Ask { master, request: Box::new(request) });
+            self.after(delay_ms, SimEvent::Ask { master, request: Box::new(request) });
         }
     }
 
-    /// Sends something to the client's end of a stream.
-    pub fn tell(&mut self, session: Session, message: ToClient) {
+    /// Sends a message to the client's end of a stream.
+    pub fn send_to_client(&mut self, session: Session, message: ToClient) {
         let Some(stream) = self.network.stream(session) else { return };
         let (client, master) = (stream.client.0, stream.master.0);
-        if self.network.blocks(Place::Master(master), client) {
+        if self.network.blocks(Endpoint::Master(master), client) {
             return self.break_stream(session);
         }
         let at_ms = self.now + self.delay_ms();
         if let Some(at_ms) = self.network.arrival(session, End::Client, at_ms) {
-            self.agenda.plan(at_ms, Happening::Tell(session, message));
+            self.event_queue.plan(at_ms, SimEvent::ToStream(session, message));
         }
     }
 
-    /// Breaks a stream. Each end notices in its own time, a cut-off one late.
+    /// Breaks a stream. Each end detects that independently, and late during a partition.
     pub fn break_stream(&mut self, session: Session) {
         let Some(stream) = self.network.stream(session) else { return };
-        let (client, master) = (stream.client.0, Place::Master(stream.master.0));
+        let (client, master) = (stream.client.0, Endpoint::Master(stream.master.0));
         let cut = !self.network.connects(client, master);
         let limit_ms = if cut { 8_000 } else { 100 };
-        let noticed = [0; 2].map(|_: u64| self.now + self.dice.between(1, limit_ms));
-        if let Some([client, master]) = self.network.break_stream(session, noticed) {
+        let detected_at = [0; 2].map(|_: u64| self.now + self.rng.between(1, limit_ms));
+        if let Some([client, master]) = self.network.break_stream(session, detected_at) {
             self.oracle.streams.over(session, self.now);
-            self.agenda.plan(client, Happening::Ended(session, End::Client));
-            self.agenda.plan(master, Happening::Ended(session, End::Master));
+            self.event_queue.plan(client, SimEvent::Ended(session, End::Client));
+            self.event_queue.plan(master, SimEvent::Ended(session, End::Master));
         }
     }
 
-    /// The client hangs up: it hears nothing more, the master soon hears of that.
-    pub fn hang_up(&mut self, session: Session) {
+    /// Closes a stream from the client's end. The master detects that soon after.
+    pub fn close_stream(&mut self, session: Session) {
         self.break_stream(session);
         self.network.end(session, End::Client);
     }
 
-    /// Breaks the streams of a process that died, or that a cut crosses.
-    pub fn break_streams(&mut self, which: impl Fn(&Network, Place, Place) -> bool) {
-        let crossing = self
-            .network
-            .whole(|stream| which(&self.network, stream.client.0, Place::Master(stream.master.0)));
+    /// Breaks the streams of a dead process, or those that cross a partition.
+    pub fn break_streams(&mut self, which: impl Fn(&Network, Endpoint, Endpoint) -> bool) {
+        let crossing = self.network.open_streams(|stream| {
+            which(&self.network, stream.client.0, Endpoint::Master(stream.master.0))
+        });
         for session in crossing {
             self.break_stream(session);
         }

@@ -6,52 +6,52 @@ use std::collections::BTreeMap;
 use statemachine::offer::OfferSpec;
 use statemachine::{AgentId, Event, FrameworkId, Role, State, Time};
 
-use super::{Fact, Violation, demand, limits};
+use super::{Transition, Violation, limits, require};
 
 /// A framework, one of its roles, and an agent.
-type Place = (FrameworkId, Role, AgentId);
+type ClientKey = (FrameworkId, Role, AgentId);
 
-/// How often each was passed over.
+/// How often each client was skipped.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
-    passed: BTreeMap<Place, usize>,
-    /// Who wants nothing of an agent, and until when at most.
-    refused: BTreeMap<Place, Time>,
-    /// The most clients that there were at once.
+pub(super) struct Fairness {
+    skipped: BTreeMap<ClientKey, usize>,
+    /// The latest time until which each client filters an agent.
+    filtered_until: BTreeMap<ClientKey, Time>,
+    /// The highest number of clients so far.
     clients: usize,
 }
 
-impl Turns {
-    pub(super) fn event(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        self.forget_used(fact.before, fact.after);
-        match fact.event {
+impl Fairness {
+    pub(super) fn event(&mut self, transition: &Transition<'_>) -> Result<(), Violation> {
+        self.reset_changed_agents(transition.before, transition.after);
+        match transition.event {
             Event::OffersFiltered(it) => {
-                let until = self.refused.entry((it.framework, it.role.clone(), it.agent));
+                let until = self.filtered_until.entry((it.framework, it.role.clone(), it.agent));
                 let until = until.or_insert(it.until);
                 *until = it.until.max(*until);
             }
             Event::OffersMade(made) => {
-                // what is revocable is offered apart, and not to everybody
+                // Revocable resources are offered separately, and not to every framework.
                 let is_own = |it: &&OfferSpec| it.resources.iter().all(|it| !it.revocable);
                 for offer in made.offers.iter().filter(is_own) {
-                    self.offered(offer, fact.before, fact.at)?;
+                    self.offered(offer, transition.before, transition.at)?;
                 }
             }
-            // shares alone decide who comes first from then on
-            Event::WeightsUpdated(_) | Event::QuotasUpdated(_) => self.passed.clear(),
+            // From then on the shares alone determine the order.
+            Event::WeightsUpdated(_) | Event::QuotasUpdated(_) => self.skipped.clear(),
             _ => {}
         }
         Ok(())
     }
 
-    /// Who uses something of an agent, or makes more of it free, begins a new round.
-    fn forget_used(&mut self, before: &State, after: &State) {
+    /// Starts a new round for each agent whose used or total resources changed.
+    fn reset_changed_agents(&mut self, before: &State, after: &State) {
         for (id, agent) in &after.agents {
             let same = |it: &statemachine::agent::Agent| {
                 it.used == agent.used && it.total == agent.total && it.is_active()
             };
             if !before.agents.get(id).is_some_and(|it| same(it)) {
-                self.passed.retain(|place, _| place.2 != *id);
+                self.skipped.retain(|client, _| client.2 != *id);
             }
         }
     }
@@ -66,21 +66,22 @@ impl Turns {
         let all = state.frameworks.values().map(|framework| framework.description.roles.len());
         self.clients = self.clients.max(all.sum());
         let bound = 2 * self.clients;
-        let mut passed = BTreeMap::new();
-        for place in clients {
-            let refuses = self.refused.get(&place).is_some_and(|until| at < *until);
-            let is_asked = place.0 == offer.framework && place.1 == offer.role;
-            if refuses || is_asked || !limits::allow_some(state, &place.1, &offer.resources) {
+        let mut skipped = BTreeMap::new();
+        for client in clients {
+            let is_filtered = self.filtered_until.get(&client).is_some_and(|until| at < *until);
+            let is_offered = client.0 == offer.framework && client.1 == offer.role;
+            if is_filtered || is_offered || !limits::allow_some(state, &client.1, &offer.resources)
+            {
                 continue;
             }
-            let before = self.passed.get(&place).copied().unwrap_or(0);
-            demand(before < bound, "no framework starves", || {
-                format!("framework {} waits for agent {} since {bound} offers", place.0, place.2)
+            let before = self.skipped.get(&client).copied().unwrap_or(0);
+            require(before < bound, "no framework starves", || {
+                format!("framework {} waits for agent {} since {bound} offers", client.0, client.2)
             })?;
-            passed.insert(place, before + 1);
+            skipped.insert(client, before + 1);
         }
-        self.passed.retain(|place, _| place.2 != offer.agent);
-        self.passed.append(&mut passed);
+        self.skipped.retain(|client, _| client.2 != offer.agent);
+        self.skipped.append(&mut skipped);
         Ok(())
     }
 }
@@ -92,15 +93,15 @@ mod tests {
     use statemachine::offer::OffersMade;
     use statemachine::testing::{World, resources};
 
-    /// Offers an agent to these in turn, who take nothing; whether that breaks the invariant. Each `WEIGHTS` stands for a
-    /// change of the roles' weights.
+    /// Offers an agent to these frameworks in order, all of which decline. Returns whether that violates the invariant.
+    /// `WEIGHTS` stands for a change of the roles' weights.
     fn breaks(frameworks: u32, order: impl IntoIterator<Item = u32>) -> bool {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:64");
         (0..frameworks).for_each(|_| {
             world.framework(&["a"]);
         });
-        let mut turns = Turns::default();
+        let mut fairness = Fairness::default();
         order.into_iter().any(|number| {
             let (framework, role) = (FrameworkId(number), Role::from("a"));
             let resources = resources("cpus:4;mem:64");
@@ -110,24 +111,25 @@ mod tests {
                 _ => Event::OffersMade(OffersMade { offers, until: None, first: None }),
             };
             let (before, at) = (&world.state, world.now);
-            let fact = Fact { at, cause: "allocate", event: &event, before, after: before };
-            turns.event(&fact).is_err()
+            let transition =
+                Transition { at, cause: "allocate", event: &event, before, after: before };
+            fairness.event(&transition).is_err()
         })
     }
 
     const WEIGHTS: u32 = u32::MAX;
 
     #[test]
-    fn two_who_swap_an_agent_between_them_are_found() {
+    fn two_frameworks_that_alternate_on_an_agent_starve_a_third() {
         assert!(breaks(3, [0, 1].into_iter().cycle().take(7)));
         assert!(!breaks(3, [0, 1].into_iter().cycle().take(6)));
         assert!(!breaks(3, [0, 1, 0, 2].into_iter().cycle().take(100)));
         assert!(!breaks(2, [0, 1].into_iter().cycle().take(100)));
     }
 
-    /// Seed 20262685 changed them in the middle of a round.
+    /// Regression test for seed 20262685, which changed the weights in the middle of a round.
     #[test]
-    fn other_weights_begin_a_new_round() {
+    fn a_weight_change_starts_a_new_round() {
         assert!(!breaks(3, [0, 1, 0, 1, 0, 1, WEIGHTS, 0, 1, 0, 1, 0, 1]));
     }
 }

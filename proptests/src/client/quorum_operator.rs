@@ -2,38 +2,38 @@
 //! retries one change at a time until it is committed, then stops any removed master.
 
 use crate::cluster::{Change, Node, Quorum};
-use crate::happening::{Happening, Place};
-use crate::nature::Nature;
+use crate::environment::Environment;
 use crate::plan::Action;
+use crate::sim_event::{Endpoint, SimEvent};
 
-/// A cluster gets no more masters than this many.
+/// The maximum number of voters.
 const VOTERS_MAX: usize = 5;
-/// Numbers of masters are never used again; there is an end to them.
+/// The maximum number of masters in a run. Their numbers are never reused.
 const MASTERS_MAX: usize = 60;
-/// How long a master that was removed may run on before somebody stops it.
+/// How long a removed master may keep running before the operator stops it.
 const LINGER_MS: u64 = 10_000;
 
-/// The operator.
+/// The operator of the quorum.
 #[derive(Debug, Default)]
-pub struct Upkeep {
+pub struct QuorumOperator {
     change: Option<Change>,
-    /// Who was removed, and when it is stopped.
+    /// Removed masters, and when each is stopped.
     removed: Vec<(Node, u64)>,
 }
 
-impl Upkeep {
-    /// Whether nothing is left to be done.
+impl QuorumOperator {
+    /// Returns whether no change is pending.
     pub fn is_done(&self) -> bool {
         self.change.is_none() && self.removed.is_empty()
     }
 
-    /// Does what the plan says, unless a change is under way.
-    pub fn act(&mut self, action: Action, quorum: &mut Quorum, nature: &mut Nature) {
+    /// Applies a plan's action, unless a change is in progress.
+    pub fn act(&mut self, action: Action, quorum: &mut Quorum, env: &mut Environment) {
         let voters = quorum.voters.clone();
         let chosen = |pick: u8| voters.get(usize::from(pick) % voters.len().max(1)).copied();
         if let Action::HandOver { pick } = action {
             if let Some(to) = chosen(pick) {
-                quorum.hand_over(to, nature);
+                quorum.hand_over(to, env);
             }
             return;
         }
@@ -42,48 +42,48 @@ impl Upkeep {
         }
         self.change = match action {
             Action::AddMaster if voters.len() < VOTERS_MAX => {
-                Some(Change { joins: Some(join(quorum, nature)), leaves: None })
+                Some(Change { joins: Some(join(quorum, env)), leaves: None })
             }
             Action::RemoveMaster { pick } if voters.len() > 1 => {
                 Some(Change { joins: None, leaves: chosen(pick) })
             }
             Action::ReplaceMaster { pick, lost } => chosen(pick).map(|old| {
                 if lost && quorum.is_redundant() {
-                    quorum.masters[usize::from(old)].end(nature);
+                    quorum.masters[usize::from(old)].end(env);
                 }
-                Change { joins: Some(join(quorum, nature)), leaves: Some(old) }
+                Change { joins: Some(join(quorum, env)), leaves: Some(old) }
             }),
             _ => None,
         };
         quorum.change = self.change;
     }
 
-    /// Asks for what is not done yet, and stops those that have left.
-    pub fn beat(&mut self, quorum: &mut Quorum, nature: &mut Nature) {
-        let (now, calm) = (nature.now, nature.calm);
+    /// Retries the pending change, and stops removed masters.
+    pub fn tick(&mut self, quorum: &mut Quorum, env: &mut Environment) {
+        let (now, healed) = (env.now, env.healed);
         self.removed.retain(|(node, until)| {
-            let is_over = calm || *until <= now;
-            if is_over {
-                quorum.masters[usize::from(*node)].end(nature);
+            let is_due = healed || *until <= now;
+            if is_due {
+                quorum.masters[usize::from(*node)].end(env);
             }
-            !is_over
+            !is_due
         });
         let Some(change) = self.change else { return };
         if quorum.change.is_none() {
-            nature.note(format_args!("the operator sees that {change:?} is done"));
+            env.note(format_args!("the operator sees that {change:?} is done"));
             self.change = None;
-            let left = change.leaves.filter(|old| nature.masters.contains(old));
-            let until = left.map(|old| (old, now + nature.dice.below(LINGER_MS)));
+            let left = change.leaves.filter(|old| env.masters.contains(old));
+            let until = left.map(|old| (old, now + env.rng.below(LINGER_MS)));
             self.removed.extend(until);
             return;
         }
-        quorum.retry_change(nature);
+        quorum.retry_change(env);
     }
 }
 
-/// A new master, with an empty directory.
-fn join(quorum: &mut Quorum, nature: &mut Nature) -> Node {
-    let id = quorum.add(nature);
-    nature.after(0, Happening::Start(Place::Master(id)));
+/// Starts a new master with an empty directory.
+fn join(quorum: &mut Quorum, env: &mut Environment) -> Node {
+    let id = quorum.add(env);
+    env.after(0, SimEvent::Start(Endpoint::Master(id)));
     id
 }

@@ -9,9 +9,9 @@ use statemachine::{Command, FrameworkId, FrameworkMessage, Session, TaskId};
 use crate::client::ContainerEvent;
 use crate::cluster::Node;
 
-/// A process or machine that can be cut off.
+/// A process or host that can be partitioned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum Endpoint {
     /// A master.
     Master(Node),
     /// An agent.
@@ -20,30 +20,30 @@ pub enum Place {
     Scheduler(u8),
 }
 
-/// How often a process has been started: news for an earlier life is lost.
-pub type Life = u32;
+/// The number of times a process was started. Messages to an earlier generation are dropped.
+pub type Generation = u32;
 
-/// A task as agents know it: the framework's wire id and the task's own.
+/// A task as agents identify it: the framework's wire ID and the task ID.
 pub type TaskName = (Arc<str>, TaskId);
 
-/// Stands for the connections of operators' calls, which nothing else depends on.
+/// The session of operator calls, which use independent connections.
 pub const OPERATOR: Session = Session(0);
 
-/// One thing that happens.
+/// An event of the simulation.
 #[derive(Clone, Debug)]
-pub enum Happening {
+pub enum SimEvent {
     /// The next action of the plan.
     Act(usize),
-    /// All faults end: from now on everything must come to its end.
-    Calm,
-    /// A process starts (again).
-    Start(Place),
-    /// A cut in the network is mended.
-    Mend(u64),
-    /// A flapping line fails again, unless it is late enough.
-    Flap(Place, u64),
-    /// A process looks at its timers.
-    Beat(Place, Life),
+    /// All faults end, and from then on all work must finish.
+    HealAll,
+    /// A process starts or restarts.
+    Start(Endpoint),
+    /// A partition heals.
+    HealPartition(u64),
+    /// A flapping link fails again, until the given time.
+    Flap(Endpoint, u64),
+    /// A process checks its timers.
+    Tick(Endpoint, Generation),
     /// The backup replaces all masters.
     Restore,
     /// A master restarts without a limit on the feature level.
@@ -59,39 +59,39 @@ pub enum Happening {
     },
     /// A request arrives at a master.
     Ask {
-        /// Where.
+        /// The receiver.
         master: Node,
-        /// What.
+        /// The request.
         request: Box<Request>,
     },
 
     /// A read arrives at a master.
     Read {
-        /// Where.
+        /// The receiver.
         master: Node,
-        /// How many entries clients knew the effects of when it began.
+        /// The newest entry whose effects clients had seen when the read began.
         known: usize,
     },
-    /// Something arrives at the client's end of a stream.
-    Tell(Session, ToClient),
-    /// One end of a stream notices that it is over.
+    /// A message arrives at the client's end of a stream.
+    ToStream(Session, ToClient),
+    /// One end of a stream detects that it has closed.
     Ended(Session, End),
-    /// A scheduler hears what became of a call.
-    Answer {
-        /// Who called.
+    /// A scheduler receives the response to a call.
+    Response {
+        /// The caller.
         scheduler: u8,
-        /// In which life.
-        life: Life,
-        /// Which call.
+        /// The caller's generation.
+        generation: Generation,
+        /// The call's number.
         call: u64,
-        /// 202, or else.
-        taken: bool,
+        /// Whether the response is 202.
+        accepted: bool,
     },
     /// An event in a container of an agent.
     Container(u8, String, ContainerEvent),
-    /// A scheduler wants offers again.
+    /// A scheduler revives offers.
     Revive(u8),
-    /// The operator looks at the cluster.
+    /// The operator checks the cluster.
     Operate,
 }
 
@@ -104,43 +104,43 @@ pub enum End {
     Master,
 }
 
-/// What a client asks of a master.
+/// A client's request to a master.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The stream it comes over or, for a scheduler's call, names.
+    /// The stream that carries it or, for a scheduler's call, that it names.
     pub session: Session,
-    /// What.
+    /// The command.
     pub command: Command,
-    /// Set for calls of schedulers, which come over connections of their own.
+    /// Set for scheduler calls, which use separate connections.
     pub call: Option<Call>,
 }
 
 /// A scheduler's call.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
-    /// Who calls.
+    /// The caller.
     pub scheduler: u8,
-    /// In which life.
-    pub life: Life,
-    /// As which framework.
+    /// The caller's generation.
+    pub generation: Generation,
+    /// The caller's framework.
     pub framework: FrameworkId,
-    /// Which call.
+    /// The call's number.
     pub number: u64,
-    /// How many entries clients knew the effects of when it was made.
+    /// The newest entry whose effects clients had seen when the call was sent.
     pub known: usize,
-    /// It arrived after another stream had taken the place of the one it names.
+    /// Whether it arrived after the stream that it names was superseded.
     pub is_late: bool,
 }
 
-/// What a client hears over its stream.
+/// A message on a client's stream.
 #[derive(Clone, Debug)]
 pub enum ToClient {
-    /// This master does not lead; perhaps that one does. The stream is closed.
+    /// This master is not the leader, and may name it. The stream is closed.
     NotLeader(Option<Node>),
     /// The framework is subscribed.
     Subscribed(FrameworkId, Arc<str>),
 
-    /// The request that opened the stream was refused. The stream is closed.
+    /// The request that opened the stream was rejected. The stream is closed.
     Refused(Arc<str>),
     /// A message to a scheduler.
     Event(FrameworkMessage),

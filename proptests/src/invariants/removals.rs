@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Event};
 
-use super::{Fact, Violation, demand};
+use super::{Transition, Violation, require};
 
-/// Everyone who is over.
+/// The removed frameworks and gone agents.
 #[derive(Debug, Default)]
-pub(super) struct Returns {
+pub(super) struct Removals {
     frameworks: BTreeSet<Arc<str>>,
     agents: BTreeSet<AgentId>,
 }
 
-impl Returns {
-    pub(super) fn event(&mut self, fact: &Fact<'_>) -> Result<(), Violation> {
-        let back = match fact.event {
+impl Removals {
+    pub(super) fn event(&mut self, transition: &Transition<'_>) -> Result<(), Violation> {
+        let back = match transition.event {
             Event::FrameworkRemoved(removed) => {
-                let framework = fact.before.frameworks.get(&removed.id);
+                let framework = transition.before.frameworks.get(&removed.id);
                 self.frameworks.extend(framework.map(|framework| framework.wire_id.clone()));
                 false
             }
@@ -31,6 +31,6 @@ impl Returns {
             Event::AgentReregistered(it) => self.agents.contains(&it.id),
             _ => false,
         };
-        demand(!back, "removal is permanent", || format!("{:?}", fact.event))
+        require(!back, "removal is permanent", || format!("{:?}", transition.event))
     }
 }
