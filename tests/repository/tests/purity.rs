@@ -10,6 +10,8 @@ fn tree_of(package: &str, format: &str) -> String {
     let output = Command::new(cargo)
         .args(["tree", "--package", package, "--edges", "normal", "--prefix", "none"])
         .args(["--format", format, "--offline"])
+        // With workspace-wide feature unification, `cargo tree` would list every package.
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo can be run");
