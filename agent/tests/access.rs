@@ -13,17 +13,17 @@ use tempfile::TempDir;
 use crate::support;
 use crate::support::containers::sandbox;
 use crate::support::executor::custom;
-use crate::support::http::{Answer, send};
+use crate::support::http::{HttpResponse, send};
 use crate::support::session::{self, with_limits};
 use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
-/// `ops:s` and `web:s`, as HTTP has them.
+/// Basic credentials for `ops:s` and `web:s`.
 const OPS: &str = "Basic b3BzOnM=";
 const WEB: &str = "Basic d2ViOnM=";
 
-fn ask(port: u16, who: Option<&str>, line: &str, call: &Value) -> Answer {
+fn request(port: u16, authorization: Option<&str>, line: &str, call: &Value) -> HttpResponse {
     let mut headers = vec!["Content-Type: application/json".to_owned()];
-    headers.extend(who.map(|who| format!("Authorization: {who}")));
+    headers.extend(authorization.map(|authorization| format!("Authorization: {authorization}")));
     send(port, line, &headers, call.to_string().as_bytes())
 }
 
@@ -36,7 +36,7 @@ fn as_user(user: &str, script: &str) -> v1::CommandInfo {
     v1::CommandInfo { user, value, ..Default::default() }
 }
 
-/// A task of an executor that runs as somebody.
+/// Builds a task whose custom executor runs as `user`.
 fn custom_as(user: &str, script: &str) -> v1::TaskInfo {
     let mut task = custom("t", "");
     if let Some(executor) = &mut task.executor {
@@ -45,11 +45,11 @@ fn custom_as(user: &str, script: &str) -> v1::TaskInfo {
     task
 }
 
-/// An agent that wants to know who asks, and a directory with what it reads for that.
+/// Starts an agent that requires authentication. The returned directory holds its credentials, ACLs and key.
 async fn start(work: &Path) -> (FakeMaster, AgentProcess, TempDir) {
     let files = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| files.path().join(name).display().to_string();
-    let known = json!({"credentials":
+    let credentials = json!({"credentials":
         [{"principal": "ops", "secret": "s"}, {"principal": "web", "secret": "s"}]});
     let all = json!([{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}}]);
     let acls = json!({
@@ -63,7 +63,7 @@ async fn start(work: &Path) -> (FakeMaster, AgentProcess, TempDir) {
         "wait_standalone_containers": all, "remove_standalone_containers": all,
         "kill_nested_containers": to("ops", "users", "root"),
     });
-    fs::write(path("credentials"), known.to_string()).expect("written");
+    fs::write(path("credentials"), credentials.to_string()).expect("written");
     fs::write(path("acls"), acls.to_string()).expect("written");
     fs::write(path("key"), "a key for tests").expect("written");
     let flags = [
@@ -80,9 +80,8 @@ async fn start(work: &Path) -> (FakeMaster, AgentProcess, TempDir) {
     (master, agent, files)
 }
 
-/// semantics 259, 296, 305, gaps 74
 #[tokio::test(flavor = "multi_thread")]
-async fn each_has_what_the_lists_give_him() {
+async fn acls_are_enforced_per_principal() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, _files) = start(work.path()).await;
     let by_command = v1::TaskInfo { command: Some(as_user("daemon", "true")), ..task("c", "") };
@@ -96,31 +95,34 @@ async fn each_has_what_the_lists_give_him() {
     master.launch(task("t", "exec sleep 1000")).await;
     master.wait_state("t", TaskRunning).await;
 
-    let get = |who: Option<&str>, path: &str| {
-        ask(agent.port, who, &format!("GET {path} HTTP/1.1"), &Value::Null)
+    let get = |authorization: Option<&str>, path: &str| {
+        request(agent.port, authorization, &format!("GET {path} HTTP/1.1"), &Value::Null)
     };
     assert_eq!(get(None, "/health").status, 200);
-    let stranger = get(None, "/state");
-    assert_eq!(stranger.status, 401);
-    assert_eq!(stranger.headers["www-authenticate"], "Basic realm=\"mesos-agent-readonly\"");
-    let frameworks = |who| get(Some(who), "/state").json()["frameworks"].as_array().map(Vec::len);
+    let anonymous = get(None, "/state");
+    assert_eq!(anonymous.status, 401);
+    assert_eq!(anonymous.headers["www-authenticate"], "Basic realm=\"mesos-agent-readonly\"");
+    let frameworks = |authorization| {
+        get(Some(authorization), "/state").json()["frameworks"].as_array().map(Vec::len)
+    };
     assert_eq!((frameworks(OPS), frameworks(WEB)), (Some(1), Some(0)));
-    let sees_reserved = |who| {
+    let sees_reserved = |authorization| {
         let call = json!({ "type": "GET_AGENT" });
-        ask(agent.port, Some(who), "POST /api/v1 HTTP/1.1", &call).text().contains("\"eng\"")
+        request(agent.port, Some(authorization), "POST /api/v1 HTTP/1.1", &call)
+            .text()
+            .contains("\"eng\"")
     };
     assert_eq!((sees_reserved(OPS), sees_reserved(WEB)), (true, false));
     assert_eq!(get(Some(OPS), "/flags").status, 403);
     let file = format!("/framework/{}/executor/t/latest/stdout", support::FRAMEWORK);
-    for (who, status) in [(OPS, 200), (WEB, 403)] {
-        let answer = get(Some(who), &format!("/files/read?path={file}&offset=0"));
-        assert_eq!(answer.status, status, "{who}: {}", answer.text());
+    for (authorization, status) in [(OPS, 200), (WEB, 403)] {
+        let response = get(Some(authorization), &format!("/files/read?path={file}&offset=0"));
+        assert_eq!(response.status, status, "{authorization}: {}", response.text());
     }
 }
 
-/// semantics 296
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_hears_the_names_that_root_keeps_from_him() {
+async fn browsing_respects_directory_permissions() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, _files) = start(work.path()).await;
     let command = Some(as_user("nobody", "exec sleep 1000"));
@@ -134,47 +136,48 @@ async fn nobody_hears_the_names_that_root_keeps_from_him() {
     for (name, status) in [("", 200), ("open", 200), ("closed", 403), ("closed/open", 403)] {
         let path = sandbox.join(name);
         let line = format!("GET /files/browse?path={} HTTP/1.1", path.display());
-        let answer = ask(agent.port, Some(WEB), &line, &Value::Null);
-        assert_eq!(answer.status, status, "{name}: {}", answer.text());
+        let response = request(agent.port, Some(WEB), &line, &Value::Null);
+        assert_eq!(response.status, status, "{name}: {}", response.text());
     }
 }
 
-/// semantics 279
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executor_has_the_containers_in_its_own() {
+async fn an_executor_token_authorizes_only_its_nested_containers() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, files) = start(work.path()).await;
-    let told = files.path().join("told");
-    fs::create_dir(&told).expect("made");
-    fs::set_permissions(&told, Permissions::from_mode(0o777)).expect("for all");
-    fs::set_permissions(files.path(), Permissions::from_mode(0o711)).expect("for all");
-    let tell = "printf %s \"$MESOS_EXECUTOR_AUTHENTICATION_TOKEN\"";
-    let path = told.join("token").display().to_string();
-    let script = format!("{tell} > {path}.draft; mv {path}.draft {path}; exec sleep 1000");
+    let token_directory = files.path().join("told");
+    fs::create_dir(&token_directory).expect("created");
+    fs::set_permissions(&token_directory, Permissions::from_mode(0o777)).expect("chmod");
+    fs::set_permissions(files.path(), Permissions::from_mode(0o711)).expect("chmod");
+    let print_token = "printf %s \"$MESOS_EXECUTOR_AUTHENTICATION_TOKEN\"";
+    let path = token_directory.join("token").display().to_string();
+    let script = format!("{print_token} > {path}.draft; mv {path}.draft {path}; exec sleep 1000");
     let with_secret = |name: &str| {
         let secret = json!({"type": "REFERENCE", "reference": {"name": name}});
         let variables = json!([{"name": "S", "type": "SECRET", "secret": secret}]);
         json!({"value": "true", "environment": {"variables": variables}})
     };
     let command = protocol::json::from_slice(with_secret("acls").to_string().as_bytes()).ok();
-    let given = v1::TaskInfo { command, ..task("t", "") };
+    let secret_task = v1::TaskInfo { command, ..task("t", "") };
     let mut executor = custom_as("nobody", &script).executor.expect("an executor");
     executor.r#type = Some(v1::executor_info::Type::Custom.into());
-    master.launch_group_on(executor, vec![given]).await;
+    master.launch_group_on(executor, vec![secret_task]).await;
     let token = poll("the executor's token", || fs::read_to_string(&path).ok());
     master.launch(task("other", "exec sleep 1000")).await;
     let status = master.wait_state("other", TaskRunning).await;
     let other = status.container_status.and_then(|it| it.container_id).expect("a container").value;
 
-    let call = |who: &str, call: &Value| ask(agent.port, Some(who), "POST /api/v1 HTTP/1.1", call);
+    let call = |authorization: &str, call: &Value| {
+        request(agent.port, Some(authorization), "POST /api/v1 HTTP/1.1", call)
+    };
     let containers = json!({"type": "GET_CONTAINERS"});
-    let shown = call(OPS, &containers).json()["get_containers"]["containers"].clone();
-    let mut shown = shown.as_array().into_iter().flatten();
-    let own = shown.find(|it| it["executor_id"]["value"] == "e").expect("its own");
+    let listed = call(OPS, &containers).json()["get_containers"]["containers"].clone();
+    let mut listed = listed.as_array().into_iter().flatten();
+    let own = listed.find(|it| it["executor_id"]["value"] == "e").expect("its own");
     let own = own["container_id"]["value"].as_str().expect("an id").to_owned();
     assert!(!call(WEB, &containers).text().contains(&own));
     let bearer = format!("Bearer {token}");
-    assert_eq!(call(&bearer, &containers).status, 403, "it has no business there");
+    assert_eq!(call(&bearer, &containers).status, 403, "executors cannot list containers");
     let launch = |user: &str| {
         let container_id = json!({"value": user, "parent": {"value": own}});
         let command = json!({"value": "true", "user": user});
@@ -182,8 +185,8 @@ async fn an_executor_has_the_containers_in_its_own() {
         json!({"type": "LAUNCH_NESTED_CONTAINER", "launch_nested_container": nested})
     };
     for (user, status) in [("nobody", 200), ("root", 403), ("daemon", 403)] {
-        let answer = call(&bearer, &launch(user));
-        assert_eq!(answer.status, status, "as its own user: {}", answer.text());
+        let response = call(&bearer, &launch(user));
+        assert_eq!(response.status, status, "as its own user: {}", response.text());
     }
     for (name, status) in [("acls", 200), ("key", 403)] {
         let mut launch = launch(name);
@@ -192,31 +195,31 @@ async fn an_executor_has_the_containers_in_its_own() {
     }
     let output = format!("/framework/{}/executor/e/latest/containers/nobody", support::FRAMEWORK);
     let read = format!("GET /files/read?path={output}/stdout&offset=0 HTTP/1.1");
-    let answer = ask(agent.port, Some(WEB), &read, &json!({}));
-    assert_eq!(answer.status, 200, "what is not root's: {}", answer.text());
-    for (who, host, status) in [
+    let response = request(agent.port, Some(WEB), &read, &json!({}));
+    assert_eq!(response.status, 200, "a sandbox of a non-root user: {}", response.text());
+    for (authorization, parent, status) in [
         (&*bearer, &own, 404),
         (&*bearer, &other, 403),
         (OPS, &other, 404),
         (WEB, &other, 403),
         ("Bearer x", &own, 401),
     ] {
-        let container_id = json!({"value": "none", "parent": {"value": host}});
+        let container_id = json!({"value": "none", "parent": {"value": parent}});
         let kill = json!({"type": "KILL_NESTED_CONTAINER",
             "kill_nested_container": {"container_id": container_id}});
-        let answer = call(who, &kill);
-        assert_eq!(answer.status, status, "{who} {host}: {}", answer.text());
+        let response = call(authorization, &kill);
+        assert_eq!(response.status, status, "{authorization} {parent}: {}", response.text());
     }
 }
 
-/// With the token it could have root launch its siblings.
+/// With the token, a nested container could launch siblings as root.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_executor_runs_as_another_user_has_neither_its_token_nor_its_variables() {
+async fn a_nested_container_of_another_user_inherits_no_token_or_variables() {
     if !nix::unistd::geteuid().is_root() {
         return support::skip("requires root");
     }
     let work = tempfile::tempdir().expect("a temporary directory");
-    fs::set_permissions(work.path(), Permissions::from_mode(0o755)).expect("for all");
+    fs::set_permissions(work.path(), Permissions::from_mode(0o755)).expect("chmod");
     let key = tempfile::NamedTempFile::new().expect("a temporary file");
     fs::write(&key, "a key for tests").expect("written");
     let flag = format!("--jwt_secret_key={}", key.path().display());
@@ -227,32 +230,35 @@ async fn what_an_executor_runs_as_another_user_has_neither_its_token_nor_its_var
         latest.join("ready").exists().then_some(latest)
     });
     let id = own.file_name().expect("a name").to_string_lossy();
-    let look = "echo ${MESOS_EXECUTOR_AUTHENTICATION_TOKEN:+token} $MESOS_EXECUTOR_ID";
+    let probe = "echo ${MESOS_EXECUTOR_AUTHENTICATION_TOKEN:+token} $MESOS_EXECUTOR_ID";
     for (user, expected) in [("root", "token e\n"), ("nobody", "\n")] {
-        let more = json!({"command": {"value": look, "user": user}});
+        let more = json!({"command": {"value": probe, "user": user}});
         let launch = || session::call(agent.port, "LAUNCH_CONTAINER", &[&id, user], more.clone());
         poll("a launch", || (launch().status == 200).then_some(()));
         assert_eq!(session::wait(agent.port, &[&id, user]), Some(0));
-        let said = fs::read_to_string(own.join("containers").join(user).join("stdout"));
-        assert_eq!(said.expect("its output"), expected);
+        let text = fs::read_to_string(own.join("containers").join(user).join("stdout"));
+        assert_eq!(text.expect("its output"), expected);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_may_remove_a_standalone_container_launches_another_in_its_place() {
+async fn relaunching_a_standalone_container_requires_permission_to_remove_it() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (_master, agent, _files) = start(work.path()).await;
-    let call = |who, kind: &str, mut more: Value| {
+    let call = |authorization, kind: &str, mut more: Value| {
         more["container_id"] = json!({"value": "c"});
         let call = json!({"type": kind, kind.to_lowercase(): more});
-        ask(agent.port, Some(who), "POST /api/v1 HTTP/1.1", &call).status
+        request(agent.port, Some(authorization), "POST /api/v1 HTTP/1.1", &call).status
     };
     let mut launch = with_limits("true");
     launch["container"].take();
     assert_eq!(call(WEB, "LAUNCH_CONTAINER", launch.clone()), 200);
     assert_eq!(call(OPS, "WAIT_CONTAINER", json!({})), 200);
-    assert_eq!([WEB, OPS].map(|who| call(who, "LAUNCH_CONTAINER", launch.clone())), [403, 200]);
-    // Nor by asking just as it ends.
+    assert_eq!(
+        [WEB, OPS].map(|authorization| call(authorization, "LAUNCH_CONTAINER", launch.clone())),
+        [403, 200]
+    );
+    // A launch that races with the container's exit is also rejected.
     for _ in 0..20 {
         assert_eq!(call(OPS, "WAIT_CONTAINER", json!({})), 200);
         assert_eq!(call(OPS, "LAUNCH_CONTAINER", launch.clone()), 200);

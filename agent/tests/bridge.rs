@@ -13,8 +13,8 @@ use crate::support::containers::in_container;
 use crate::support::netns::{
     HOST, PEER, client, isolated, reflect_once, responder, shell, tcp, udp, with_port,
 };
-use crate::support::networks::{ISOLATION, can_be_had};
-use crate::support::outcome::{refusal, said};
+use crate::support::networks::{ISOLATION, is_available};
+use crate::support::outcome::{launch_error, output_of};
 use crate::support::{connected, poll, task};
 
 fn on(name: &str, task: v1::TaskInfo) -> v1::TaskInfo {
@@ -54,14 +54,14 @@ fn the_default_bridge_maps_ports_without_plugins() {
 
         reflect_once(&peer, 7);
         let script = [client("172.18.0.2", 80), client(HOST, 31000), client(PEER, 7)].join(" && ");
-        let output = said(&master, work.path(), on("bridge", task("client", &script))).await;
+        let output = output_of(&master, work.path(), on("bridge", task("client", &script))).await;
         assert!(output.starts_with(&format!("web\nweb\n{HOST}:")), "{output}");
 
         agent.restart();
         master.wait_connected(2).await;
         assert_eq!(poll("response after the restart", || tcp(HOST, 31000)), "web");
         master.kill("web", Some(Duration::ZERO)).await;
-        let error = refusal(&master, web("invalid", "bridge", 70_000)).await;
+        let error = launch_error(&master, web("invalid", "bridge", 70_000)).await;
         assert!(error.contains("port 70000 is not between"), "{error}");
         socket.send_to(b"?", (HOST, 31000)).expect("a datagram to the unmapped port");
         master.launch(web("next", "bridge", 80)).await;
@@ -97,17 +97,18 @@ fn a_loopback_resolver_is_replaced_or_forwarded() {
         });
         let lookup =
             task("lookup", r#"python3 -c 'import socket; print(socket.gethostbyname("db"))'"#);
-        assert_eq!(said(&master, work.path(), on("bridge", lookup)).await, "192.0.2.99\n");
+        assert_eq!(output_of(&master, work.path(), on("bridge", lookup)).await, "192.0.2.99\n");
         fs::write(files.path().join("upstream"), format!("nameserver {PEER}\n")).expect("written");
         let output =
-            said(&master, work.path(), on("bridge", task("file", "cat /etc/resolv.conf"))).await;
+            output_of(&master, work.path(), on("bridge", task("file", "cat /etc/resolv.conf")))
+                .await;
         assert_eq!(output, format!("nameserver {PEER}\nsearch test\n"));
     });
 }
 
 #[test]
 fn docker_containers_get_writable_files_and_the_default_dns() {
-    if !busybox::can_be_had(&[BUSYBOX]) {
+    if !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     isolated(async |_peer| {
@@ -125,7 +126,7 @@ fn docker_containers_get_writable_files_and_the_default_dns() {
             let container =
                 json!({ "type": "DOCKER", "docker": { "image": "tiny:1", "network": mode } });
             let output =
-                said(&master, work.path(), in_container(task(mode, script), &container)).await;
+                output_of(&master, work.path(), in_container(task(mode, script), &container)).await;
             assert_eq!(output.contains(PEER), mode == "BRIDGE", "{output}");
         }
     });
@@ -133,7 +134,7 @@ fn docker_containers_get_writable_files_and_the_default_dns() {
 
 #[test]
 fn a_rate_limit_removes_the_default_raw_socket_capability() {
-    if !busybox::can_be_had(&[BUSYBOX]) {
+    if !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     isolated(async |_peer| {
@@ -152,7 +153,7 @@ fn a_rate_limit_removes_the_default_raw_socket_capability() {
             let docker = json!({ "image": "tiny:1", "network": mode, "parameters": parameters });
             let container = json!({ "type": "DOCKER", "docker": docker });
             let probe = in_container(task(id, "busybox grep CapBnd /proc/self/status"), &container);
-            let output = said(&master, work.path(), probe).await;
+            let output = output_of(&master, work.path(), probe).await;
             let bits = u64::from_str_radix(output.trim_start_matches("CapBnd:").trim(), 16);
             assert_eq!(bits.expect("a bit set") & (1 << 13) != 0, expected, "{id}");
         }
@@ -168,12 +169,12 @@ fn an_invalid_bridge_definition_fails_the_task() {
         let file = files.path().join("10-bridge.conf");
         for (id, text) in [("comma", r#"{ "name": "bridge", "type": "bridge", }"#), ("empty", "")] {
             fs::write(&file, text).expect("written");
-            let error = refusal(&master, on("bridge", task(id, "true"))).await;
+            let error = launch_error(&master, on("bridge", task(id, "true"))).await;
             assert!(error.contains("10-bridge.conf"), "{error}");
         }
         fs::write(&file, r#"{ "name": "other", "type": "bridge", }"#).expect("written");
         assert_eq!(
-            said(&master, work.path(), on("bridge", task("other", "echo ok"))).await,
+            output_of(&master, work.path(), on("bridge", task("other", "echo ok"))).await,
             "ok\n"
         );
     });
@@ -181,7 +182,7 @@ fn an_invalid_bridge_definition_fails_the_task() {
 
 #[test]
 fn a_mesos_port_mapper_configuration_works_and_del_is_retried() {
-    if !can_be_had() {
+    if !is_available() {
         return;
     }
     isolated(async |peer| {

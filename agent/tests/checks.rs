@@ -15,16 +15,16 @@ use crate::support::busybox::{self, BUSYBOX};
 use crate::support::containers::{in_container, sandbox};
 use crate::support::networks::{self, Bridge, network};
 use crate::support::session::{call, wait};
-use crate::support::{Heard, connected, poll, skip, task};
+use crate::support::{Received, connected, poll, skip, task};
 
-/// A check as JSON says, which begins at once and comes as often as any does.
-fn at_once(mut check: Value) -> Vec<u8> {
+/// Serializes a check with no delay and the minimum interval.
+fn without_delay(mut check: Value) -> Vec<u8> {
     check["delay_seconds"] = json!(0);
     check["interval_seconds"] = json!(0);
     check.to_string().into_bytes()
 }
 
-/// A port of the machine that takes connections, and says nothing.
+/// Opens a host port that accepts connections and never responds.
 fn silent() -> (TcpListener, u16) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
     let port = listener.local_addr().expect("an address").port();
@@ -32,11 +32,12 @@ fn silent() -> (TcpListener, u16) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_takes_too_long_is_ended_and_tried_again() {
+async fn a_check_command_that_times_out_is_killed_and_retried() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &[]).await;
     let command = json!({ "command": { "value": "sleep 1000 & echo $$ $! >> tries; wait" } });
-    let check = at_once(json!({ "type": "COMMAND", "command": command, "timeout_seconds": 0.5 }));
+    let check =
+        without_delay(json!({ "type": "COMMAND", "command": command, "timeout_seconds": 0.5 }));
     let mut checked = task("checked", "exec sleep 1000");
     checked.check = Some(protocol::json::from_slice(&check).expect("a check"));
     master.launch(checked).await;
@@ -47,14 +48,17 @@ async fn a_command_that_takes_too_long_is_ended_and_tried_again() {
     for pid in tries.split_whitespace().take(2) {
         poll("end of the first try", || (!Path::new("/proc").join(pid).exists()).then_some(()));
     }
-    let told = master.heard.lock().expect("heard").statuses("checked");
+    let reported = master.received.lock().expect("a lock").statuses("checked");
     let code = |status: &v1::TaskStatus| status.check_status?.command?.exit_code;
-    assert!(told.iter().all(|status| code(status).is_none()), "nothing was found: {told:?}");
-    assert_eq!(told.last().map(v1::TaskStatus::state), Some(TaskRunning));
+    assert!(
+        reported.iter().all(|status| code(status).is_none()),
+        "no check result is reported: {reported:?}"
+    );
+    assert_eq!(reported.last().map(v1::TaskStatus::state), Some(TaskRunning));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_answer_in_time_is_not_healthy() {
+async fn a_health_check_timeout_counts_as_a_failure() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &[]).await;
     let (_listener, port) = silent();
@@ -66,13 +70,14 @@ async fn who_does_not_answer_in_time_is_not_healthy() {
         check["grace_period_seconds"] = json!(0);
         check["consecutive_failures"] = json!(1);
         let mut task = task(id, "exec sleep 1000");
-        task.health_check = Some(protocol::json::from_slice(&at_once(check)).expect("a check"));
+        task.health_check =
+            Some(protocol::json::from_slice(&without_delay(check)).expect("a check"));
         master.launch(task).await;
         assert_eq!(master.wait_state(id, TaskKilled).await.healthy, Some(false), "{id}");
     }
 }
 
-/// How long it takes until a task is found healthy by connections to this port, which are checked as JSON says.
+/// Returns the time until a TCP health check on `listener` first passes.
 async fn until_healthy(listener: &TcpListener, mut check: Value) -> Duration {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &[]).await;
@@ -83,19 +88,19 @@ async fn until_healthy(listener: &TcpListener, mut check: Value) -> Duration {
     task.health_check = Some(check.expect("a check"));
     let launched = Instant::now();
     master.launch(task).await;
-    let found = |heard: &Heard| heard.statuses("checked").pop()?.healthy;
+    let found = |received: &Received| received.statuses("checked").pop()?.healthy;
     assert!(master.wait_for("its health", found).await);
     launched.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_check_comes_before_its_delay() {
+async fn the_first_check_waits_for_its_delay() {
     let time = until_healthy(&silent().0, json!({ "delay_seconds": 2 })).await;
     assert!(time >= Duration::from_secs(2), "{time:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_may_come_by_ipv6() {
+async fn tcp_checks_support_ipv6() {
     let Ok(listener) = TcpListener::bind("[::1]:0") else { return skip("requires IPv6") };
     let tcp = json!({ "protocol": "IPv6" });
     let check = json!({ "delay_seconds": 0, "grace_period_seconds": 0, "tcp": tcp });
@@ -103,39 +108,39 @@ async fn a_check_may_come_by_ipv6() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_http_check_asks_the_container_and_not_the_machine() {
-    if !networks::can_be_had() || !busybox::can_be_had(&[BUSYBOX]) {
+async fn http_checks_run_in_the_container_network() {
+    if !networks::is_available() || !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let bridge = Bridge::new();
     let (master, mut agent) = bridge.connected(work.path()).await;
-    let (machine, port) = silent();
+    let (host_listener, port) = silent();
     let serve = format!("touch page; exec {BUSYBOX} httpd -f -p 127.0.0.1:{port}");
     let mut serves = in_container(task("serves", &serve), &network(&json!({})));
-    let check = at_once(json!({ "type": "HTTP", "http": { "port": port, "path": "/page" } }));
+    let check = without_delay(json!({ "type": "HTTP", "http": { "port": port, "path": "/page" } }));
     serves.check = Some(protocol::json::from_slice(&check).expect("a check"));
     master.launch(serves).await;
-    machine.set_nonblocking(true).expect("set");
+    host_listener.set_nonblocking(true).expect("set");
     let has_found = |code: u32| {
-        let machine = &machine;
-        move |heard: &Heard| {
-            let asked = machine.accept().map(drop).map_err(|error| error.kind());
-            assert_eq!(asked, Err(ErrorKind::WouldBlock), "nobody asks the machine");
-            let status = heard.statuses("serves").pop()?;
+        let host_listener = &host_listener;
+        move |received: &Received| {
+            let accepted = host_listener.accept().map(drop).map_err(|error| error.kind());
+            assert_eq!(accepted, Err(ErrorKind::WouldBlock), "the host port is not checked");
+            let status = received.statuses("serves").pop()?;
             (status.check_status?.http?.status_code? == code).then_some(())
         }
     };
     master.wait_for("the page", has_found(200)).await;
-    // The next agent finds the network, too.
+    // A restarted agent also checks inside the container's network.
     agent.kill();
     fs::remove_file(sandbox(work.path(), "serves").join("page")).expect("removed");
     agent.restart();
-    master.wait_for("word that it is gone", has_found(404)).await;
+    master.wait_for("a 404 result", has_found(404)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checks_and_containers_of_clients_have_their_argv_and_secrets() {
+async fn check_commands_and_nested_containers_get_argv_and_secrets() {
     let [work, secrets] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
     fs::write(secrets.path().join("word"), "sesame").expect("written");
     let resolver = format!("--secret_resolver={}", secrets.path().display());
@@ -147,16 +152,17 @@ async fn checks_and_containers_of_clients_have_their_argv_and_secrets() {
         "arguments": ["name", "-c", "[ \"$0 $WORD\" = 'name sesame' ] && exit 7"],
         "environment": { "variables": [{ "name": "WORD", "type": "SECRET", "secret": secret }] },
     });
-    let check = at_once(json!({ "type": "COMMAND", "command": { "command": command } }));
+    let check = without_delay(json!({ "type": "COMMAND", "command": { "command": command } }));
     let mut checked = task("checked", "exec sleep 1000");
     checked.check = Some(protocol::json::from_slice(&check).expect("a check"));
     master.launch(checked).await;
-    let found = |heard: &Heard| heard.statuses("checked").pop()?.check_status?.command?.exit_code;
-    assert_eq!(master.wait_for("what it finds", found).await, 7);
+    let found =
+        |received: &Received| received.statuses("checked").pop()?.check_status?.command?.exit_code;
+    assert_eq!(master.wait_for("a check result", found).await, 7);
     let status = master.wait_state("checked", TaskRunning).await.container_status;
-    let host = status.and_then(|status| status.container_id).expect("a container").value;
+    let parent = status.and_then(|status| status.container_id).expect("a container").value;
     let launched =
-        call(agent.port, "LAUNCH_CONTAINER", &[&host, "a"], json!({ "command": command }));
+        call(agent.port, "LAUNCH_CONTAINER", &[&parent, "a"], json!({ "command": command }));
     assert_eq!(launched.status, 200, "{}", launched.text());
-    assert_eq!(wait(agent.port, &[&host, "a"]), Some(7 << 8));
+    assert_eq!(wait(agent.port, &[&parent, "a"]), Some(7 << 8));
 }

@@ -11,10 +11,10 @@ use protocol::v1::task_status::Reason;
 
 use crate::support;
 use crate::support::containers::sandbox;
-use crate::support::outcome::{end, said};
+use crate::support::outcome::{output_of, wait_terminal};
 use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, task};
 
-/// A script, the states it goes through, and the last update's message and reason.
+/// Runs a script and checks its state sequence and the message and reason of its last update.
 async fn check(
     master: &FakeMaster,
     id: &str,
@@ -27,17 +27,16 @@ async fn check(
     let status = master.wait_state(id, last).await;
     assert_eq!(status.message(), message);
     assert_eq!(status.reason.map(|reason| Reason::try_from(reason).expect("known")), reason);
-    let told = master.heard.lock().expect("heard").states(id);
-    assert_eq!(told, [TaskStarting, TaskRunning, last]);
+    let reported = master.received.lock().expect("a lock").states(id);
+    assert_eq!(reported, [TaskStarting, TaskRunning, last]);
 }
 
 fn long_grace() -> v1::KillPolicy {
     v1::KillPolicy { grace_period: Some(v1::DurationInfo { nanoseconds: 1_000_000_000_000 }) }
 }
 
-/// semantics 261
 #[tokio::test(flavor = "multi_thread")]
-async fn ends_are_told_as_they_were() {
+async fn terminal_updates_report_the_exit_status() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
@@ -57,7 +56,6 @@ async fn ends_are_told_as_they_were() {
     drop(agent);
 }
 
-/// semantics 267
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_find_their_sandbox_and_environment() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -68,8 +66,8 @@ async fn tasks_find_their_sandbox_and_environment() {
     let file = files.path().join("data.txt");
     std::fs::write(&file, "fetched").expect("written");
     let script = "pwd; echo $MESOS_SANDBOX $MESOS_TASK_ID $OWN; cat data.txt; echo oops >&2";
-    let mut wanted = task("env", script);
-    if let Some(command) = &mut wanted.command {
+    let mut task_info = task("env", script);
+    if let Some(command) = &mut task_info.command {
         command.uris =
             vec![v1::command_info::Uri { value: file.display().to_string(), ..Default::default() }];
         let variable = v1::environment::Variable {
@@ -79,7 +77,7 @@ async fn tasks_find_their_sandbox_and_environment() {
         };
         command.environment = Some(v1::Environment { variables: vec![variable] });
     }
-    master.launch(wanted).await;
+    master.launch(task_info).await;
     let status = master.wait_state("env", TaskFinished).await;
     let container = status.container_status.and_then(|status| status.container_id).expect("an id");
     let sandbox =
@@ -124,19 +122,18 @@ async fn a_missing_uri_or_user_fails_the_launch() {
         let status = master.wait_state(&id, TaskFailed).await;
         assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
         assert!(status.message().contains(named), "{}", status.message());
-        assert_eq!(master.heard.lock().expect("heard").states(&id), states);
+        assert_eq!(master.received.lock().expect("a lock").states(&id), states);
     }
 }
 
-/// semantics 262
 #[tokio::test(flavor = "multi_thread")]
-async fn a_kill_ends_the_whole_tree() {
+async fn a_kill_terminates_the_process_tree() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let _agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     let marker = format!("{}", 31_000 + std::process::id());
-    // One child in a session of its own: it must not get away either.
+    // A child in its own session must be killed too.
     let script = format!("setsid sleep {marker} & sleep {marker} & wait");
     master.launch(task("tree", &script)).await;
     master.wait_state("tree", TaskRunning).await;
@@ -150,13 +147,12 @@ async fn a_kill_ends_the_whole_tree() {
     let status = master.wait_state("tree", TaskKilled).await;
     assert_eq!(status.message(), "Command terminated with signal Terminated");
     assert_eq!(sleeps(), 0, "reported dead only when all are");
-    let told = master.heard.lock().expect("heard").states("tree");
-    assert_eq!(told, [TaskStarting, TaskRunning, TaskKilling, TaskKilled]);
+    let reported = master.received.lock().expect("a lock").states("tree");
+    assert_eq!(reported, [TaskStarting, TaskRunning, TaskKilling, TaskKilled]);
 }
 
-/// semantics 262, gaps 67
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_ignores_sigterm_is_killed_after_its_grace() {
+async fn a_task_that_ignores_sigterm_is_killed_after_the_grace_period() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut agent = AgentProcess::start(&master, work.path());
@@ -172,10 +168,10 @@ async fn a_task_that_ignores_sigterm_is_killed_after_its_grace() {
     let started = Instant::now();
     master.kill("stubborn", Some(Duration::from_secs(30))).await;
     master.wait_state("stubborn", TaskKilling).await;
-    // The shim alone holds the grace: it is shortened, and then runs out, while the agent is dead.
+    // The shim tracks the grace period: it is shortened, then expires while the agent is down.
     master.kill("stubborn", Some(Duration::from_millis(1_500))).await;
     master.kill("stubborn", Some(Duration::from_secs(60))).await;
-    // What comes after the kills has arrived, so they have too.
+    // Directives are ordered, so this launch confirms that the kills have arrived.
     master.launch(task("later", "true")).await;
     master.wait_state("later", TaskRunning).await;
     agent.restart();
@@ -184,7 +180,6 @@ async fn a_task_that_ignores_sigterm_is_killed_after_its_grace() {
     assert!(started.elapsed() < Duration::from_secs(25), "the shorter grace counts");
 }
 
-/// semantics 264
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_health_check_kills_its_task() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -192,7 +187,7 @@ async fn a_failing_health_check_kills_its_task() {
     let _agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     let mut sick = task("sick", "touch healthy; sleep 1000");
-    // Healthy once, and never again.
+    // Passes once, then always fails.
     let probe = "[ -e healthy ] && rm healthy";
     sick.health_check = Some(v1::HealthCheck {
         delay_seconds: Some(0.3),
@@ -205,22 +200,22 @@ async fn a_failing_health_check_kills_its_task() {
     master.launch(sick).await;
     let status = master.wait_state("sick", TaskKilled).await;
     assert_eq!(status.healthy, Some(false));
-    let told = master.heard.lock().expect("heard").statuses("sick");
-    let healthy: Vec<_> = told.iter().map(|status| status.healthy).collect();
+    let reported = master.received.lock().expect("a lock").statuses("sick");
+    let healthy: Vec<_> = reported.iter().map(|status| status.healthy).collect();
     let (yes, no) = (Some(true), Some(false));
     assert_eq!(healthy, [None, None, yes, no, no, no, no]);
-    let told: Vec<_> = told.iter().skip(4).map(v1::TaskStatus::state).collect();
-    assert_eq!(told, [TaskRunning, TaskKilling, TaskKilled]);
+    let reported: Vec<_> = reported.iter().skip(4).map(v1::TaskStatus::state).collect();
+    assert_eq!(reported, [TaskRunning, TaskKilling, TaskKilled]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_general_check_is_told_once_per_change() {
+async fn a_check_result_is_reported_once_per_change() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let _agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     let mut checked = task("checked", "until [ -e enough ]; do sleep 0.01; done");
-    // 4 three times, then 5, and the task ends.
+    // Exits with 4 three times, then with 5, which lets the task finish.
     let probe = "echo >> tries; [ $(wc -l < tries) -le 3 ] && exit 4; touch enough; exit 5";
     let command = v1::CommandInfo { value: Some(probe.to_owned()), ..Default::default() };
     checked.check = Some(v1::CheckInfo {
@@ -232,12 +227,12 @@ async fn a_general_check_is_told_once_per_change() {
     });
     master.launch(checked).await;
     master.wait_state("checked", TaskFinished).await;
-    let told = master.heard.lock().expect("heard").statuses("checked");
+    let reported = master.received.lock().expect("a lock").statuses("checked");
     let code = |status: &v1::TaskStatus| status.check_status?.command?.exit_code;
-    let mut codes: Vec<_> = told.iter().map(code).collect();
+    let mut codes: Vec<_> = reported.iter().map(code).collect();
     codes.dedup();
     assert!(codes.starts_with(&[None, Some(4)]), "{codes:?}");
-    assert!(told.len() <= 5, "{told:#?}");
+    assert!(reported.len() <= 5, "{reported:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -246,7 +241,7 @@ async fn a_task_killed_while_its_uri_hangs_never_runs() {
     let master = FakeMaster::start().await;
     let _agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
-    // It takes connections, and says nothing.
+    // Accepts connections and never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = silent.local_addr().expect("an address").port();
     let mut hanging = task("hanging", "true");
@@ -255,11 +250,11 @@ async fn a_task_killed_while_its_uri_hangs_never_runs() {
         command.uris = vec![v1::command_info::Uri { value, ..Default::default() }];
     }
     master.launch(hanging).await;
-    let (_connection, _) = silent.accept().expect("the fetcher comes");
+    let (_connection, _) = silent.accept().expect("the fetcher connects");
     master.kill("hanging", None).await;
     let status = master.wait_state("hanging", TaskKilled).await;
     assert_eq!(status.reason(), Reason::TaskKilledDuringLaunch);
-    assert_eq!(master.heard.lock().expect("heard").states("hanging"), [TaskKilled]);
+    assert_eq!(master.received.lock().expect("a lock").states("hanging"), [TaskKilled]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,7 +267,7 @@ async fn tasks_run_as_their_user() {
         ("--switch_user=true", "[ $(id -un) = nobody ] && touch mine && ! touch /etc/not-mine"),
         ("--switch_user=false", "[ $(id -un) = root ]"),
     ] {
-        let work = tempfile::Builder::new().permissions(open_to_all()).tempdir().expect("made");
+        let work = tempfile::Builder::new().permissions(open_to_all()).tempdir().expect("created");
         let (master, _agent) = support::connected(work.path(), &[flag]).await;
         let mut other = task("other", script);
         if let Some(command) = &mut other.command {
@@ -288,7 +283,7 @@ fn open_to_all() -> std::fs::Permissions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_writes_without_end_fills_no_disk() {
+async fn log_rotation_bounds_task_output() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let flags = ["--max_stdout_size=64KB", "--logrotate_stdout_options=rotate 2"];
@@ -302,7 +297,7 @@ async fn who_writes_without_end_fills_no_disk() {
     );
     master.launch(task("writes", &script)).await;
     master.wait_state("writes", TaskRunning).await;
-    // The agent has no part in it.
+    // Rotation continues while the agent is down.
     agent.kill();
     std::fs::write(&go, "").expect("written");
     agent.restart();
@@ -318,7 +313,7 @@ async fn who_writes_without_end_fills_no_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_has_its_own_grace_when_its_executor_is_shut_down() {
+async fn executor_shutdown_honors_the_task_grace_period() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--executor_shutdown_grace_period=0secs"];
     let (master, _agent) = support::connected(work.path(), &flags).await;
@@ -327,16 +322,16 @@ async fn a_task_has_its_own_grace_when_its_executor_is_shut_down() {
     support::poll("trap", || sandbox(work.path(), "t").join("ready").exists().then_some(()));
     let (framework_id, executor_id) = (FRAMEWORK.to_owned(), "t".to_owned());
     let shutdown = ShutdownExecutor { framework_id, executor_id, index: master.next_index() };
-    master.say(to_agent::Message::ShutdownExecutor(shutdown)).await;
-    assert_eq!(end(&master, "t").await.message(), "Command exited with status 7");
+    master.send(to_agent::Message::ShutdownExecutor(shutdown)).await;
+    assert_eq!(wait_terminal(&master, "t").await.message(), "Command exited with status 7");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_are_found_and_run_as_by_execvp() {
     let [work, closed, open] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
     let (master, _agent) = support::connected(work.path(), &[]).await;
-    for place in [&closed, &open] {
-        std::fs::write(place.path().join("script"), "echo $1 all the same").expect("written");
+    for directory in [&closed, &open] {
+        std::fs::write(directory.path().join("script"), "echo $1 all the same").expect("written");
     }
     std::fs::set_permissions(open.path().join("script"), open_to_all()).expect("changed");
     let path = format!("{}:{}", closed.path().display(), open.path().display());
@@ -347,6 +342,6 @@ async fn programs_are_found_and_run_as_by_execvp() {
         "environment": { "variables": [{ "name": "PATH", "value": path }] },
     });
     let command = protocol::json::from_slice(command.to_string().as_bytes()).ok();
-    let said = said(&master, work.path(), v1::TaskInfo { command, ..task("t", "") }).await;
-    assert_eq!(said, "runs all the same\n");
+    let text = output_of(&master, work.path(), v1::TaskInfo { command, ..task("t", "") }).await;
+    assert_eq!(text, "runs all the same\n");
 }

@@ -23,65 +23,65 @@ use crate::support::{
     AgentProcess, FRAMEWORK, FakeMaster, default_executor, framework, poll, task,
 };
 
-/// How often the agent is killed in an ordinary run.
+/// Default number of agent kills per run.
 const KILLS: u64 = 25;
 const PYTHON: &str = "/usr/bin/python3";
 const EXECUTOR: &str = include_str!("support/lasting_executor.py");
 const IMAGE: &str = "tiny:1";
-/// Where the volumes of their role are, in the work directory.
+/// The volume directory of the test role, relative to the work directory.
 const VOLUMES: &str = "volumes/roles/r";
 
-/// What is to become of a task.
+/// The expected outcome of a task.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Fate {
-    /// It ends by itself, with this status.
-    Ends(u32),
-    /// It runs until it is killed.
+enum Outcome {
+    /// Exits with this status.
+    Exits(u32),
+    /// Runs until killed.
     Runs,
-    /// It ends with its group, in one way or another.
+    /// Terminates with its task group, in any terminal state.
     Shared,
 }
 
-/// A leader that knows what it wants.
+/// A fake leader that tracks the expected state.
 struct Leader {
     master: FakeMaster,
-    tasks: BTreeMap<String, Fate>,
+    tasks: BTreeMap<String, Outcome>,
     killed: BTreeSet<String>,
-    /// Persistent volumes by their ids, each with the task that has it.
+    /// Maps each persistent volume id to the task that uses it.
     volumes: BTreeMap<String, String>,
     work: PathBuf,
-    /// Where each task writes its name when it runs.
+    /// File to which each task appends its id when it runs.
     ledger: PathBuf,
-    /// Whether containers can have networks and images.
+    /// Whether containers may use networks and images.
     is_isolating: bool,
-    /// Whether they write to nothing of the machine but their volumes.
+    /// Whether `filesystem/strict` limits host writes to volumes.
     is_strict: bool,
-    /// What their sleeping processes are known by.
+    /// The unique `sleep` argument that identifies this run's processes.
     seconds: String,
 }
 
 impl Leader {
     fn kill(&mut self, id: &str) {
-        let mut heard = self.master.heard.lock().expect("heard");
-        // An agent that has forgotten a task would tell of it once more.
-        if self.killed.insert(id.to_owned()) && !heard.has_ended(id) {
-            heard.say(kill(id));
+        let mut received = self.master.received.lock().expect("a lock");
+        // An agent that has pruned a task would send another terminal update.
+        if self.killed.insert(id.to_owned()) && !received.has_ended(id) {
+            received.send(kill(id));
         }
     }
 
-    /// A task of a random kind.
+    /// Builds a task of a random kind.
     fn task(&mut self, random: &mut StdRng, in_group: bool) -> v1::TaskInfo {
         let id = format!("t{}", self.tasks.len());
         let has_executor = !in_group && random.random_range(0..5) == 0;
         let has_image = self.is_isolating && !has_executor && random.random_range(0..3) == 0;
         let has_network = self.is_isolating && !in_group && random.random_range(0..3) == 0;
         let volume = (random.random_range(0..3) == 0).then(|| self.create_volume(&id));
-        let (fate, end) = self.end(random, if has_image { "busybox " } else { "" });
-        self.tasks.insert(id.clone(), if in_group { Fate::Shared } else { fate });
+        let (outcome, end) = self.end(random, if has_image { "busybox " } else { "" });
+        self.tasks.insert(id.clone(), if in_group { Outcome::Shared } else { outcome });
         let keep = volume
             .as_ref()
             .map_or(String::new(), |_| format!("echo {id} >> $MESOS_SANDBOX/data/names;"));
-        // It is nobody else's, and empty when the task begins.
+        // `/var/tmp` is private and initially empty.
         let own = "[ -e /var/tmp/own ] || ! echo > /var/tmp/own && exit 9;";
         let own = if self.is_strict && !has_image { own } else { "" };
         let script = format!("{own} {keep} echo {id} >> {}; {end}", self.ledger.display());
@@ -100,19 +100,19 @@ impl Leader {
         if has_image || has_network || self.is_strict {
             task = in_container(task, &container);
         }
-        if has_executor { on_own_executor(task) } else { task }
+        if has_executor { on_custom_executor(task) } else { task }
     }
 
-    /// The last words of a script, which says `before` before each program.
-    fn end(&self, random: &mut StdRng, before: &str) -> (Fate, String) {
+    /// Returns the end of a script. `before` prefixes each program name.
+    fn end(&self, random: &mut StdRng, before: &str) -> (Outcome, String) {
         let (seconds, pause) = (&self.seconds, random.random_range(0..100));
         let (status, sleep) = (random.random_range(0..3), format!("{before}sleep"));
         match random.random_range(0..5) {
-            0 | 1 => (Fate::Ends(status), format!("exit {status}")),
-            2 => (Fate::Ends(status), format!("{sleep} 0.{pause:02}; exit {status}")),
-            // one that leaves a process behind in a session of its own
-            3 => (Fate::Ends(0), format!("{before}setsid {sleep} {seconds} & exit 0")),
-            _ => (Fate::Runs, format!("trap '' TERM; {sleep} {seconds} & wait; wait")),
+            0 | 1 => (Outcome::Exits(status), format!("exit {status}")),
+            2 => (Outcome::Exits(status), format!("{sleep} 0.{pause:02}; exit {status}")),
+            // Leaves a process behind in its own session.
+            3 => (Outcome::Exits(0), format!("{before}setsid {sleep} {seconds} & exit 0")),
+            _ => (Outcome::Runs, format!("trap '' TERM; {sleep} {seconds} & wait; wait")),
         }
     }
 
@@ -131,53 +131,54 @@ impl Leader {
                 Launch { index: self.master.next_index(), framework, task, starts_executor };
             to_agent::Message::Launch(launch.into())
         };
-        self.master.heard.lock().expect("heard").say(launch);
+        self.master.received.lock().expect("a lock").send(launch);
     }
 
-    /// Makes a volume for a task, by the name of a destroyed one if there is any.
+    /// Creates a volume for a task, reusing the id of a destroyed one if possible.
     fn create_volume(&mut self, task_id: &str) -> v1::Resource {
         let mut ids = (0..=self.volumes.len()).map(|number| format!("v{number}"));
         let id = ids.find(|id| !self.volumes.contains_key(id)).expect("a free id");
         self.volumes.insert(id.clone(), task_id.to_owned());
-        self.say_volumes(Vec::new());
+        self.send_volumes(Vec::new());
         volume(&id)
     }
 
-    /// Destroys the volumes of tasks that have ended. Each holds what its task wrote, and nothing of an earlier one.
+    /// Destroys the volumes of terminal tasks, after checking that each holds only its own task's data.
     fn destroy_volumes(&mut self) {
-        let heard = self.master.heard.lock().expect("heard");
+        let received = self.master.received.lock().expect("a lock");
         let mut unused = self.volumes.clone();
-        unused.retain(|_, task_id| heard.has_ended(task_id));
-        drop(heard);
+        unused.retain(|_, task_id| received.has_ended(task_id));
+        drop(received);
         self.volumes.retain(|id, _| !unused.contains_key(id));
         let ran = std::fs::read_to_string(&self.ledger).unwrap_or_default();
         for (id, task_id) in unused.iter().filter(|(_, it)| ran.lines().any(|line| line == *it)) {
             let names = std::fs::read_to_string(self.work.join(VOLUMES).join(id).join("names"));
             assert_eq!(names.ok(), Some(format!("{task_id}\n")), "in the volume {id}");
         }
-        self.say_volumes(unused.into_keys().collect());
+        self.send_volumes(unused.into_keys().collect());
     }
 
-    fn say_volumes(&self, destroyed: Vec<String>) {
+    fn send_volumes(&self, destroyed: Vec<String>) {
         let index = self.master.next_index();
         let total = self.volumes.keys().map(|id| volume(id)).collect();
         let gone = |id| DestroyedVolume { role: "r".to_owned(), id, index };
         let resources =
             Resources { index, total, destroyed: destroyed.into_iter().map(gone).collect() };
-        self.master.heard.lock().expect("heard").say(to_agent::Message::Resources(resources));
+        self.master.received.lock().expect("a lock").send(to_agent::Message::Resources(resources));
     }
 
-    /// Waits until every task has ended, and tells how each did that.
+    /// Waits until all tasks are terminal and returns their last updates.
     fn wait(&mut self) -> BTreeMap<String, v1::TaskStatus> {
-        let unending = self.tasks.iter().filter(|(_, fate)| !matches!(fate, Fate::Ends(_)));
+        let unending =
+            self.tasks.iter().filter(|(_, outcome)| !matches!(outcome, Outcome::Exits(_)));
         let unending: Vec<_> = unending.map(|(id, _)| id.clone()).collect();
         for id in unending {
             self.kill(&id);
         }
         poll("end of all tasks", || {
-            let heard = self.master.heard.lock().expect("heard");
+            let received = self.master.received.lock().expect("a lock");
             let last = |id: &String| {
-                let ends = heard.statuses(id).into_iter().filter(|it| it.state().is_terminal());
+                let ends = received.statuses(id).into_iter().filter(|it| it.state().is_terminal());
                 let ends: Vec<_> = ends.collect();
                 assert!(ends.len() < 2, "{id} ended more than once: {ends:?}");
                 Some((id.clone(), ends.into_iter().next()?))
@@ -186,38 +187,39 @@ impl Leader {
         })
     }
 
-    /// Whether each task ended as it had to, and ran no more than once.
+    /// Checks that each task had its expected outcome and ran at most once.
     fn check(&self, ends: &BTreeMap<String, v1::TaskStatus>) {
         let ran = std::fs::read_to_string(&self.ledger).unwrap_or_default();
         for (id, end) in ends {
             let runs = ran.lines().filter(|line| line == id).count();
-            let told = format!("{id}, which ran {runs} times: {:?} {}", end.state(), end.message());
+            let description =
+                format!("{id}, which ran {runs} times: {:?} {}", end.state(), end.message());
             let was_killed = self.killed.contains(id);
             assert!(
-                runs == 1 || runs == 0 && (was_killed || self.tasks[id] == Fate::Shared),
-                "{told}"
+                runs == 1 || runs == 0 && (was_killed || self.tasks[id] == Outcome::Shared),
+                "{description}"
             );
             match self.tasks[id] {
-                Fate::Ends(status) if !was_killed => {
+                Outcome::Exits(status) if !was_killed => {
                     let state = if status == 0 { TaskFinished } else { TaskFailed };
-                    assert_eq!(end.state(), state, "{told}");
+                    assert_eq!(end.state(), state, "{description}");
                     assert_eq!(end.message(), format!("Command exited with status {status}"));
                 }
-                Fate::Runs => assert_eq!(end.state(), TaskKilled, "{told}"),
+                Outcome::Runs => assert_eq!(end.state(), TaskKilled, "{description}"),
                 _ => {
                     let states = [TaskFinished, TaskFailed, TaskKilled];
-                    assert!(states.contains(&end.state()), "{told}");
+                    assert!(states.contains(&end.state()), "{description}");
                 }
             }
         }
     }
 
-    /// Processes of tasks that are still there.
+    /// Counts the remaining task processes.
     fn processes(&self) -> usize {
         let line = format!("sleep\0{}\0", self.seconds);
         let entries = std::fs::read_dir("/proc").expect("processes").flatten();
         let lines = entries.map(|it| std::fs::read(it.path().join("cmdline")).unwrap_or_default());
-        lines.filter(|known| known.ends_with(line.as_bytes())).count()
+        lines.filter(|cmdline| cmdline.ends_with(line.as_bytes())).count()
     }
 }
 
@@ -239,8 +241,8 @@ fn volume(id: &str) -> v1::Resource {
     protocol::json::from_slice(volume.to_string().as_bytes()).expect("a volume")
 }
 
-/// Leaves the script and the container of a task to a custom executor.
-fn on_own_executor(mut task: v1::TaskInfo) -> v1::TaskInfo {
+/// Moves the script and container of a task to a custom executor.
+fn on_custom_executor(mut task: v1::TaskInfo) -> v1::TaskInfo {
     let mut executor = custom("", "").executor.expect("an executor");
     executor.executor_id = task.task_id.value.as_str().into();
     executor.resources = vec![v1::Resource::scalar("mem", 64.0)];
@@ -255,15 +257,15 @@ fn on_own_executor(mut task: v1::TaskInfo) -> v1::TaskInfo {
     v1::TaskInfo { executor: Some(executor), ..task }
 }
 
-/// Has the agent remove the layers that no container is made of: the next one needs them anew.
+/// Prunes unused image layers, so that the next container must pull them again.
 fn prune(agent: &AgentProcess) {
     poll("the agent's port", || TcpStream::connect(("127.0.0.1", agent.port)).ok());
-    let answer = post(agent.port, "/api/v1", &json!({ "type": "PRUNE_IMAGES" }));
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = post(agent.port, "/api/v1", &json!({ "type": "PRUNE_IMAGES" }));
+    assert_eq!(response.status, 200, "{}", response.text());
 }
 
-/// A number that whoever runs the test may choose.
-fn chosen(variable: &str) -> Option<u64> {
+/// Reads a numeric override from the environment.
+fn env_override(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
@@ -272,14 +274,14 @@ fn count(directory: &Path) -> usize {
 }
 
 async fn crash(isolation: &str, more: &[&str], bridge: Option<&Bridge>) {
-    let seed = chosen("MESOLITH_SEED").unwrap_or_else(|| rand::rng().random());
+    let seed = env_override("MESOLITH_SEED").unwrap_or_else(|| rand::rng().random());
     #[expect(clippy::print_stdout, reason = "shown when the test fails")]
     {
         println!("MESOLITH_SEED={seed}");
     }
     let mut random = StdRng::seed_from_u64(seed);
     let work = tempfile::tempdir().expect("a temporary directory");
-    // Containers do not see the agent's own.
+    // Containers cannot see the agent's work directory.
     let outside = tempfile::tempdir().expect("a temporary directory");
     let images = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
@@ -303,7 +305,7 @@ async fn crash(isolation: &str, more: &[&str], bridge: Option<&Bridge>) {
         seconds: format!("{}.{}", 100_000 + random.random_range(0..100_000), std::process::id()),
     };
     let mut agents = 0;
-    for _ in 0..chosen("MESOLITH_KILLS").unwrap_or(KILLS) {
+    for _ in 0..env_override("MESOLITH_KILLS").unwrap_or(KILLS) {
         if random.random_range(0..2) == 0 {
             leader.destroy_volumes();
         }
@@ -311,7 +313,7 @@ async fn crash(isolation: &str, more: &[&str], bridge: Option<&Bridge>) {
             leader.launch(&mut random);
         }
         leader.master.acknowledge(random.random_range(0..4) > 0);
-        // Some agents die before anybody has heard of them.
+        // Some agents are killed before they register.
         if random.random_range(0..4) > 0 {
             leader.master.wait_connected(agents + 1).await;
             if leader.is_isolating && random.random_range(0..4) == 0 {
@@ -326,7 +328,7 @@ async fn crash(isolation: &str, more: &[&str], bridge: Option<&Bridge>) {
             }
         }
         tokio::time::sleep(Duration::from_micros(random.random_range(0..120_000))).await;
-        agents = leader.master.heard.lock().expect("heard").agents();
+        agents = leader.master.received.lock().expect("a lock").agents();
         agent.restart();
     }
     leader.master.acknowledge(true);
@@ -342,7 +344,7 @@ fn wait_until_nothing_is_left(leader: &Leader, agent: &AgentProcess, bridge: Opt
         poll(&format!("end of {what}"), || (left() == 0).then_some(()));
     };
     for name in ["run", "networks", "ipc", VOLUMES, "volumes/.trash"] {
-        wait(&format!("what is in {name}"), &|| count(&work.join(name)));
+        wait(&format!("the entries in {name}"), &|| count(&work.join(name)));
     }
     wait("cgroups", &|| of_containers(&agent.cgroups_root).len());
     wait("mounts", &|| {
@@ -360,23 +362,23 @@ fn wait_until_nothing_is_left(leader: &Leader, agent: &AgentProcess, bridge: Opt
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_or_left_by_plain_containers() {
+async fn agent_crashes_lose_and_leak_nothing_with_posix_isolation() {
     crash("posix/cpu,posix/mem", &[], None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_or_left_by_containers_with_all_of_their_own() {
-    if !networks::can_be_had() || !busybox::can_be_had(&[BUSYBOX]) {
+async fn agent_crashes_lose_and_leak_nothing_with_full_isolation() {
+    if !networks::is_available() || !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     let isolators = "cgroups/all,filesystem/linux,namespaces/ipc,namespaces/pid,network/cni";
     crash(isolators, &[], Some(&Bridge::new())).await;
 }
 
-/// Nor is any ended for a disk that it has not filled.
+/// Also checks that no container is killed for disk space it has not used.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_or_left_by_containers_that_are_held_to_their_disks() {
-    if !networks::can_be_had() || !busybox::can_be_had(&[BUSYBOX]) {
+async fn agent_crashes_lose_and_leak_nothing_with_disk_quotas() {
+    if !networks::is_available() || !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     let isolators = "cgroups/all,disk/du,filesystem/linux,filesystem/strict,network/cni";

@@ -10,9 +10,9 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning}
 use serde_json::{Value, json};
 
 use crate::executor_volumes::volume;
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save_with};
+use crate::support::busybox::{BUSYBOX, image, is_available, save_with};
 use crate::support::containers::{in_container, output};
-use crate::support::outcome::{refusal, said, with_uri};
+use crate::support::outcome::{launch_error, output_of, with_uri};
 use crate::support::{AgentProcess, FakeMaster, connected, task};
 
 fn docker(parameters: &[(&str, &str)]) -> Value {
@@ -29,8 +29,8 @@ async fn with_image(work: &Path, images: &Path) -> (FakeMaster, AgentProcess) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_may_be_read_only_and_have_directories_in_memory() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn read_only_and_tmpfs_parameters_are_applied() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -38,8 +38,8 @@ async fn an_image_may_be_read_only_and_have_directories_in_memory() {
     let script = "for place in /etc /run /mnt $MESOS_SANDBOX; do \
                       busybox cp /bin/busybox $place && echo $place written && $place/busybox echo run; \
                   done; [ -p /dev/stdin ] || echo home $HOME > /dev/stdout";
-    let asked = [("read-only", "true"), ("tmpfs", "/run:size=64k"), ("tmpfs", "/mnt")];
-    master.launch(in_container(task("t", script), &docker(&asked))).await;
+    let parameters = [("read-only", "true"), ("tmpfs", "/run:size=64k"), ("tmpfs", "/mnt")];
+    master.launch(in_container(task("t", script), &docker(&parameters))).await;
     master.wait_state("t", TaskFinished).await;
     let expected = "/mnt written\n/mnt/mesos/sandbox written\nrun\nhome /\n";
     assert_eq!(output(work.path(), "t"), expected);
@@ -50,10 +50,10 @@ async fn an_image_may_be_read_only_and_have_directories_in_memory() {
     }
 }
 
-/// The image's entrypoint is `echo`, and busybox is the program that it is called by.
+/// The image's entrypoint is `echo`, and busybox selects its applet by `argv[0]`.
 #[tokio::test(flavor = "multi_thread")]
-async fn words_follow_the_entrypoint_for_docker_and_are_the_whole_argv_for_mesos() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn arguments_follow_the_entrypoint_for_docker_and_replace_argv_for_mesos() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -65,14 +65,14 @@ async fn words_follow_the_entrypoint_for_docker_and_are_the_whole_argv_for_mesos
         [("docker", docker(&[]), "/bin/busybox echo a\n"), ("mesos", image("tiny:1"), "a\n")]
     {
         let task = v1::TaskInfo { command: command.clone(), ..task(id, "") };
-        assert_eq!(said(&master, work.path(), in_container(task, &container)).await, expected);
+        assert_eq!(output_of(&master, work.path(), in_container(task, &container)).await, expected);
     }
 }
 
-/// As Marathon's users are told to.
+/// Marathon's documentation recommends this use of relative host paths.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_in_the_sandbox_may_be_anywhere_in_an_image() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn sandbox_paths_can_be_mounted_anywhere_in_an_image() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -92,17 +92,17 @@ async fn what_is_in_the_sandbox_may_be_anywhere_in_an_image() {
     };
     let writes =
         using("writes", "busybox cat /etc/app.conf /app/app.conf > /db/kept; : > /app/new/x", "RW");
-    said(&master, work.path(), writes).await;
+    output_of(&master, work.path(), writes).await;
     let reads = using("reads", "busybox cat /db/kept && ! busybox touch /db/x", "RO");
-    assert_eq!(said(&master, work.path(), reads).await, "fetched\nfetched\n");
+    assert_eq!(output_of(&master, work.path(), reads).await, "fetched\nfetched\n");
     container["docker"]["volume_driver"] = json!("rexray");
-    let why = refusal(&master, in_container(task("driver", "true"), &container)).await;
-    assert!(why.contains("volume_driver"), "{why}");
+    let cause = launch_error(&master, in_container(task("driver", "true"), &container)).await;
+    assert!(cause.contains("volume_driver"), "{cause}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_is_stopped_by_the_signal_that_its_image_names() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn the_stop_signal_of_the_image_is_used() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -117,10 +117,10 @@ async fn a_container_is_stopped_by_the_signal_that_its_image_names() {
     assert_eq!(status.message(), "Command terminated with signal User defined signal 1");
 }
 
-/// Entrypoints change their owner.
+/// Image entrypoints often `chown` their standard streams.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_stream_of_an_image_is_the_machines_device() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn standard_streams_never_use_the_host_dev_null() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -128,7 +128,7 @@ async fn no_stream_of_an_image_is_the_machines_device() {
     let registry = format!("--docker_registry={}", images.path().display());
     let flags = ["--isolation=filesystem/linux,namespaces/pid", &registry];
     let (master, _agent) = connected(work.path(), &flags).await;
-    let ours = std::fs::metadata("/dev/null").expect("a device");
+    let host_null = std::fs::metadata("/dev/null").expect("a device");
     let check = "echo ignored && busybox stat -Lc '%t:%T %d' /proc/$$/fd/[012] | busybox tee draft && busybox mv draft seen";
     let check = json!({ "type": "COMMAND", "delay_seconds": 0, "command": { "command": { "value": check } } });
     let check = protocol::json::from_slice(check.to_string().as_bytes()).ok();
@@ -137,10 +137,10 @@ async fn no_stream_of_an_image_is_the_machines_device() {
     for (id, container) in [("docker", docker(&[])), ("mesos", image("tiny:1"))] {
         let task =
             v1::TaskInfo { check: check.clone(), ..in_container(task(id, script), &container) };
-        let said = said(&master, work.path(), task).await;
+        let text = output_of(&master, work.path(), task).await;
         let is_own =
-            |line: &&str| line.starts_with("1:3 ") && *line != format!("1:3 {}", ours.dev());
-        assert_eq!(said.lines().filter(is_own).count(), 5, "{said}");
+            |line: &&str| line.starts_with("1:3 ") && *line != format!("1:3 {}", host_null.dev());
+        assert_eq!(text.lines().filter(is_own).count(), 5, "{text}");
     }
 }
 
@@ -163,7 +163,7 @@ fn as_nobody(id: &str, script: &str, container: &Value) -> v1::TaskInfo {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privileges() {
-    if !can_be_had(&[BUSYBOX]) {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -173,14 +173,14 @@ async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privile
         "--docker_ignore_parameters=log-driver",
     ];
     let (master, _agent) = with_containerizer(work.path(), images.path(), &flags).await;
-    let plain = said(&master, work.path(), task("plain", "readlink /proc/self/ns/mnt")).await;
+    let plain = output_of(&master, work.path(), task("plain", "readlink /proc/self/ns/mnt")).await;
     assert_eq!(Path::new(plain.trim()), fs::read_link("/proc/self/ns/mnt").expect("a link"));
     let user = as_nobody(
         "image-user",
         "busybox id -u; busybox ls $MESOS_SANDBOX/stdout",
         &docker(&[("log-driver", "gelf")]),
     );
-    assert_eq!(said(&master, work.path(), user).await, "77\n/box/stdout\n");
+    assert_eq!(output_of(&master, work.path(), user).await, "77\n/box/stdout\n");
     for (key, value, remedy) in [
         ("privileged", "true", "--docker-allow-privileged"),
         ("cap-add", "SYS_ADMIN", "--docker-allow-privileged"),
@@ -188,33 +188,35 @@ async fn the_docker_containerizer_leaves_plain_tasks_alone_and_withholds_privile
         ("sysctl", "net.no_such_setting=1", "not in a private namespace"),
         ("user", "moon", "no user 'moon'"),
     ] {
-        let why = refusal(&master, in_container(task(key, "true"), &docker(&[(key, value)]))).await;
-        assert!(why.contains(&format!("parameter '{key}'")) && why.contains(remedy), "{why}");
+        let cause =
+            launch_error(&master, in_container(task(key, "true"), &docker(&[(key, value)]))).await;
+        assert!(cause.contains(&format!("parameter '{key}'")) && cause.contains(remedy), "{cause}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn docker_containers_keep_a_non_root_task_user_by_default() {
-    if !can_be_had(&[BUSYBOX]) {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
     let flags = ["--docker_allow_privileged"];
     let (master, _agent) = with_containerizer(work.path(), images.path(), &flags).await;
     let task = as_nobody("t", "busybox id -u; busybox grep NoNew /proc/1/status", &docker(&[]));
-    assert_eq!(said(&master, work.path(), task).await, "65534\nNoNewPrivs:\t1\n");
+    assert_eq!(output_of(&master, work.path(), task).await, "65534\nNoNewPrivs:\t1\n");
     for (key, value) in [("user", "0"), ("group-add", "0"), ("privileged", "true")] {
-        let why = refusal(&master, as_nobody(key, "true", &docker(&[(key, value)]))).await;
-        assert!(why.contains(&format!("'{key}' requires the task user root")), "{why}");
+        let cause = launch_error(&master, as_nobody(key, "true", &docker(&[(key, value)]))).await;
+        assert!(cause.contains(&format!("'{key}' requires the task user root")), "{cause}");
     }
     let volume = format!("{}/new:/new", images.path().display());
-    let why = refusal(&master, as_nobody("path", "true", &docker(&[("volume", &volume)]))).await;
-    assert!(why.contains("cannot create host path"), "{why}");
+    let cause =
+        launch_error(&master, as_nobody("path", "true", &docker(&[("volume", &volume)]))).await;
+    assert!(cause.contains("cannot create host path"), "{cause}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn docker_limits_need_no_isolator_and_survive_an_agent_restart() {
-    if !can_be_had(&[BUSYBOX]) || !crate::support::cgroups::can_be_had() {
+    if !is_available(&[BUSYBOX]) || !crate::support::cgroups::is_available() {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -228,7 +230,7 @@ async fn docker_limits_need_no_isolator_and_survive_an_agent_restart() {
     master.wait_state("t", TaskRunning).await;
     agent.restart();
     master.wait_connected(2).await;
-    said(&master, work.path(), task("recovered", "true")).await;
+    output_of(&master, work.path(), task("recovered", "true")).await;
     fs::write(images.path().join("go"), "").expect("written");
     let status = master.wait_state("t", TaskFailed).await;
     assert!(status.message().contains("Requested: 16MB"), "{}", status.message());
@@ -236,7 +238,7 @@ async fn docker_limits_need_no_isolator_and_survive_an_agent_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_default_container_gets_docker_volumes_and_created_host_paths() {
-    if !can_be_had(&[BUSYBOX]) {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, host] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -252,7 +254,7 @@ async fn the_default_container_gets_docker_volumes_and_created_host_paths() {
         &["--isolation=filesystem/linux,docker/volume", &default, &creation],
     )
     .await;
-    said(&master, work.path(), task("t", "touch named/x host/x")).await;
+    output_of(&master, work.path(), task("t", "touch named/x host/x")).await;
     assert!(work.path().join("volumes/docker/db/_data/x").exists());
     assert!(host.path().join("a/b/x").exists());
 }

@@ -7,21 +7,20 @@ use crate::support::executor::{call, connect, custom, subscribe, update};
 use crate::support::http::{post, send};
 use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
-/// semantics 253
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_are_refused_with_the_right_status() {
+async fn invalid_calls_are_rejected_with_the_right_status() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     let path = "/slave(1)/api/v1/executor";
-    let stranger = subscribe(&json!({}));
-    assert_eq!(post(agent.port, path, &stranger).text(), "Framework cannot be found");
+    let unknown = subscribe(&json!({}));
+    assert_eq!(post(agent.port, path, &unknown).text(), "Framework cannot be found");
     master.launch(custom("t", "sleep 1000")).await;
     poll("the executor", || {
-        let answer =
+        let response =
             post(agent.port, path, &call("MESSAGE", &json!({ "message": { "data": "" } })));
-        (answer.status == 403).then_some(())
+        (response.status == 403).then_some(())
     });
     let (status, _) = update("t", "TASK_STAGING");
     for (bad, expected) in [
@@ -40,9 +39,8 @@ async fn calls_are_refused_with_the_right_status() {
     assert_eq!(post(agent.port, path, &other).text(), "Executor cannot be found");
 }
 
-/// semantics 253
 #[tokio::test(flavor = "multi_thread")]
-async fn who_cannot_prove_it_is_no_executor() {
+async fn executor_calls_require_a_valid_token() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let files = tempfile::tempdir().expect("a temporary directory");
     let key = files.path().join("key");
@@ -53,16 +51,16 @@ async fn who_cannot_prove_it_is_no_executor() {
         AgentProcess::start_with(&master, work.path(), &[&key, "--authenticate_http_executors"]);
     master.wait_connected(1).await;
     let token = files.path().join("token");
-    let tell = "printf %s \"$MESOS_EXECUTOR_AUTHENTICATION_TOKEN\"";
+    let print_token = "printf %s \"$MESOS_EXECUTOR_AUTHENTICATION_TOKEN\"";
     let path = token.display();
     master
         .launch(custom(
             "t",
-            &format!("{tell} > {path}.draft; mv {path}.draft {path}; exec sleep 1000"),
+            &format!("{print_token} > {path}.draft; mv {path}.draft {path}; exec sleep 1000"),
         ))
         .await;
     let token = poll("the executor's token", || std::fs::read_to_string(&token).ok());
-    let ask = |token: Option<&str>, executor: &str| {
+    let request = |token: Option<&str>, executor: &str| {
         let mut call = call("MESSAGE", &json!({ "message": { "data": "" } }));
         call["executor_id"]["value"] = json!(executor);
         let mut headers = vec!["Content-Type: application/json".to_owned()];
@@ -70,18 +68,22 @@ async fn who_cannot_prove_it_is_no_executor() {
         let line = "POST /api/v1/executor HTTP/1.1";
         send(agent.port, line, &headers, call.to_string().as_bytes())
     };
-    for stranger in [None, Some("x"), Some(&token[1..])] {
-        let answer = ask(stranger, "e");
-        assert_eq!(answer.status, 401, "{}", answer.text());
-        assert!(answer.headers["www-authenticate"].starts_with("Bearer realm="));
+    for unknown in [None, Some("x"), Some(&token[1..])] {
+        let response = request(unknown, "e");
+        assert_eq!(response.status, 401, "{}", response.text());
+        assert!(response.headers["www-authenticate"].starts_with("Bearer realm="));
     }
-    assert_eq!(ask(Some(&token), "other").text(), "The token belongs to another executor");
-    assert_eq!(ask(Some(&token), "e").text(), "Executor is not subscribed", "it is let in");
+    assert_eq!(request(Some(&token), "other").text(), "The token belongs to another executor");
+    assert_eq!(
+        request(Some(&token), "e").text(),
+        "Executor is not subscribed",
+        "the token is accepted"
+    );
 }
 
-/// Whoever runs as an executor could end what others run in its framework, and have their resources offered again.
+/// Otherwise an executor could terminate other tasks of its framework and have their resources offered again.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executor_speaks_for_its_own_tasks_alone() {
+async fn an_executor_can_update_only_its_own_tasks() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
     master.launch(task("neighbour", "exec sleep 1000")).await;
@@ -89,12 +91,15 @@ async fn an_executor_speaks_for_its_own_tasks_alone() {
     master.launch(custom("own", "sleep 1000")).await;
     let executor = connect(&agent, &json!({}));
     executor.expect("LAUNCH");
-    let say = |(mut status, _): (serde_json::Value, String), data: usize| {
+    let send_update = |(mut status, _): (serde_json::Value, String), data: usize| {
         status["data"] = "A".repeat(data).into();
         let update = call("UPDATE", &json!({ "update": { "status": status } }));
         post(agent.port, "/api/v1/executor", &update).status
     };
-    assert_eq!(say(update("neighbour", "TASK_FINISHED"), 0), 403);
-    assert_eq!(say(update("own", "TASK_RUNNING"), 4 << 20), 400);
-    assert_eq!(master.heard.lock().expect("heard").states("neighbour").last(), Some(&TaskRunning));
+    assert_eq!(send_update(update("neighbour", "TASK_FINISHED"), 0), 403);
+    assert_eq!(send_update(update("own", "TASK_RUNNING"), 4 << 20), 400);
+    assert_eq!(
+        master.received.lock().expect("a lock").states("neighbour").last(),
+        Some(&TaskRunning)
+    );
 }

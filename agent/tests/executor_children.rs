@@ -6,7 +6,7 @@ use std::path::Path;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::json;
 
-use crate::support::containers::{can_make_namespaces, sandbox};
+use crate::support::containers::{can_create_namespaces, sandbox};
 use crate::support::session::{Input, Output, call, wait, with_limits};
 use crate::support::{FakeMaster, cgroups, connected, poll, task};
 
@@ -42,7 +42,7 @@ async fn a_container_is_launched_awaited_and_removed() {
         assert_eq!(call(agent.port, "REMOVE_CONTAINER", &path, json!({})).status, 200);
         assert!(!own.exists());
     }
-    assert!(!master.heard.lock().expect("a lock").has_ended("t"), "the task is unaffected");
+    assert!(!master.received.lock().expect("a lock").has_ended("t"), "the task is unaffected");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +104,7 @@ async fn the_id_and_sandbox_of_a_task_cannot_be_reused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_share_the_cgroup_and_ipc_namespace_of_the_executor() {
-    if !can_make_namespaces() || !cgroups::can_be_had() {
+    if !can_create_namespaces() || !cgroups::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

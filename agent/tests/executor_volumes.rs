@@ -9,10 +9,10 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use serde_json::{Value, json};
 
 use crate::support::busybox::{self, BUSYBOX, image, save};
-use crate::support::containers::{can_make_namespaces, in_container, sandbox};
-use crate::support::executor::{call, connect, custom, say, update};
+use crate::support::containers::{can_create_namespaces, in_container, sandbox};
+use crate::support::executor::{call, connect, custom, send_update, update};
 use crate::support::http::{Subscription, get, post};
-use crate::support::outcome::{refusal, said};
+use crate::support::outcome::{launch_error, output_of};
 use crate::support::session::Output;
 use crate::support::{AgentProcess, FakeMaster, connected, default_executor, poll, task};
 
@@ -34,7 +34,7 @@ fn work_dir() -> tempfile::TempDir {
     tempfile::Builder::new().permissions(open).tempdir().expect("a temporary directory")
 }
 
-/// An executor that runs, and has the task `first` with the volume `first`.
+/// A running executor with the task `first`, which uses the volume `first`.
 struct Executor {
     stream: Subscription,
     agent: AgentProcess,
@@ -57,7 +57,7 @@ impl Executor {
         master.launch(first).await;
         let stream = connect(&agent, &json!({}));
         let executor = Self { stream, agent, master, info, user: user.to_owned(), work };
-        executor.take("first").await;
+        executor.accept_task("first").await;
         executor
     }
 
@@ -67,25 +67,25 @@ impl Executor {
         task
     }
 
-    async fn take(&self, id: &str) {
+    async fn accept_task(&self, id: &str) {
         assert_eq!(self.stream.expect("LAUNCH")["launch"]["task"]["task_id"]["value"], id);
-        say(&self.agent, &self.stream, id, "TASK_RUNNING");
+        send_update(&self.agent, &self.stream, id, "TASK_RUNNING");
         self.master.wait_state(id, TaskRunning).await;
     }
 
     async fn launch(&self, id: &str, volume: v1::Resource) {
         self.master.launch(self.task(id, volume)).await;
-        self.take(id).await;
+        self.accept_task(id).await;
     }
 
     async fn finish(&self, id: &str) {
-        say(&self.agent, &self.stream, id, "TASK_FINISHED");
+        send_update(&self.agent, &self.stream, id, "TASK_FINISHED");
         self.master.wait_state(id, TaskFinished).await;
     }
 
-    /// What a script says in its container.
+    /// Runs a script in the executor's container and returns its output.
     fn run(&self, script: &str) -> String {
-        // The test has subscribed for it, maybe before it ran or had a sandbox.
+        // The test may have subscribed before the container started or had a sandbox.
         let runs = || get(self.agent.port, "/containers").text().contains("executor_pid");
         poll("its container", || runs().then_some(()));
         let id = fs::read_link(sandbox(self.work.path(), "e")).expect("a sandbox");
@@ -94,10 +94,10 @@ impl Executor {
         Output::of_user(self.agent.port, &path, &self.user, &format!("cd $MESOS_SANDBOX; {script}"))
     }
 
-    /// Waits until nothing is left of a volume in its container.
-    fn check_gone(&self, id: &str, path: &str) {
+    /// Waits until a volume is detached from the container.
+    fn wait_detached(&self, id: &str, path: &str) {
         let script = format!("[ -L {path} ] || grep -q roles/r/{id} /proc/mounts || echo gone");
-        poll("the end of a volume", || (self.run(&script) == "gone\n").then_some(()));
+        poll("volume detachment", || (self.run(&script) == "gone\n").then_some(()));
     }
 }
 
@@ -109,10 +109,10 @@ async fn check(flags: &[&str], container: &Value) {
         "ok\n"
     );
     executor.finish("first").await;
-    executor.check_gone("first", "first");
-    // The next agent has to know what came, and must not take from a task what that has given away.
+    executor.wait_detached("first", "first");
+    // A restarted agent must recover the attached volumes and keep an owner that a task has set.
     let second = executor.work.path().join("volumes/roles/r/second");
-    std::os::unix::fs::chown(&second, Some(1), None).expect("given");
+    std::os::unix::fs::chown(&second, Some(1), None).expect("chown");
     executor.agent.restart();
     executor.master.wait_connected(2).await;
     executor.stream = connect(&executor.agent, &json!({}));
@@ -120,37 +120,36 @@ async fn check(flags: &[&str], container: &Value) {
     assert_eq!(executor.run("cat again/word deep/data/word"), "too\nmine\n");
     assert_eq!(fs::metadata(&second).expect("a volume").uid(), 1);
     executor.finish("second").await;
-    executor.check_gone("second", "deep/data");
+    executor.wait_detached("second", "deep/data");
     let mut next = task("next", "cat data/word");
     next.resources.push(volume("second", "data", "RW"));
-    assert_eq!(said(&executor.master, executor.work.path(), next).await, "mine\n");
+    assert_eq!(output_of(&executor.master, executor.work.path(), next).await, "mine\n");
 }
 
-/// semantics 255
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_come_and_go_as_links() {
-    if can_make_namespaces() {
+async fn volumes_attach_and_detach_as_symlinks() {
+    if can_create_namespaces() {
         check(&[], &json!({})).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_come_and_go_in_a_file_system_of_its_own() {
-    if can_make_namespaces() {
+async fn volumes_attach_and_detach_in_a_mount_namespace() {
+    if can_create_namespaces() {
         check(&["--isolation=filesystem/linux,namespaces/pid"], &json!({})).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_come_and_go_among_files_that_are_read_only() {
-    if can_make_namespaces() {
+async fn volumes_attach_and_detach_with_a_read_only_root() {
+    if can_create_namespaces() {
         check(&["--isolation=filesystem/linux,filesystem/strict"], &json!({})).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_come_and_go_in_an_image() {
-    if busybox::can_be_had(&[BUSYBOX]) {
+async fn volumes_attach_and_detach_in_an_image() {
+    if busybox::is_available(&[BUSYBOX]) {
         let images = tempfile::tempdir().expect("a temporary directory");
         save(&images.path().join("tiny:1.tar"), |_| ());
         let registry = format!("--docker_registry={}", images.path().display());
@@ -158,54 +157,56 @@ async fn volumes_come_and_go_in_an_image() {
     }
 }
 
-/// The work directory is in `/tmp`, so the way to it is the container's own, to be changed.
+/// The work directory is under `/tmp`, which is private, so the container can redirect the path to it.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_place_for_a_volume_is_made_on_the_machine() {
-    if !busybox::can_be_had(&[BUSYBOX]) {
+async fn mount_points_are_never_created_on_the_host() {
+    if !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     let flags = ["--isolation=filesystem/linux,filesystem/strict"];
     let executor = Executor::start(&flags, &json!({}), "root").await;
     let victim = tempfile::tempdir_in("/run").expect("a temporary directory");
-    let (work, there) = (executor.work.path().display(), victim.path().display());
+    let (work, target) = (executor.work.path().display(), victim.path().display());
     let script = format!(
-        "busybox umount -l {work} && mkdir -p {work}/volumes/roles && ln -s {there} {work}/volumes/roles/r && echo ok"
+        "busybox umount -l {work} && mkdir -p {work}/volumes/roles && ln -s {target} {work}/volumes/roles/r && echo ok"
     );
     assert_eq!(executor.run(&script), "ok\n");
-    let said = refusal(&executor.master, executor.task("t", volume("v", "data", "RW"))).await;
-    assert!(said.contains("cannot create a mount point in"), "{said}");
+    let text = launch_error(&executor.master, executor.task("t", volume("v", "data", "RW"))).await;
+    assert!(text.contains("cannot create a mount point in"), "{text}");
     assert_eq!(fs::read_dir(&victim).expect("listed").count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_that_cannot_come_fails_its_task_alone() {
-    if !can_make_namespaces() {
+async fn an_attach_failure_fails_only_its_task() {
+    if !can_create_namespaces() {
         return;
     }
     let executor = Executor::start(&[LINUX], &json!({}), "root").await;
     let outside = tempfile::tempdir().expect("a temporary directory");
     executor.run(&format!("mkdir -p taken/x empty; ln -s {} out", outside.path().display()));
-    for (id, volume, why) in [
+    for (id, volume, cause) in [
         ("taken", volume("v", "taken", "RW"), "has a path that is already in use"),
         ("out", volume("v", "out/data", "RW"), "cannot use the persistent volume v"),
         ("up", volume("v", "../data", "RW"), "not inside the sandbox"),
         ("absolute", volume("v", "/mnt", "RW"), "must be relative"),
         ("mode", volume("first", "other", "RO"), "with a different mode"),
     ] {
-        let said = refusal(&executor.master, executor.task(id, volume)).await;
-        assert!(said.contains(why), "{id}: {said}");
+        let text = launch_error(&executor.master, executor.task(id, volume)).await;
+        assert!(text.contains(cause), "{id}: {text}");
     }
     assert_eq!(fs::read_dir(&outside).expect("listed").count(), 0);
     executor.launch("reads", volume("v", "empty", "RO")).await;
     let script =
         "[ -d empty/ ] && ! touch empty/x && ! touch empty/../x && touch first/x && echo ok";
     assert_eq!(executor.run(script), "ok\n");
-    assert!(!executor.master.heard.lock().expect("heard").states("first").contains(&TaskFailed));
+    assert!(
+        !executor.master.received.lock().expect("a lock").states("first").contains(&TaskFailed)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_volumes_of_a_task_that_is_killed_while_they_come_are_the_next_ones() {
-    if !can_make_namespaces() {
+async fn volumes_are_reusable_after_a_kill_during_attachment() {
+    if !can_create_namespaces() {
         return;
     }
     let executor = Executor::start(&[LINUX], &json!({}), "root").await;
@@ -217,20 +218,20 @@ async fn the_volumes_of_a_task_that_is_killed_while_they_come_are_the_next_ones(
     next.command.as_mut().expect("a command").user = Some("nobody".to_owned());
     executor.master.launch(killed).await;
     executor.master.kill("killed", None).await;
-    // It may have reached its executor before the kill has.
+    // The task may reach the executor before the kill does.
     let ended = json!({ "update": { "status": update("killed", "TASK_KILLED").0 } });
     poll("its end", || {
         post(executor.agent.port, "/api/v1/executor", &call("UPDATE", &ended));
-        executor.master.heard.lock().expect("heard").has_ended("killed").then_some(())
+        executor.master.received.lock().expect("a lock").has_ended("killed").then_some(())
     });
-    executor.check_gone("v", "last");
-    said(&executor.master, executor.work.path(), next).await;
+    executor.wait_detached("v", "last");
+    output_of(&executor.master, executor.work.path(), next).await;
 }
 
-/// As the programs of databases do, which start as root.
+/// Database images start as root and change the owner of their data directory.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_volume_of_a_default_executor_stays_his_to_whom_a_task_has_given_it() {
-    if !can_make_namespaces() {
+async fn a_default_executor_volume_keeps_an_owner_set_by_a_task() {
+    if !can_create_namespaces() {
         return;
     }
     let work = work_dir();
@@ -240,7 +241,7 @@ async fn the_volume_of_a_default_executor_stays_his_to_whom_a_task_has_given_it(
     master.launch_group_on(executor.clone(), vec![task("writes", "exec sleep 1000")]).await;
     master.wait_state("writes", TaskRunning).await;
     let directory = work.path().join("volumes/roles/r/v");
-    std::os::unix::fs::chown(&directory, Some(1), None).expect("given");
+    std::os::unix::fs::chown(&directory, Some(1), None).expect("chown");
     agent.restart();
     master.wait_connected(2).await;
     master.launch_group_on(executor, vec![task("later", "true")]).await;

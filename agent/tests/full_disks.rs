@@ -8,20 +8,20 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskDropped, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::json;
 
-use crate::support::containers::{can_make_namespaces, sandbox};
+use crate::support::containers::{can_create_namespaces, sandbox};
 use crate::support::disk::{Disk, files};
 use crate::support::executor::{call, connect, custom, update};
 use crate::support::http::post;
-use crate::support::{FRAMEWORK, Heard, connected, framework, poll, task};
+use crate::support::{FRAMEWORK, Received, connected, framework, poll, task};
 
 fn labels(bytes: usize) -> v1::Labels {
     v1::Labels { labels: vec![v1::Label { key: "x".repeat(bytes), value: None }] }
 }
 
-/// What one task does to the disk must not keep it and others from ending, nor end them with the agent.
+/// A task that fills the disk must not prevent kills or crash the agent.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_a_task_has_filled_is_empty_again_after_it() {
-    if !can_make_namespaces() {
+async fn the_agent_recovers_from_a_disk_filled_by_a_task() {
+    if !can_create_namespaces() {
         return;
     }
     for (options, fill) in [
@@ -43,16 +43,16 @@ async fn a_disk_that_a_task_has_filled_is_empty_again_after_it() {
             master.kill(id, None).await;
             master.wait_state(id, TaskKilled).await;
         }
-        poll("room for others", || (files(&sandbox(&work, "fills")).is_empty()).then_some(()));
+        poll("free disk space", || (files(&sandbox(&work, "fills")).is_empty()).then_some(()));
         master.launch(task("next", "echo hello > file")).await;
         master.wait_state("next", TaskFinished).await;
     }
 }
 
-/// A task that writes whatever comes free leaves the agent what it needs to remember others by.
+/// A task that consumes all freed space cannot take the space reserved for the checkpoint.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_task_takes_the_room_of_the_checkpoint() {
-    if !can_make_namespaces() {
+async fn tasks_cannot_use_the_checkpoint_reserve() {
+    if !can_create_namespaces() {
         return;
     }
     let disk = Disk::mount("size=60m");
@@ -62,7 +62,7 @@ async fn no_task_takes_the_room_of_the_checkpoint() {
     let fill = "while :; do cat /dev/zero >> large; sleep 0.01; done 2> /dev/null";
     master.launch(task("fills", fill)).await;
     master.wait_state("fills", TaskRunning).await;
-    let mut refused = 0;
+    let mut rejected = 0;
     for round in 1..4 {
         disk.wait_full();
         let ids = (0..20).map(|number| format!("{round}.{number}"));
@@ -72,34 +72,34 @@ async fn no_task_takes_the_room_of_the_checkpoint() {
         }
         agent.restart();
         master.wait_connected(round + 1).await;
-        // As a leader asks for what it misses.
-        let asked = |id: String| v1::TaskStatus { task_id: id.into(), ..Default::default() };
-        let (tasks, framework_id) = (ids.clone().map(asked).collect(), FRAMEWORK.to_owned());
+        // A leader reconciles the tasks that the agent did not report.
+        let query = |id: String| v1::TaskStatus { task_id: id.into(), ..Default::default() };
+        let (tasks, framework_id) = (ids.clone().map(query).collect(), FRAMEWORK.to_owned());
         let reconcile = Reconcile { tasks, framework_id, partition_aware: true };
-        master.say(to_agent::Message::Reconcile(reconcile)).await;
+        master.send(to_agent::Message::Reconcile(reconcile)).await;
         for id in ids {
-            let end = |heard: &Heard| {
-                let mut statuses = heard.statuses(&id).into_iter();
+            let end = |received: &Received| {
+                let mut statuses = received.statuses(&id).into_iter();
                 statuses.find(|status| status.state().is_terminal())
             };
             let status = master.wait_for(&format!("end of {id}"), end).await;
-            refused += usize::from(
+            rejected += usize::from(
                 status.message() == "The agent has no disk space to checkpoint the task",
             );
         }
     }
-    assert!(refused > 0);
+    assert!(rejected > 0);
     master.kill("fills", None).await;
     master.wait_state("fills", TaskKilled).await;
-    poll("room for others", || files(&sandbox(&work, "fills")).is_empty().then_some(()));
+    poll("free disk space", || files(&sandbox(&work, "fills")).is_empty().then_some(()));
     master.launch(task("next", "true")).await;
     master.wait_state("next", TaskFinished).await;
 }
 
-/// How tasks end has its room, whatever else is said of them.
+/// Space for terminal updates is reserved, whatever other updates are sent.
 #[tokio::test(flavor = "multi_thread")]
-async fn ends_are_told_on_a_full_disk() {
-    if !can_make_namespaces() {
+async fn terminal_updates_are_delivered_on_a_full_disk() {
+    if !can_create_namespaces() {
         return;
     }
     let disk = Disk::mount("size=80m");
@@ -116,15 +116,15 @@ async fn ends_are_told_on_a_full_disk() {
     }
     master.launch(task("fills", "cat /dev/zero > large; sleep 1000")).await;
     disk.wait_full();
-    let say = |id: &str, state: &str, bytes: usize| {
+    let send_update = |id: &str, state: &str, bytes: usize| {
         let (mut status, _) = update(id, state);
         status["labels"] = json!({ "labels": [{ "key": "x".repeat(bytes) }] });
         let call = call("UPDATE", &json!({ "update": { "status": status } }));
         post(agent.port, "/api/v1/executor", &call).status
     };
     for id in &ids {
-        say(id, "TASK_RUNNING", 3300);
-        assert_eq!(say(id, "TASK_FINISHED", 7900), 202);
+        send_update(id, "TASK_RUNNING", 3300);
+        assert_eq!(send_update(id, "TASK_FINISHED", 7900), 202);
     }
     agent.restart();
     master.wait_connected(2).await;
@@ -136,11 +136,11 @@ async fn ends_are_told_on_a_full_disk() {
     master.wait_state("fills", TaskKilled).await;
 }
 
-/// What cannot be taken takes no room either, however much of it comes; what cannot be refused waits for room.
+/// Rejected launches use no checkpoint space, however many arrive. Directives that cannot be rejected wait for space.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
+async fn directives_do_not_crash_an_agent_on_a_full_disk() {
     const TASKS: usize = 10_000;
-    if !can_make_namespaces() {
+    if !can_create_namespaces() {
         return;
     }
     let disk = Disk::mount("size=60m");
@@ -161,24 +161,26 @@ async fn nothing_that_the_master_says_ends_an_agent_on_a_full_disk() {
     };
     let (index, total) = (master.next_index(), (0..12).map(reserved).collect());
     master
-        .say(to_agent::Message::Resources(Resources { index, total, destroyed: Vec::new() }))
+        .send(to_agent::Message::Resources(Resources { index, total, destroyed: Vec::new() }))
         .await;
     master.launch(task("last", "true")).await;
-    poll("all of it taken", || {
+    poll("handling of all directives", || {
         assert!(!agent.has_ended());
-        master.heard.lock().expect("heard").has_ended("last").then_some(())
+        master.received.lock().expect("a lock").has_ended("last").then_some(())
     });
     master.wait_state(&id(TASKS - 1), TaskDropped).await;
-    assert!(master.heard.lock().expect("heard").confirmed < index);
-    // The operator makes room.
+    assert!(master.received.lock().expect("a lock").confirmed < index);
+    // The operator enlarges the disk.
     let none = None::<&str>;
     mount(none, disk.0.path(), none, MsFlags::MS_REMOUNT, Some("size=900m")).expect("larger");
-    master.wait_for("its confirmation", |heard| (heard.confirmed == index).then_some(())).await;
+    master
+        .wait_for("its confirmation", |received| (received.confirmed == index).then_some(()))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_framework_that_acknowledges_nothing_leaves_room_for_others() {
-    if !can_make_namespaces() {
+async fn unacknowledged_updates_of_one_framework_do_not_starve_others() {
+    if !can_create_namespaces() {
         return;
     }
     let disk = Disk::mount("size=300m");
@@ -188,7 +190,7 @@ async fn a_framework_that_acknowledges_nothing_leaves_room_for_others() {
     for number in 0..200 {
         let id = number.to_string();
         master.launch(large(&id)).await;
-        master.wait_for("an update", |heard| heard.states(&id).pop()).await;
+        master.wait_for("an update", |received| received.states(&id).pop()).await;
     }
     let status = master.wait_state("199", TaskDropped).await;
     assert!(status.message().contains("used up its share"), "{}", status.message());
@@ -199,6 +201,6 @@ async fn a_framework_that_acknowledges_nothing_leaves_room_for_others() {
         task: Some(large("other")),
         starts_executor: Some(true),
     };
-    master.say(to_agent::Message::Launch(launch.into())).await;
+    master.send(to_agent::Message::Launch(launch.into())).await;
     master.wait_state("other", TaskFinished).await;
 }

@@ -9,22 +9,22 @@ use serde_json::Value;
 
 use crate::support;
 use crate::support::busybox::{BUSYBOX, image, save};
-use crate::support::cgroups::can_be_had;
+use crate::support::cgroups::is_available;
 use crate::support::containers::{in_container, output};
 use crate::support::http::get;
 use crate::support::{AgentProcess, FakeMaster, poll, task};
 
-/// What no container may use but by these names.
+/// Devices that containers cannot open, except under their GPU names.
 const DEVICES: [&str; 2] = ["/dev/kmsg", "/dev/cpu_dma_latency"];
 
-/// Devices that look like GPUs of these numbers until this is dropped. No machine has as many.
+/// Fake GPU device nodes, removed on drop. Their numbers are higher than any real GPU's.
 pub(crate) struct Fakes([u32; 2]);
 
 impl Fakes {
     pub(crate) fn make(numbers: [u32; 2]) -> Self {
         for (number, device) in numbers.iter().zip(DEVICES) {
-            let place = format!("/dev/nvidia{number}");
-            let copied = std::process::Command::new("cp").args(["-a", device, &place]).status();
+            let path = format!("/dev/nvidia{number}");
+            let copied = std::process::Command::new("cp").args(["-a", device, &path]).status();
             assert!(copied.expect("cp").success());
         }
         Self(numbers)
@@ -44,18 +44,18 @@ pub(crate) fn with_gpus(mut task: v1::TaskInfo, gpus: f64) -> v1::TaskInfo {
     task
 }
 
-/// Names those that it can open.
-const LOOK: &str =
+/// Script that lists the GPUs it can open.
+const LIST_GPUS: &str =
     "for gpu in /dev/nvidia9[01]; do (: < $gpu) 2>/dev/null && echo $gpu; done; echo end; ";
 
-fn seen(work: &Path, id: &str) -> Vec<String> {
-    let said = poll("its output", || output(work, id).strip_suffix("end\n").map(str::to_owned));
-    said.lines().map(str::to_owned).collect()
+fn visible_gpus(work: &Path, id: &str) -> Vec<String> {
+    let text = poll("its output", || output(work, id).strip_suffix("end\n").map(str::to_owned));
+    text.lines().map(str::to_owned).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_for_gpus_has_them_alone() {
-    if !can_be_had() || !support::containers::can_make_namespaces() {
+async fn gpus_are_allocated_exclusively() {
+    if !is_available() || !support::containers::can_create_namespaces() {
         return;
     }
     let _fakes = Fakes::make([90, 91]);
@@ -72,37 +72,37 @@ async fn who_asks_for_gpus_has_them_alone() {
     master.wait_connected(1).await;
     let state: Value = serde_json::from_slice(&get(agent.port, "/state").body).expect("JSON");
     assert_eq!(state["resources"]["gpus"], 2.0);
-    master.launch(task("none", LOOK)).await;
+    master.launch(task("none", LIST_GPUS)).await;
     master.wait_state("none", TaskFinished).await;
-    assert!(seen(work.path(), "none").is_empty());
-    let keeps = format!("{LOOK} exec sleep 1000");
+    assert!(visible_gpus(work.path(), "none").is_empty());
+    let keeps = format!("{LIST_GPUS} exec sleep 1000");
     master.launch(with_gpus(task("one", &keeps), 1.0)).await;
     master.wait_state("one", TaskRunning).await;
-    let first = seen(work.path(), "one");
+    let first = visible_gpus(work.path(), "one");
     assert_eq!(first.len(), 1, "{first:?}");
     agent.restart();
     master.wait_connected(2).await;
-    if crate::support::busybox::can_be_had(&[BUSYBOX]) {
+    if crate::support::busybox::is_available(&[BUSYBOX]) {
         save(&images.path().join("tiny:1.tar"), |_| ());
-        let other = with_gpus(task("other", LOOK), 1.0);
+        let other = with_gpus(task("other", LIST_GPUS), 1.0);
         master.launch(in_container(other, &image("tiny:1"))).await;
         master.wait_state("other", TaskFinished).await;
-        let other = seen(work.path(), "other");
+        let other = visible_gpus(work.path(), "other");
         assert!(other.len() == 1 && other != first, "{other:?} beside {first:?}");
     }
-    master.launch(with_gpus(task("many", LOOK), 2.0)).await;
+    master.launch(with_gpus(task("many", LIST_GPUS), 2.0)).await;
     let status = master.wait_state("many", TaskFailed).await;
     assert!(status.message().contains("2 more GPUs are required, but 1 are free"), "{status:?}");
     master.kill("one", Some(Duration::ZERO)).await;
     master.wait_state("one", TaskKilled).await;
-    master.launch(with_gpus(task("both", LOOK), 2.0)).await;
+    master.launch(with_gpus(task("both", LIST_GPUS), 2.0)).await;
     master.wait_state("both", TaskFinished).await;
-    assert_eq!(seen(work.path(), "both").len(), 2);
+    assert_eq!(visible_gpus(work.path(), "both").len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_keeps_the_gpu_that_it_uses_when_another_ends() {
-    if !can_be_had() {
+async fn a_task_keeps_its_open_gpu_when_a_sibling_terminates() {
+    if !is_available() {
         return;
     }
     let _fakes = Fakes::make([92, 93]);
@@ -112,7 +112,7 @@ async fn a_task_keeps_the_gpu_that_it_uses_when_another_ends() {
     let _agent = AgentProcess::start_with(&master, work.path(), &flags);
     master.wait_connected(1).await;
     let uses = work.path().join("uses");
-    // Ends well if the other GPU is taken away, and not its own.
+    // Succeeds if access to the other GPU is revoked and access to its own remains.
     let stays = format!(
         "exec 3< /dev/nvidia93; echo > {}; \
          while (: < /dev/nvidia92) 2> /dev/null; do sleep 0.1; done; : < /dev/nvidia93",

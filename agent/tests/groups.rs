@@ -11,28 +11,28 @@ use protocol::v1::task_status::{Reason, Source};
 use serde_json::json;
 
 use crate::support;
-use crate::support::containers::{can_make_namespaces, in_container, statistics};
+use crate::support::containers::{can_create_namespaces, in_container, statistics};
 use crate::support::http::{get, post};
-use crate::support::outcome::end;
+use crate::support::outcome::wait_terminal;
 use crate::support::{AgentProcess, FRAMEWORK, FakeMaster, default_executor, poll, session, task};
 
-/// A master and an agent that has registered with it.
+/// Starts a fake master and a registered agent.
 async fn connected(work: &Path) -> (FakeMaster, AgentProcess) {
     support::connected(work, &[]).await
 }
 
-/// The executor's newest sandbox.
+/// Returns the executor's latest sandbox.
 fn sandbox(work: &Path, executor_id: &str) -> PathBuf {
     work.join(format!(
         "slaves/cluster-S0/frameworks/{FRAMEWORK}/executors/{executor_id}/runs/latest"
     ))
 }
 
-/// Waits for the end of an executor, and gives back its wait status.
+/// Waits for an executor to exit and returns its wait status.
 async fn wait_executor(master: &FakeMaster, executor_id: &str) -> i32 {
     master
-        .wait_for("end of the executor", |heard| {
-            heard.messages.iter().find_map(|message| match message {
+        .wait_for("end of the executor", |received| {
+            received.messages.iter().find_map(|message| match message {
                 from_agent::Message::ExecutorExited(exited)
                     if exited.executor_id == executor_id =>
                 {
@@ -45,15 +45,15 @@ async fn wait_executor(master: &FakeMaster, executor_id: &str) -> i32 {
 }
 
 fn states(master: &FakeMaster, task_id: &str) -> Vec<v1::TaskState> {
-    master.heard.lock().expect("heard").states(task_id)
+    master.received.lock().expect("a lock").states(task_id)
 }
 
-/// A script that says it runs, and then waits for ever.
+/// Returns a script that records its start and then sleeps.
 fn waits(work: &Path, name: &str) -> String {
     format!("echo {name} >> {}; exec sleep 1000", work.join("ran").display())
 }
 
-/// What has run so far, in order of names.
+/// Returns the sorted names of the scripts that have started.
 fn ran(work: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(work.join("ran")).unwrap_or_default();
     let mut names: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -61,9 +61,8 @@ fn ran(work: &Path) -> Vec<String> {
     names
 }
 
-/// semantics 263
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_of_a_group_run_beside_one_another() {
+async fn tasks_of_a_group_run_under_one_executor() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
     let script = |id: &str| format!("echo $MESOS_TASK_ID $MESOS_EXECUTOR_ID; pwd; echo {id} >&2");
@@ -79,12 +78,12 @@ async fn tasks_of_a_group_run_beside_one_another() {
         assert!(container.executor_pid.is_some());
         let container_id = container.container_id.expect("an id");
         let parent = container_id.parent.expect("a parent").value;
-        // both where they are and under the task's name (semantics 268)
+        // The sandbox is reachable by container id and by task id.
         let executor = sandbox(work.path(), "pod").parent().expect("runs").join(&parent);
         let own = executor.join("containers").join(&container_id.value);
         let output = std::fs::read_to_string(executor.join("tasks").join(id).join("stdout"));
-        let place = own.canonicalize().expect("a sandbox");
-        assert_eq!(output.expect("output"), format!("{id} pod\n{}\n", place.display()));
+        let path = own.canonicalize().expect("a sandbox");
+        assert_eq!(output.expect("output"), format!("{id} pod\n{}\n", path.display()));
         assert_eq!(std::fs::read_to_string(own.join("stderr")).expect("output"), format!("{id}\n"));
         parents.push(parent);
     }
@@ -92,7 +91,7 @@ async fn tasks_of_a_group_run_beside_one_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_fails_takes_its_group_with_it_and_no_other() {
+async fn a_failed_task_kills_only_its_own_group() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
     let go = work.path().join("go");
@@ -107,7 +106,11 @@ async fn one_that_fails_takes_its_group_with_it_and_no_other() {
     assert_eq!(status.message(), "Command exited with status 1");
     let status = master.wait_state("goes", TaskKilled).await;
     assert_eq!(status.message(), "Command terminated with signal Terminated");
-    assert_eq!(states(&master, "stays"), [TaskStarting, TaskRunning], "semantics 263");
+    assert_eq!(
+        states(&master, "stays"),
+        [TaskStarting, TaskRunning],
+        "other groups are unaffected"
+    );
     master.kill("stays", None).await;
     master.wait_state("stays", TaskKilled).await;
     assert_eq!(wait_executor(&master, "pod").await, 0);
@@ -116,20 +119,20 @@ async fn one_that_fails_takes_its_group_with_it_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_ends_well_leaves_its_group_alone() {
+async fn a_finished_task_does_not_affect_its_group() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
     master.launch_group("pod", vec![task("ends", "true"), task("stays", "sleep 1000")]).await;
     master.wait_state("ends", TaskFinished).await;
     master.wait_state("stays", TaskRunning).await;
-    // answered after everything that the end of the other has brought about
+    // This response follows all updates that the first task's exit caused.
     master.kill("never launched", None).await;
     master.wait_state("never launched", TaskDropped).await;
     assert_eq!(states(&master, "stays"), [TaskStarting, TaskRunning]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_kill_of_one_kills_its_group() {
+async fn killing_one_task_kills_its_group() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
     master.launch_group("pod", vec![task("a", "sleep 1000"), task("b", "sleep 1000")]).await;
@@ -145,7 +148,7 @@ async fn the_kill_of_one_kills_its_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shutdown_ends_all_groups_of_an_executor() {
+async fn executor_shutdown_kills_all_its_groups() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
     for id in ["a", "b"] {
@@ -155,7 +158,7 @@ async fn a_shutdown_ends_all_groups_of_an_executor() {
     let (framework_id, executor_id) = (FRAMEWORK.to_owned(), "pod".to_owned());
     let index = master.next_index();
     let shutdown = ShutdownExecutor { framework_id, executor_id, index };
-    master.say(to_agent::Message::ShutdownExecutor(shutdown)).await;
+    master.send(to_agent::Message::ShutdownExecutor(shutdown)).await;
     for id in ["a", "b"] {
         master.wait_state(id, TaskKilled).await;
     }
@@ -163,17 +166,17 @@ async fn a_shutdown_ends_all_groups_of_an_executor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_that_cannot_start_takes_its_group_with_it() {
+async fn a_launch_failure_kills_the_group() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
-    let mut stranger = task("stranger", "true");
-    if let Some(command) = &mut stranger.command {
+    let mut unfetchable = task("stranger", "true");
+    if let Some(command) = &mut unfetchable.command {
         command.uris = vec![v1::command_info::Uri {
             value: work.path().join("no such file").display().to_string(),
             ..Default::default()
         }];
     }
-    master.launch_group("pod", vec![stranger, task("other", "sleep 1000")]).await;
+    master.launch_group("pod", vec![unfetchable, task("other", "sleep 1000")]).await;
     let status = master.wait_state("stranger", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
     master.wait_state("other", TaskKilled).await;
@@ -181,7 +184,7 @@ async fn a_task_that_cannot_start_takes_its_group_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_live_on_without_their_agent() {
+async fn groups_survive_an_agent_restart() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path()).await;
     let go = work.path().join("go");
@@ -229,7 +232,7 @@ async fn groups_live_on_without_their_agent() {
     });
 }
 
-/// A task that finds the directory `shared/by/all` of its executor at `common`.
+/// Mounts the executor's directory `shared/by/all` at `common` in the task's sandbox.
 fn with_volume(task: v1::TaskInfo) -> v1::TaskInfo {
     let path = json!({ "type": "PARENT", "path": "shared/by/all" });
     let source = json!({ "type": "SANDBOX_PATH", "sandbox_path": path });
@@ -238,8 +241,8 @@ fn with_volume(task: v1::TaskInfo) -> v1::TaskInfo {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_root_and_another_user_share_both_can_write_to() {
-    if !can_make_namespaces() {
+async fn a_shared_parent_volume_is_writable_by_root_and_other_users() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -249,8 +252,8 @@ async fn what_root_and_another_user_share_both_can_write_to() {
     let mut other = with_volume(task("other", "touch common/word"));
     other.command.as_mut().expect("a command").user = Some("nobody".to_owned());
     master.launch_group("pod", vec![other]).await;
-    assert_eq!(end(&master, "other").await.state(), TaskFinished);
-    // What root has made by itself stays its own, and so does what it has closed.
+    assert_eq!(wait_terminal(&master, "other").await.state(), TaskFinished);
+    // Directories that root created or restricted are not opened to other users.
     let below = |mut task: v1::TaskInfo, name: &str| {
         let source = task.container.as_mut().and_then(|it| it.volumes[0].source.as_mut());
         source.and_then(|it| it.sandbox_path.as_mut()).expect("a path").path += name;
@@ -260,15 +263,15 @@ async fn what_root_and_another_user_share_both_can_write_to() {
     master.launch_group("pod", below(closes, "/closed")).await;
     master.wait_state("closes", TaskFinished).await;
     for (id, name) in [("closed", "/closed"), ("own", "/closed/own")] {
-        let mut thief = with_volume(task(id, "! touch common/word"));
-        thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
-        master.launch_group("pod", below(thief, name)).await;
-        assert_eq!(end(&master, id).await.state(), TaskFinished, "{id}");
+        let mut intruder = with_volume(task(id, "! touch common/word"));
+        intruder.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+        master.launch_group("pod", below(intruder, name)).await;
+        assert_eq!(wait_terminal(&master, id).await.state(), TaskFinished, "{id}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_task_has_left_in_its_sandbox_does_not_count_against_the_others() {
+async fn files_of_a_finished_task_do_not_count_against_the_disk_quota() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let watch = "--container_disk_watch_interval=20ms";
     let flags = ["--isolation=disk/du", "--enforce_container_disk_quota", watch];
@@ -283,14 +286,14 @@ async fn what_a_task_has_left_in_its_sandbox_does_not_count_against_the_others()
     master.launch_group_on(executor.clone(), sized("stays", "exec sleep 1000", 4.0)).await;
     master.launch_group_on(executor, sized("job", "head -c 8M /dev/zero > file", 16.0)).await;
     master.wait_state("job", TaskFinished).await;
-    // Whatever look finds the second file has begun after the one that has found the first had ended.
+    // The scan that finds the second size started after the scan that found the first had finished.
     for megabytes in [1, 2] {
         let file = sandbox(work.path(), "pod").join("tasks/stays/file");
         std::fs::write(file, vec![1; megabytes << 20]).expect("written");
         let used = || statistics(&agent, "pod")["disk_used_bytes"].as_u64();
-        poll("a look", || used().filter(|used| *used >> 20 == megabytes as u64));
+        poll("a disk scan", || used().filter(|used| *used >> 20 == megabytes as u64));
     }
-    // What comes there now is written by who is left.
+    // New files in the finished task's sandbox count against the remaining tasks.
     let later = sandbox(work.path(), "pod").join("tasks/job/later");
     std::fs::write(later, vec![1; 4 << 20]).expect("written");
     let status = master.wait_state("stays", TaskFailed).await;
@@ -311,7 +314,6 @@ async fn tasks_share_directories_of_their_executor() {
     assert!(executor.join("shared/by/all/word").exists());
 }
 
-/// semantics 286
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_see_the_executor_and_its_containers() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -320,20 +322,20 @@ async fn operators_see_the_executor_and_its_containers() {
     for id in ["a", "b"] {
         master.wait_state(id, TaskRunning).await;
     }
-    let ask = |call: serde_json::Value| post(agent.port, "/api/v1", &call).json();
-    let executors = ask(json!({ "type": "GET_EXECUTORS" }));
+    let request = |call: serde_json::Value| post(agent.port, "/api/v1", &call).json();
+    let executors = request(json!({ "type": "GET_EXECUTORS" }));
     let info = &executors["get_executors"]["executors"][0]["executor_info"];
     assert_eq!((&info["type"], &info["executor_id"]["value"]), (&json!("DEFAULT"), &json!("pod")));
     let containers = |shows: bool| {
         let call = json!({ "type": "GET_CONTAINERS", "get_containers": { "show_nested": shows } });
-        ask(call)["get_containers"]["containers"].as_array().expect("containers").clone()
+        request(call)["get_containers"]["containers"].as_array().expect("containers").clone()
     };
-    let [whole] = &containers(false)[..] else { panic!("one container has no parent") };
-    assert_eq!(whole["executor_id"]["value"], json!("pod"));
-    assert!(whole["resource_statistics"]["processes"].as_u64() >= Some(2), "{whole}");
+    let [pod] = &containers(false)[..] else { panic!("one container has no parent") };
+    assert_eq!(pod["executor_id"]["value"], json!("pod"));
+    assert!(pod["resource_statistics"]["processes"].as_u64() >= Some(2), "{pod}");
     let all = containers(true);
     let nested: Vec<_> =
-        all.iter().filter(|one| one["container_id"]["parent"] == whole["container_id"]).collect();
+        all.iter().filter(|one| one["container_id"]["parent"] == pod["container_id"]).collect();
     assert_eq!((all.len(), nested.len()), (3, 2));
     assert!(nested.iter().all(|one| one["container_status"]["executor_pid"].is_u64()));
     let state = get(agent.port, "/state").json();
@@ -344,7 +346,7 @@ async fn operators_see_the_executor_and_its_containers() {
     let path = format!("{}/tasks/a", shown["directory"].as_str().expect("a directory"));
     let browsed = get(agent.port, &format!("/files/browse?path={path}"));
     assert!(browsed.text().contains("stdout"), "{}", browsed.text());
-    let id = whole["container_id"]["value"].as_str().expect("an id");
+    let id = pod["container_id"]["value"].as_str().expect("an id");
     let framework = format!("framework_id={FRAMEWORK}");
     for (query, count) in [
         (format!("container_id={id}"), Some(1)),
@@ -356,35 +358,34 @@ async fn operators_see_the_executor_and_its_containers() {
         (format!("{framework}&container_id={id}"), None),
         (format!("executor_id=pod&container_id={id}"), None),
     ] {
-        let answer = get(agent.port, &format!("/containers?{query}"));
-        assert_eq!(answer.status, if count.is_some() { 200 } else { 400 }, "{query}");
-        let shown = count.and_then(|_| answer.json().as_array().map(Vec::len));
+        let response = get(agent.port, &format!("/containers?{query}"));
+        assert_eq!(response.status, if count.is_some() { 200 } else { 400 }, "{query}");
+        let shown = count.and_then(|_| response.json().as_array().map(Vec::len));
         assert_eq!(shown, count, "{query}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_that_cannot_run_here_is_refused_whole() {
+async fn an_invalid_group_is_dropped_atomically() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path()).await;
     master.launch(task("plain", "sleep 1000")).await;
     master.wait_state("plain", TaskRunning).await;
-    // its executor has the name of a command task's
+    // The executor id collides with that of a command task.
     master.launch_group("plain", vec![task("a", "true"), task("b", "true")]).await;
     for id in ["a", "b"] {
         let status = master.wait_state(id, TaskDropped).await;
         assert_eq!(status.reason(), Reason::TaskInvalid);
     }
-    // a task alone does not go with a default executor
+    // A single task cannot use a default executor.
     let alone = v1::TaskInfo { executor: Some(default_executor("pod")), ..task("c", "true") };
     master.launch(alone).await;
     assert_eq!(master.wait_state("c", TaskDropped).await.reason(), Reason::TaskInvalid);
     assert_eq!(states(&master, "plain"), [TaskStarting, TaskRunning]);
 }
 
-/// semantics 281, 282
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_signal_the_container_of_a_task_and_hear_its_end() {
+async fn clients_can_signal_and_wait_for_a_task_container() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let collects =
         ["--gc_non_executor_container_sandboxes", "--gc_delay=0secs", "--disk_watch_interval=20ms"];
@@ -397,19 +398,19 @@ async fn clients_signal_the_container_of_a_task_and_hear_its_end() {
     let status = master.wait_state("t", TaskRunning).await.container_status;
     let id = status.and_then(|status| status.container_id).expect("a container");
     let path = [&*id.parent.as_ref().expect("an executor").value, &id.value];
-    let whole = sandbox(work.path(), "pod");
-    poll("trap", || whole.join("tasks/t/ready").exists().then_some(()));
-    // That of a guest's guest goes by its age, too, and not while it runs.
+    let pod = sandbox(work.path(), "pod");
+    poll("trap", || pod.join("tasks/t/ready").exists().then_some(()));
+    // The sandbox of a deeper nested container is also garbage-collected by age, but not while it runs.
     let limited = json!({ "type": "MESOS", "rlimit_info": {} });
-    let (guest, further) = ([path[0], path[1], "a"], [path[0], path[1], "a", "b"]);
-    for (path, container) in [(&guest[..], json!(null)), (&further[..], limited)] {
+    let (nested, deeper) = ([path[0], path[1], "a"], [path[0], path[1], "a", "b"]);
+    for (path, container) in [(&nested[..], json!(null)), (&deeper[..], limited)] {
         let more = json!({ "command": { "value": "exec sleep 1000" }, "container": container });
         assert_eq!(session::call(agent.port, "LAUNCH_CONTAINER", path, more).status, 200);
     }
-    let of_further = whole.join(format!("containers/{}.a.b", id.value));
-    assert!(of_further.exists());
-    assert_eq!(session::call(agent.port, "KILL_CONTAINER", &guest, json!({})).status, 200);
-    poll("the end of a guest's sandbox", || (!of_further.exists()).then_some(()));
+    let deeper_sandbox = pod.join(format!("containers/{}.a.b", id.value));
+    assert!(deeper_sandbox.exists());
+    assert_eq!(session::call(agent.port, "KILL_CONTAINER", &nested, json!({})).status, 200);
+    poll("removal of the nested sandbox", || (!deeper_sandbox.exists()).then_some(()));
     assert_eq!(session::call(agent.port, "REMOVE_CONTAINER", &path, json!({})).status, 500);
     assert_eq!(
         session::call(agent.port, "KILL_CONTAINER", &path, json!({ "signal": 1 })).status,
@@ -418,9 +419,8 @@ async fn clients_signal_the_container_of_a_task_and_hear_its_end() {
     for _ in 0..2 {
         assert_eq!(session::wait(agent.port, &path), Some(7 << 8));
     }
-    poll("the end of its sandbox", || (!whole.join("tasks/t").is_symlink()).then_some(()));
+    poll("removal of the task's sandbox", || (!pod.join("tasks/t").is_symlink()).then_some(()));
     assert!(
-        whole.join("tasks/stays/stdout").exists()
-            && !whole.join("containers").join(&id.value).exists()
+        pod.join("tasks/stays/stdout").exists() && !pod.join("containers").join(&id.value).exists()
     );
 }

@@ -23,8 +23,9 @@ struct Exchange {
     body: String,
     status: u16,
     content_type: Option<String>,
-    /// Body of the answer, if that was JSON.
-    answer: Option<String>,
+    /// Body of the response, if it was JSON.
+    #[serde(rename = "answer")]
+    response: Option<String>,
 }
 
 impl Exchange {
@@ -39,7 +40,7 @@ fn read(lines: &str) -> Vec<Exchange> {
     lines.lines().map(|line| serde_json::from_str(line).expect("an exchange")).collect()
 }
 
-/// Paths of all fields of a JSON value, elements of arrays as one.
+/// Collects the paths of all fields of a JSON value. The elements of an array share one path.
 fn shape(value: &Value, path: &str, paths: &mut BTreeSet<String>) {
     match value {
         Value::Object(fields) => {
@@ -59,41 +60,41 @@ fn shape(value: &Value, path: &str, paths: &mut BTreeSet<String>) {
     }
 }
 
-/// Fields that Mesos shows and this agent does not, each for a reason.
+/// Returns whether a field of the Mesos response is deliberately absent here.
 fn is_excused(path: &str) -> bool {
     // Flags that this agent does not have.
     let flags = [".flags", ".get_flags"];
-    // A command task has no program beside its own here.
+    // Command tasks have no separate executor process.
     let executors = ["executor_info.command"];
-    // Metrics of parts that this agent does not have.
+    // Metrics of components that this agent does not have.
     let metrics = ["resource_provider_manager", "provisioner/"];
-    // One of the recorded tasks was checked, and one ran for too long.
+    // One recorded task had a health check, and one exceeded its maximum completion time.
     let checks = ["health", "check_status", "statuses[].reason"];
     let all = flags.iter().chain(&executors).chain(&metrics).chain(&checks);
     all.clone().any(|part| path.contains(part))
 }
 
-/// Replays one exchange and says how the answers differ.
+/// Replays one exchange and returns the differences between the responses.
 fn compare(agent: &AgentProcess, exchange: &Exchange, ignore_shape: bool) -> Vec<String> {
-    let answer = send(agent.port, &exchange.request, &exchange.headers, &exchange.body());
+    let response = send(agent.port, &exchange.request, &exchange.headers, &exchange.body());
     let mut differences = Vec::new();
-    if answer.status != exchange.status {
+    if response.status != exchange.status {
         differences.push(format!(
             "{} instead of {}: {}",
-            answer.status,
+            response.status,
             exchange.status,
-            answer.text()
+            response.text()
         ));
     }
-    let content_type = answer.headers.get("content-type");
+    let content_type = response.headers.get("content-type");
     if content_type != exchange.content_type.as_ref() {
         differences.push(format!("{content_type:?} instead of {:?}", exchange.content_type));
     }
     let recorded =
-        exchange.answer.as_ref().map(|answer| serde_json::from_str(answer).expect("JSON"));
-    if let (Some(recorded), false, 200) = (recorded, ignore_shape, answer.status) {
+        exchange.response.as_ref().map(|response| serde_json::from_str(response).expect("JSON"));
+    if let (Some(recorded), false, 200) = (recorded, ignore_shape, response.status) {
         let (mut ours, mut theirs) = (BTreeSet::new(), BTreeSet::new());
-        shape(&answer.json(), "", &mut ours);
+        shape(&response.json(), "", &mut ours);
         shape(&recorded, "", &mut theirs);
         let missing = theirs.into_iter().filter(|path| !ours.contains(path) && !is_excused(path));
         differences.extend(missing.map(|path| format!("{path} is missing")));
@@ -115,9 +116,8 @@ async fn content_is_negotiated_as_mesos_does() {
     assert!(differences.is_empty(), "{differences:#?}");
 }
 
-/// semantics 276, 277
 #[tokio::test(flavor = "multi_thread")]
-async fn types_of_records_are_for_streams_alone() {
+async fn message_content_types_apply_only_to_streams() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
@@ -135,48 +135,47 @@ async fn types_of_records_are_for_streams_alone() {
     ] {
         let headers: Vec<String> = headers.into_iter().map(str::to_owned).collect();
         let call = br#"{"type":"GET_HEALTH"}"#;
-        let answer = send(agent.port, "POST /api/v1 HTTP/1.1", &headers, call);
-        assert_eq!(answer.status, status, "{headers:?}: {}", answer.text());
+        let response = send(agent.port, "POST /api/v1 HTTP/1.1", &headers, call);
+        assert_eq!(response.status, status, "{headers:?}: {}", response.text());
     }
     let headers = [records, content].map(str::to_owned);
     let call = b"21\n{\"type\":\"GET_HEALTH\"}";
-    let answer = send(agent.port, "POST /api/v1 HTTP/1.1", &headers, call);
+    let response = send(agent.port, "POST /api/v1 HTTP/1.1", &headers, call);
     let expected =
         "Streaming 'Content-Type' application/recordio is not supported for GET_HEALTH call";
-    assert_eq!((answer.status, answer.text().as_str()), (415, expected));
+    assert_eq!((response.status, response.text().as_str()), (415, expected));
     let attach = json!({ "type": "ATTACH_CONTAINER_INPUT", "attach_container_input": {} });
     assert_eq!(post(agent.port, "/api/v1", &attach).status, 415, "it comes as records");
 }
 
-/// semantics 307, 308
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_without_their_part_are_refused_in_the_words_of_mesos() {
+async fn calls_with_a_missing_field_get_the_mesos_error_message() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     let bare = br#"{"type":"GET_METRICS"}"#;
     let json = ["Content-Type: application/json".to_owned()];
-    let answer = send(agent.port, "POST /api/v1 HTTP/1.1", &json, bare);
+    let response = send(agent.port, "POST /api/v1 HTTP/1.1", &json, bare);
     let expected = "Failed to validate agent::Call: Expecting 'get_metrics' to be present";
-    assert_eq!((answer.status, answer.text().as_str()), (400, expected));
+    assert_eq!((response.status, response.text().as_str()), (400, expected));
     let bare = br#"{"type":"UPDATE","framework_id":{"value":"f"},"executor_id":{"value":"e"}}"#;
-    let answer = send(agent.port, "POST /api/v1/executor HTTP/1.1", &json, bare);
+    let response = send(agent.port, "POST /api/v1/executor HTTP/1.1", &json, bare);
     let expected = "Failed to validate Executor::Call: Expecting 'update' to be present";
-    assert_eq!((answer.status, answer.text().as_str()), (400, expected));
+    assert_eq!((response.status, response.text().as_str()), (400, expected));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn classic_endpoints_answer_pages_of_other_sites() {
+async fn v0_endpoints_support_jsonp() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     for path in ["/version", "/state", "/flags", "/metrics/snapshot", "/containers"] {
-        let answer = get(agent.port, &format!("{path}?jsonp=a.cb"));
-        let content_type = answer.headers.get("content-type").map(String::as_str);
-        assert_eq!((answer.status, content_type), (200, Some("text/javascript")), "{path}");
-        let text = answer.text();
+        let response = get(agent.port, &format!("{path}?jsonp=a.cb"));
+        let content_type = response.headers.get("content-type").map(String::as_str);
+        assert_eq!((response.status, content_type), (200, Some("text/javascript")), "{path}");
+        let text = response.text();
         let json = text.strip_prefix("a.cb(").and_then(|rest| rest.strip_suffix(')'));
         serde_json::from_str::<Value>(json.expect("a call")).expect("JSON");
     }
@@ -189,7 +188,7 @@ async fn classic_endpoints_answer_pages_of_other_sites() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_task_is_shown_as_mesos_shows_it() {
+async fn responses_for_a_running_task_match_mesos() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start_with(&master, work.path(), &["--log_dir=/var/log/agent"]);
@@ -205,30 +204,31 @@ async fn a_running_task_is_shown_as_mesos_shows_it() {
     }
     master.launch(ended).await;
     master.wait_state("t-echo", TaskFinished).await;
-    // Its framework is over then, and its task with it: until the next one begins.
-    support::poll("the end of the first", || {
+    // The framework and its task are listed as completed until the next task starts.
+    support::poll("completion of the first task", || {
         let state = get(agent.port, "/state").json();
-        let over = state["completed_frameworks"][0]["completed_executors"][0]["completed_tasks"]
-            .as_array()?
-            .len();
-        (over == 1).then_some(())
+        let completed =
+            state["completed_frameworks"][0]["completed_executors"][0]["completed_tasks"]
+                .as_array()?
+                .len();
+        (completed == 1).then_some(())
     });
-    let over = get(agent.port, "/state").json();
+    let completed = get(agent.port, "/state").json();
     master.launch(running).await;
     master.wait_state("t-sleep", TaskRunning).await;
     let exchanges = read(include_str!("golden/running.jsonl"));
     let mut differences = Vec::new();
     for exchange in &exchanges {
-        // Their completed frameworks are another one's than the running one's; ours are the same.
+        // In the recording, the completed framework differs from the running one. Here they are the same.
         let shape_elsewhere = ["running-state", "(1)_state", "GET_FRAMEWORKS", "GET_STATE"];
         let ignore_shape = shape_elsewhere.iter().any(|name| exchange.name.ends_with(name));
         differences.extend(compare(&agent, exchange, ignore_shape));
     }
     assert!(differences.is_empty(), "{differences:#?}");
-    check_state(&exchanges, &get(agent.port, "/state").json(), &over);
+    check_state(&exchanges, &get(agent.port, "/state").json(), &completed);
 }
 
-/// What the recorded tasks had besides.
+/// Adds the labels and discovery info that the recorded tasks had.
 fn describe(task: &mut v1::TaskInfo) {
     let label = v1::Label { key: "a".to_owned(), value: Some("b".to_owned()) };
     let port = v1::Port {
@@ -246,24 +246,23 @@ fn describe(task: &mut v1::TaskInfo) {
     });
 }
 
-/// Both the running framework's and the ended one's fields are there, though at different times.
-fn check_state(exchanges: &[Exchange], running: &Value, over: &Value) {
+/// Checks the fields of running and completed frameworks, which this agent shows at different times.
+fn check_state(exchanges: &[Exchange], running: &Value, completed: &Value) {
     let recorded = exchanges.iter().find(|exchange| exchange.name.ends_with("/running-state"));
-    let recorded = recorded.and_then(|exchange| exchange.answer.as_ref()).expect("recorded");
+    let recorded = recorded.and_then(|exchange| exchange.response.as_ref()).expect("recorded");
     let (mut ours, mut theirs) = (BTreeSet::new(), BTreeSet::new());
     shape(running, "", &mut ours);
-    shape(over, "", &mut ours);
+    shape(completed, "", &mut ours);
     shape(&serde_json::from_str(recorded).expect("JSON"), "", &mut theirs);
     let is_missing = |path: &&String| !ours.contains(*path) && !is_excused(path);
     let missing: Vec<&String> = theirs.iter().filter(is_missing).collect();
     assert!(missing.is_empty(), "{missing:#?}");
     assert_eq!(running["log_dir"], "/var/log/agent");
-    // 0.1 and 32 of either are for the executor that a command task has in Mesos
+    // Includes the 0.1 CPUs and 32 MB that Mesos adds for the command executor.
     let allocated = &running["unreserved_resources_allocated"];
     assert_eq!((allocated["cpus"].as_f64(), allocated["mem"].as_f64()), (Some(0.2), Some(64.0)));
 }
 
-/// semantics 285
 #[tokio::test(flavor = "multi_thread")]
 async fn sandboxes_are_listed_read_and_downloaded() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -291,17 +290,21 @@ async fn sandboxes_are_listed_read_and_downloaded() {
             .map(|name| format!("{sandbox}/{name}"));
         assert_eq!(paths, expected);
         let kinds = [1, 5].map(|link| listed[link]["mode"].as_str().and_then(|mode| mode.get(..1)));
-        assert_eq!(kinds, [Some("l"), Some("d")], "what links lead to is told if it may be read");
+        assert_eq!(
+            kinds,
+            [Some("l"), Some("d")],
+            "a symlink shows its target's type only if that is readable"
+        );
         let part =
             get(agent.port, &format!("/files/read?path={sandbox}/stdout&offset=3&length=4")).json();
         assert_eq!(part, json!({ "offset": 3, "data": "3456" }));
         let size = get(agent.port, &format!("/files/read?path={sandbox}/stdout&offset=-1")).json();
         assert_eq!(size, json!({ "offset": 10, "data": "" }));
-        let whole = get(agent.port, &format!("/files/download?path={sandbox}/stdout"));
-        assert_eq!((whole.status, whole.text().as_str()), (200, "0123456789"));
+        let download = get(agent.port, &format!("/files/download?path={sandbox}/stdout"));
+        assert_eq!((download.status, download.text().as_str()), (200, "0123456789"));
         let call = json!({ "type": "READ_FILE", "read_file": { "path": format!("{sandbox}/stdout"), "offset": 8 } });
-        let answer = post(agent.port, "/api/v1", &call).json();
-        assert_eq!(answer["read_file"], json!({ "size": 10, "data": "ODk=" }));
+        let response = post(agent.port, "/api/v1", &call).json();
+        assert_eq!(response["read_file"], json!({ "size": 10, "data": "ODk=" }));
         for (path, status) in [
             ("out", 404),
             ("no", 404),
@@ -309,8 +312,8 @@ async fn sandboxes_are_listed_read_and_downloaded() {
             ("pipe", 500),
             ("../../../../../../../../../etc/passwd", 404),
         ] {
-            let answer = get(agent.port, &format!("/files/read?path={sandbox}/{path}&offset=0"));
-            assert_eq!(answer.status, status, "{path}: {}", answer.text());
+            let response = get(agent.port, &format!("/files/read?path={sandbox}/{path}&offset=0"));
+            assert_eq!(response.status, status, "{path}: {}", response.text());
         }
     }
     let list = json!({ "type": "LIST_FILES", "list_files": { "path": real } });
@@ -319,7 +322,7 @@ async fn sandboxes_are_listed_read_and_downloaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_requests_are_refused_and_harm_nobody() {
+async fn malformed_and_oversized_requests_are_rejected() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
@@ -333,8 +336,8 @@ async fn hostile_requests_are_refused_and_harm_nobody() {
         (b"{\"type\":\"GET_STATE\"", 400),
         (huge.as_slice(), 413),
     ] {
-        let answer = send(agent.port, "POST /api/v1 HTTP/1.1", std::slice::from_ref(&json), body);
-        assert_eq!(answer.status, status, "{}", answer.text());
+        let response = send(agent.port, "POST /api/v1 HTTP/1.1", std::slice::from_ref(&json), body);
+        assert_eq!(response.status, status, "{}", response.text());
     }
     let long = format!("GET /{} HTTP/1.1", "a".repeat(200_000));
     assert!(send(agent.port, &long, &[], b"").status >= 400);

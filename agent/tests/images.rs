@@ -8,7 +8,7 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use serde_json::json;
 
 use crate::support;
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save, save_deep, save_with};
+use crate::support::busybox::{BUSYBOX, image, is_available, save, save_deep, save_with};
 use crate::support::containers::{in_container, output, sandbox};
 use crate::support::http::post;
 use crate::support::{AgentProcess, FakeMaster, poll, task};
@@ -23,7 +23,7 @@ async fn connected_with(work: &Path, registry: &str, more: &[&str]) -> (FakeMast
     support::connected(work, &[&own, more].concat()).await
 }
 
-/// A task that leaves it to its image what to run.
+/// Builds a task that runs the image's default command.
 pub(crate) fn without_command(id: &str, arguments: &[&str]) -> v1::TaskInfo {
     let mut task = task(id, "");
     let arguments = arguments.iter().map(|it| (*it).to_owned()).collect();
@@ -31,16 +31,15 @@ pub(crate) fn without_command(id: &str, arguments: &[&str]) -> v1::TaskInfo {
     task
 }
 
-/// semantics 267
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_finds_the_files_of_its_image_and_no_others() {
-    if can_be_had(&[BUSYBOX]) {
+async fn a_task_sees_only_the_files_of_its_image() {
+    if is_available(&[BUSYBOX]) {
         check_files("overlay", 2).await;
         check_files("copy", 1).await;
     }
 }
 
-/// Runs tasks in an image of which the agent keeps so many directories.
+/// Runs tasks in an image, which the backend stores in `directories` directories.
 async fn check_files(backend: &str, directories: usize) {
     let work = tempfile::tempdir().expect("a temporary directory");
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -51,7 +50,7 @@ async fn check_files(backend: &str, directories: usize) {
     let script = "pwd; echo $GREETING $MESOS_SANDBOX; busybox cat word; busybox ls; busybox ls /; \
                   echo mine > $MESOS_SANDBOX/file; echo new > word; echo x > /dev/null; \
                   echo > /proc/sys/kernel/pid_max; exit 0";
-    // the second finds nothing of what the first has changed
+    // The second task does not see the first task's changes.
     for id in ["first", "second"] {
         master.launch(in_container(task(id, script), &image("tiny:1"))).await;
         master.wait_state(id, TaskFinished).await;
@@ -65,20 +64,20 @@ async fn check_files(backend: &str, directories: usize) {
     let layers = || std::fs::read_dir(work.path().join("images/layers")).expect("layers").count();
     assert_eq!(layers(), directories);
     let prune = json!({ "type": "PRUNE_IMAGES" });
-    poll("the end of what they changed", || {
+    poll("removal of the writable layers", || {
         let left = std::fs::read_dir(work.path().join("run")).expect("a directory").count();
         (left == 0).then_some(())
     });
-    // it may be forgotten a moment later
-    poll("an image that nobody needs", || {
+    // The agent may release the image slightly later.
+    poll("removal of the unused image", || {
         assert_eq!(post(agent.port, "/api/v1", &prune).status, 200);
         (layers() == 0).then_some(())
     });
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_may_be_closed_to_changes() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn the_bind_backend_is_read_only() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -97,10 +96,10 @@ async fn images_may_be_closed_to_changes() {
     );
 }
 
-/// Nor does its disk hold what overlayfs says of layers.
+/// Such a filesystem cannot store overlayfs whiteouts either.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_whose_disk_is_an_overlay_copies_images() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn an_agent_on_overlayfs_uses_the_copy_backend() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -112,25 +111,25 @@ async fn an_agent_whose_disk_is_an_overlay_copies_images() {
     master.wait_state("t", TaskFinished).await;
     assert_eq!(output(&work, "t"), "hello\nhostname\nhosts\npasswd\nresolv.conf\nword\n");
     let flags = ["--isolation=filesystem/linux", "--image_provisioner_backend=overlay"];
-    let why = AgentProcess::failure(&master, &disk.0.path().join("merged/other"), &flags);
-    assert!(why.contains("backend=overlay on this host"), "{why}");
+    let cause = AgentProcess::failure(&master, &disk.0.path().join("merged/other"), &flags);
+    assert!(cause.contains("backend=overlay on this host"), "{cause}");
 }
 
-/// A file system as agents in containers have it.
+/// An overlay filesystem, like the root of a containerized agent.
 struct Overlay(tempfile::TempDir);
 
 impl Overlay {
     fn mount() -> Self {
-        let place = tempfile::tempdir().expect("a temporary directory");
+        let root = tempfile::tempdir().expect("a temporary directory");
         let [lower, upper, work, merged] = ["lower", "upper", "work", "merged"].map(|name| {
-            let directory = place.path().join(name);
-            std::fs::create_dir(&directory).expect("made");
+            let directory = root.path().join(name);
+            std::fs::create_dir(&directory).expect("created");
             directory.display().to_string()
         });
         let options = format!("lowerdir={lower},upperdir={upper},workdir={work}");
         let (kind, flags) = (Some("overlay"), nix::mount::MsFlags::empty());
         nix::mount::mount(kind, &*merged, kind, flags, Some(&*options)).expect("mounted");
-        Self(place)
+        Self(root)
     }
 }
 
@@ -142,8 +141,8 @@ impl Drop for Overlay {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_cut_off_leaves_nothing() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn an_interrupted_copy_is_cleaned_up() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -154,10 +153,10 @@ async fn a_copy_that_was_cut_off_leaves_nothing() {
     let (master, mut agent) = connected_with(work.path(), registry, &[copy]).await;
     master.launch(in_container(task("first", "exit 0"), &image("tiny:1"))).await;
     master.wait_state("first", TaskFinished).await;
-    let kept = std::fs::read_dir(work.path().join("images/layers")).expect("listed").flatten();
-    // Whoever copies this waits for somebody who writes it.
-    let stall = kept.map(|it| it.path().join("stall")).next().expect("an image");
-    nix::unistd::mkfifo(&stall, nix::sys::stat::Mode::S_IRWXU).expect("made");
+    let store = std::fs::read_dir(work.path().join("images/layers")).expect("listed").flatten();
+    // Copying a FIFO blocks until it has a writer.
+    let stall = store.map(|it| it.path().join("stall")).next().expect("an image");
+    nix::unistd::mkfifo(&stall, nix::sys::stat::Mode::S_IRWXU).expect("created");
     master.launch(in_container(task("second", "busybox cat word"), &image("tiny:1"))).await;
     let run = || std::fs::read_dir(work.path().join("run")).expect("listed").flatten();
     poll("a copy", || run().find(|it| it.path().join("root/copy").exists()));
@@ -166,12 +165,12 @@ async fn a_copy_that_was_cut_off_leaves_nothing() {
     agent.restart();
     master.wait_state("second", TaskFinished).await;
     assert_eq!(output(work.path(), "second"), "hello\n");
-    poll("the end of both copies", || (run().count() == 0).then_some(()));
+    poll("removal of both copies", || (run().count() == 0).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_an_image_shares_memory_with_its_group_too() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn a_task_with_an_image_shares_dev_shm_with_its_group() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -183,14 +182,14 @@ async fn who_has_an_image_shares_memory_with_its_group_too() {
     let makes = in_container(task("makes", makes), &image("tiny:1"));
     master.launch_group("pod", vec![makes, task("finds", finds)]).await;
     master.wait_state("finds", TaskFinished).await;
-    let said = std::fs::read_to_string(sandbox(work.path(), "pod").join("tasks/finds/stdout"));
-    assert_eq!(said.expect("output"), "hello\n");
+    let text = std::fs::read_to_string(sandbox(work.path(), "pod").join("tasks/finds/stdout"));
+    assert_eq!(text.expect("output"), "hello\n");
 }
 
-/// Docker makes up to 127, and some of them twice.
+/// Docker allows up to 127 layers, and layers may repeat.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_may_have_many_layers() {
-    if !can_be_had(&[BUSYBOX]) {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -202,10 +201,9 @@ async fn an_image_may_have_many_layers() {
     assert_eq!(output(work.path(), "t"), "4hello\n");
 }
 
-/// gaps 66
 #[tokio::test(flavor = "multi_thread")]
-async fn images_know_what_they_run() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn the_default_command_of_an_image_is_used() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -213,15 +211,15 @@ async fn images_know_what_they_run() {
     save(&images.path().join("tiny:1.tar"), |_| ());
     save(&images.path().join("spoilt:latest.tar"), |layer| layer[600] ^= 1);
     let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;
-    // before the layers are known by another name
-    for (name, why) in [
+    // Runs first, before the layers are cached under another image name.
+    for (name, cause) in [
         ("spoilt", "digest mismatch: got sha256:"),
         ("moon", "cannot find moon:latest.tar"),
         ("a b", "invalid image name"),
     ] {
         master.launch(in_container(task(name, "true"), &image(name))).await;
         let status = master.wait_state(name, TaskFailed).await;
-        assert!(status.message().contains(why), "{}", status.message());
+        assert!(status.message().contains(cause), "{}", status.message());
     }
     let docker = json!({ "type": "DOCKER", "docker": { "image": "tiny:1" } });
     for (id, arguments, container, expected) in [
@@ -236,19 +234,19 @@ async fn images_know_what_they_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_may_give_up_being_root() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn the_user_of_an_image_applies_unless_the_task_sets_one() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let images = tempfile::tempdir().expect("a temporary directory");
     save_with(&json!({ "User": "app" }), &images.path().join("tiny:1.tar"));
-    // as earlier agents left it
-    let kept = work.path().join("images");
-    std::fs::DirBuilder::new().mode(0o755).create(&kept).expect("made");
+    // The mode that earlier versions used.
+    let store = work.path().join("images");
+    std::fs::DirBuilder::new().mode(0o755).create(&store).expect("created");
     let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;
-    let mode = kept.metadata().expect("a directory").mode();
-    assert_eq!(mode & 0o777, 0o700, "setuid programs of images are not for everybody");
+    let mode = store.metadata().expect("a directory").mode();
+    assert_eq!(mode & 0o777, 0o700, "setuid programs of images must not be world-accessible");
     for (id, user, expected) in [("image", None, "1234 5678\n"), ("task", Some("root"), "0 0\n")] {
         let script = "echo $(busybox id -u) $(busybox id -g); : > $MESOS_SANDBOX/file";
         let mut task = in_container(task(id, script), &image("tiny:1"));
@@ -260,10 +258,10 @@ async fn images_may_give_up_being_root() {
     }
 }
 
-/// What a process has open may lead anywhere: whoever made it came from outside.
+/// File descriptors inherited from the host could lead out of the image.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_process_in_an_image_leads_out_of_it() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn proc_links_do_not_lead_out_of_an_image() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -287,10 +285,10 @@ async fn no_process_in_an_image_leads_out_of_it() {
     }
 }
 
-/// The first process of a container runs the agent's own program, and root may trace it.
+/// A container's init process runs the agent's executable, and root may trace it.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_in_an_image_changes_the_program_of_the_agent() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn containers_cannot_modify_the_agent_executable() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -307,15 +305,15 @@ async fn nobody_in_an_image_changes_the_program_of_the_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_find_their_terminal_and_directory() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn the_terminal_and_working_directory_are_set_up_in_an_image() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let images = tempfile::tempdir().expect("a temporary directory");
-    // Images may name a directory that they lack, as builders other than Docker let them.
-    let said = json!({ "User": "app", "WorkingDir": "/srv/../srv/no/such" });
-    save_with(&said, &images.path().join("tiny:1.tar"));
+    // Builders other than Docker allow a working directory that the image lacks.
+    let text = json!({ "User": "app", "WorkingDir": "/srv/../srv/no/such" });
+    save_with(&text, &images.path().join("tiny:1.tar"));
     let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;
     let script =
         "pwd; busybox tty; busybox stty size; echo a > /dev/console; echo b > $(busybox tty)";
@@ -327,10 +325,9 @@ async fn programs_find_their_terminal_and_directory() {
     assert_eq!(output(work.path(), "t"), expected);
 }
 
-/// gaps 65
 #[tokio::test(flavor = "multi_thread")]
 async fn checks_run_in_the_image_too() {
-    if !can_be_had(&[BUSYBOX]) {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -338,7 +335,7 @@ async fn checks_run_in_the_image_too() {
     save(&images.path().join("tiny:1.tar"), |_| ());
     let (master, _agent) = connected(work.path(), images.path().to_str().expect("a path")).await;
     let mut checked = in_container(task("checked", "busybox sleep 1000"), &image("tiny:1"));
-    // what it looks for is nowhere else, and its parent is not the machine's
+    // The file exists only in the image, and PID 1 must be the container's.
     let command =
         "busybox test $(busybox cat word)$GREETING = hellohi && busybox kill -0 1 && exit 42";
     let check = json!({
@@ -350,16 +347,16 @@ async fn checks_run_in_the_image_too() {
     checked.check =
         Some(protocol::json::from_slice(check.to_string().as_bytes()).expect("a check"));
     master.launch(checked).await;
-    let told = |heard: &support::Heard| {
-        let mut statuses = heard.statuses("checked").into_iter();
+    let result = |received: &support::Received| {
+        let mut statuses = received.statuses("checked").into_iter();
         statuses.find_map(|status| status.check_status?.command?.exit_code)
     };
-    assert_eq!(master.wait_for("a result", told).await, 42);
+    assert_eq!(master.wait_for("a result", result).await, 42);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_that_the_operator_allows_are_found_in_images() {
-    if !can_be_had(&[BUSYBOX]) || !support::cgroups::can_be_had() {
+    if !is_available(&[BUSYBOX]) || !support::cgroups::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

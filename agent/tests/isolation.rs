@@ -8,13 +8,13 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning}
 use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
 
-use crate::support::cgroups::{can_be_had, holding, of_containers, read};
+use crate::support::cgroups::{cgroup_with_file, is_available, of_containers, read};
 use crate::support::http::post;
 use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
-/// Memory that a command task has beside what it asked for, in megabytes.
-const MORE: u64 = 32;
+/// Memory in megabytes that a command task gets in addition to its request.
+const EXECUTOR_MEMORY: u64 = 32;
 
 fn with(mut task: v1::TaskInfo, cpus: f64, mem: f64) -> v1::TaskInfo {
     task.resources = vec![v1::Resource::scalar("cpus", cpus), v1::Resource::scalar("mem", mem)];
@@ -28,8 +28,8 @@ fn limited(mut task: v1::TaskInfo, limits: &[(&str, f64)]) -> v1::TaskInfo {
     task
 }
 
-/// A task of a group with cgroups to itself.
-fn apart(mut task: v1::TaskInfo) -> v1::TaskInfo {
+/// Gives a task of a group its own cgroups.
+fn with_own_cgroups(mut task: v1::TaskInfo) -> v1::TaskInfo {
     let linux = v1::LinuxInfo { share_cgroups: Some(false), ..Default::default() };
     task.container = Some(v1::ContainerInfo {
         r#type: v1::container_info::Type::Mesos.into(),
@@ -39,19 +39,19 @@ fn apart(mut task: v1::TaskInfo) -> v1::TaskInfo {
     task
 }
 
-/// A script that takes memory, in megabytes.
+/// Returns a script that allocates memory.
 fn hog(megabytes: u32) -> String {
     format!("exec dd if=/dev/zero of=/dev/null bs={megabytes}M count=1")
 }
 
-/// Waits until a task runs, and names its container and the process in it.
+/// Waits until a task runs and returns its container id and pid.
 async fn running(master: &FakeMaster, id: &str) -> (String, u32) {
     let status = master.wait_state(id, TaskRunning).await;
     let container = status.container_status.expect("a container");
     (container.container_id.expect("an id").value, container.executor_pid.expect("a pid"))
 }
 
-/// What the agent says of a container's use.
+/// Returns a container's resource statistics.
 fn statistics(agent: &AgentProcess, container_id: &str) -> Value {
     let body = post(agent.port, "/api/v1", &json!({ "type": "GET_CONTAINERS" })).json();
     let containers = body["get_containers"]["containers"].as_array().cloned().unwrap_or_default();
@@ -61,7 +61,7 @@ fn statistics(agent: &AgentProcess, container_id: &str) -> Value {
 }
 
 fn wait_gone(agent: &AgentProcess) {
-    poll("end of the cgroups", || of_containers(&agent.cgroups_root).is_empty().then_some(()));
+    poll("removal of the cgroups", || of_containers(&agent.cgroups_root).is_empty().then_some(()));
 }
 
 fn is_alive(pid: i32) -> bool {
@@ -78,23 +78,22 @@ fn assert_out_of_memory(status: &v1::TaskStatus, limit_mb: u64) {
     assert_eq!(status.reason(), Reason::ContainerLimitationMemory, "{}", status.message());
     let text = format!("Memory limit exceeded: Requested: {limit_mb}MB Maximum Used: {limit_mb}MB");
     assert!(status.message().starts_with(&text), "{}", status.message());
-    let limitation = status.limitation.as_ref().expect("what it was that there was too much of");
+    let limitation = status.limitation.as_ref().expect("a limitation");
     assert_eq!(limitation.resources, [v1::Resource::scalar("mem", limit_mb as f64)]);
 }
 
-/// semantics 258
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_too_much_memory_is_ended_and_told_the_numbers() {
-    if !can_be_had() {
+async fn an_oom_kill_reports_the_limit_and_usage() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
     master.launch(with(task("hog", &hog(200)), 0.1, 64.0)).await;
-    assert_out_of_memory(&master.wait_state("hog", TaskFailed).await, 64 + MORE);
+    assert_out_of_memory(&master.wait_state("hog", TaskFailed).await, 64 + EXECUTOR_MEMORY);
     let child = format!("({}); exec sleep 1000", hog(200));
     master.launch(with(task("child", &child), 0.1, 64.0)).await;
-    assert_out_of_memory(&master.wait_state("child", TaskFailed).await, 64 + MORE);
+    assert_out_of_memory(&master.wait_state("child", TaskFailed).await, 64 + EXECUTOR_MEMORY);
     let spare = with(task("spare", &hog(80)), 0.1, 64.0);
     master.launch(spare).await;
     master.wait_state("spare", TaskFinished).await;
@@ -102,8 +101,8 @@ async fn who_takes_too_much_memory_is_ended_and_told_the_numbers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_memory_is_told_by_an_agent_that_did_not_see_it() {
-    if !can_be_had() {
+async fn an_oom_kill_while_the_agent_is_down_is_reported() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -116,53 +115,53 @@ async fn the_end_of_memory_is_told_by_an_agent_that_did_not_see_it() {
     std::fs::write(&go, "").expect("written");
     poll("end of the task", || (!is_alive(pid as i32)).then_some(()));
     agent.restart();
-    assert_out_of_memory(&master.wait_state("late", TaskFailed).await, 64 + MORE);
+    assert_out_of_memory(&master.wait_state("late", TaskFailed).await, 64 + EXECUTOR_MEMORY);
     wait_gone(&agent);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_may_be_higher_than_requests() {
-    if !can_be_had() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &["--isolation=cgroups/cpu,cgroups/mem"]).await;
-    let hello = master.heard.lock().expect("heard").hellos.last().cloned().expect("a hello");
+    let hello = master.received.lock().expect("a lock").hellos.last().cloned().expect("a hello");
     let limits = v1::agent_info::capability::Type::TaskResourceLimits;
     assert!(hello.capabilities.iter().any(|capability| capability.r#type() == limits));
     let burst = with(task("burst", &hog(200)), 0.5, 64.0);
     master.launch(limited(burst, &[("mem", 128.0), ("cpus", 1.5)])).await;
-    assert_out_of_memory(&master.wait_state("burst", TaskFailed).await, 128 + MORE);
+    assert_out_of_memory(&master.wait_state("burst", TaskFailed).await, 128 + EXECUTOR_MEMORY);
     let free = with(task("free", "cat /proc/self/oom_score_adj; exec sleep 1000"), 0.5, 64.0);
     master.launch(limited(free, &[("mem", f64::INFINITY), ("cpus", 1.5)])).await;
     let (container, _) = running(&master, "free").await;
-    let told = statistics(&agent, &container);
-    assert_eq!(told["mem_soft_limit_bytes"], (64 + MORE) * MEBIBYTE, "{told}");
-    assert!(told["mem_limit_bytes"].is_null(), "{told}");
-    assert_eq!((&told["cpus_soft_limit"], &told["cpus_limit"]), (&json!(0.6), &json!(1.6)));
+    let usage = statistics(&agent, &container);
+    assert_eq!(usage["mem_soft_limit_bytes"], (64 + EXECUTOR_MEMORY) * MEBIBYTE, "{usage}");
+    assert!(usage["mem_limit_bytes"].is_null(), "{usage}");
+    assert_eq!((&usage["cpus_soft_limit"], &usage["cpus_limit"]), (&json!(0.6), &json!(1.6)));
     let runs = work.path().join("slaves/cluster-S0/frameworks/F-0001/executors/free/runs/latest");
     let score = number_in(&runs.join("stdout"));
-    assert!((2..1000).contains(&score), "who may use more goes sooner: {score}");
+    assert!((2..1000).contains(&score), "a burstable task is OOM-killed first: {score}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fork_bomb_gets_no_further_than_its_limit() {
-    if !can_be_had() {
+async fn the_pids_limit_stops_a_fork_bomb() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &["--cgroups_pids_max=40"]).await;
-    // each forks for as long as it can, and then waits
+    // Each process forks until it fails, then sleeps.
     let bomb = "bomb() { (bomb) & (bomb) & wait; sleep 1000; }; bomb";
     master.launch(with(task("bomb", bomb), 0.1, 64.0)).await;
     let (container, _) = running(&master, "bomb").await;
-    let group = holding(&agent.cgroups_root, &container, "pids.max");
+    let group = cgroup_with_file(&agent.cgroups_root, &container, "pids.max");
     assert_eq!(read(&group, "pids.max"), "40");
-    let refused = || {
+    let failed_forks = || {
         let events = read(&group, "pids.events");
         events.split_whitespace().last().and_then(|count| count.parse::<u64>().ok())
     };
-    poll("a fork that is refused", || refused().filter(|count| *count > 0));
+    poll("a failed fork", || failed_forks().filter(|count| *count > 0));
     let count: u64 = read(&group, "pids.current").parse().expect("a number");
     assert!(count <= 40, "{count}");
     master.kill("bomb", Some(Duration::ZERO)).await;
@@ -172,46 +171,46 @@ async fn a_fork_bomb_gets_no_further_than_its_limit() {
     many.resources.push(v1::Resource::scalar("pids", 77.0));
     master.launch(many).await;
     let (container, _) = running(&master, "many").await;
-    let group = holding(&agent.cgroups_root, &container, "pids.max");
-    assert_eq!(read(&group, "pids.max"), "77", "it asked for as many");
+    let group = cgroup_with_file(&agent.cgroups_root, &container, "pids.max");
+    assert_eq!(read(&group, "pids.max"), "77", "the requested limit");
     assert_eq!(statistics(&agent, &container)["processes"], 1);
 }
 
-/// Judged by the kernel's own count of the times at which the task had to wait, whatever the time was.
+/// Uses the kernel's throttling counter, not timings.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_too_much_of_the_processors_has_to_wait() {
-    if !can_be_had() {
+async fn the_cfs_quota_throttles_a_task() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &["--cgroups_enable_cfs"]).await;
     master.launch(with(task("burner", "while :; do :; done"), 0.1, 32.0)).await;
     let (container, _) = running(&master, "burner").await;
-    let group = holding(&agent.cgroups_root, &container, "cpu.stat");
+    let group = cgroup_with_file(&agent.cgroups_root, &container, "cpu.stat");
     let throttled = || {
         let stat = read(&group, "cpu.stat");
         let line = stat.lines().find_map(|line| line.strip_prefix("nr_throttled "));
         line.and_then(|count| count.parse::<u64>().ok()).filter(|count| *count >= 3)
     };
     let count = poll("throttling", throttled);
-    let told = statistics(&agent, &container);
-    assert!(told["cpus_nr_throttled"].as_u64().is_some_and(|told| told >= count), "{told}");
-    assert!(told["cpus_user_time_secs"].as_f64().is_some_and(|time| time > 0.0), "{told}");
-    assert_eq!(told["cpus_limit"], 0.2);
+    let usage = statistics(&agent, &container);
+    assert!(usage["cpus_nr_throttled"].as_u64().is_some_and(|usage| usage >= count), "{usage}");
+    assert!(usage["cpus_user_time_secs"].as_f64().is_some_and(|time| time > 0.0), "{usage}");
+    assert_eq!(usage["cpus_limit"], 0.2);
     master.kill("burner", Some(Duration::ZERO)).await;
     master.wait_state("burner", TaskKilled).await;
     wait_gone(&agent);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_daemon_ends_with_its_task_even_if_its_shim_was_killed() {
-    if !can_be_had() {
+async fn a_daemon_is_killed_with_its_task_even_if_the_shim_was_killed() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
     let pid_file = work.path().join("daemon");
-    // a session of its own, and no parent of the container's
+    // The daemon has its own session and is reparented.
     let daemon = format!(
         "(setsid sh -c 'echo $$ > {0}.new; mv {0}.new {0}; exec sleep 1000' &)",
         pid_file.display()
@@ -219,7 +218,7 @@ async fn a_daemon_ends_with_its_task_even_if_its_shim_was_killed() {
     let wait = format!("while [ ! -e {} ]; do sleep 0.01; done", pid_file.display());
     master.launch(task("ends", &format!("{daemon}; {wait}"))).await;
     master.wait_state("ends", TaskFinished).await;
-    assert!(!is_alive(number_in(&pid_file)), "it went with its task");
+    assert!(!is_alive(number_in(&pid_file)), "the daemon is killed with its task");
     std::fs::remove_file(&pid_file).expect("removed");
     master.launch(task("orphan", &format!("{daemon}; exec sleep 1000"))).await;
     let (container, first) = running(&master, "orphan").await;
@@ -231,17 +230,17 @@ async fn a_daemon_ends_with_its_task_even_if_its_shim_was_killed() {
     let shim = stat.rsplit(')').next().and_then(|rest| rest.split(' ').nth(2)).expect("a parent");
     std::process::Command::new("kill").args(["-9", shim]).status().expect("killed");
     poll("end of the first process", || (!is_alive(first as i32)).then_some(()));
-    assert!(is_alive(pid), "nobody is left to end the daemon");
+    assert!(is_alive(pid), "the daemon outlives the shim");
     agent.restart();
     let status = master.wait_state("orphan", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated);
-    assert!(!is_alive(pid), "the next agent did, by the cgroup of {container}");
+    assert!(!is_alive(pid), "the restarted agent kills the cgroup of {container}");
     wait_gone(&agent);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_of_a_group_share_cgroups_unless_they_want_their_own() {
-    if !can_be_had() {
+async fn tasks_of_a_group_share_cgroups_by_default() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -259,14 +258,15 @@ async fn tasks_of_a_group_share_cgroups_unless_they_want_their_own() {
     let status = master.wait_state("a", TaskRunning).await;
     let container = status.container_status.and_then(|status| status.container_id);
     let parent = container.and_then(|id| id.parent).expect("a parent").value;
-    let memory = holding(&agent.cgroups_root, &parent, "memory.stat");
+    let memory = cgroup_with_file(&agent.cgroups_root, &parent, "memory.stat");
     let limit = ["memory.limit_in_bytes", "memory.max"].map(|file| read(&memory, file)).concat();
     assert_eq!(limit, (160 * MEBIBYTE).to_string(), "of the executor and both tasks");
-    let own = [apart(waits("c")), apart(waits("d"))].map(|task| limited(task, &[("mem", 96.0)]));
+    let own = [with_own_cgroups(waits("c")), with_own_cgroups(waits("d"))]
+        .map(|task| limited(task, &[("mem", 96.0)]));
     master.launch_group("apart", own.to_vec()).await;
     for id in ["c", "d"] {
         let (container, _) = running(&master, id).await;
-        let memory = holding(&agent.cgroups_root, &container, "memory.stat");
+        let memory = cgroup_with_file(&agent.cgroups_root, &container, "memory.stat");
         let files = ["memory.limit_in_bytes", "memory.max"];
         assert_eq!(files.map(|file| read(&memory, file)).concat(), (96 * MEBIBYTE).to_string());
     }
@@ -279,10 +279,10 @@ async fn tasks_of_a_group_share_cgroups_unless_they_want_their_own() {
     wait_gone(&agent);
 }
 
-/// Counters that fall are taken for those of another container.
+/// Clients treat a decreasing counter as a new container.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_ended_task_has_used_stays_counted_for_its_executor() {
-    if !can_be_had() {
+async fn executor_statistics_include_terminated_tasks() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -302,10 +302,10 @@ async fn what_an_ended_task_has_used_stays_counted_for_its_executor() {
     let executor = container.and_then(|id| id.parent).expect("a parent").value;
     poll("its work", || done.exists().then_some(()));
     let used = || {
-        let told = statistics(&agent, &executor);
-        let memory = told["mem_total_bytes"].as_u64();
-        assert!(memory.is_some_and(|bytes| bytes > 0), "of all tasks together: {told}");
-        ["cpus_user_time_secs", "cpus_system_time_secs"].map(|name| told[name].as_f64())
+        let usage = statistics(&agent, &executor);
+        let memory = usage["mem_total_bytes"].as_u64();
+        assert!(memory.is_some_and(|bytes| bytes > 0), "of all tasks together: {usage}");
+        ["cpus_user_time_secs", "cpus_system_time_secs"].map(|name| usage[name].as_f64())
     };
     let before = used();
     assert!(before[0].is_some_and(|seconds| seconds > 0.0), "{before:?}");
@@ -319,32 +319,32 @@ async fn what_an_ended_task_has_used_stays_counted_for_its_executor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_task_of_a_group_that_takes_too_much_ends_those_it_shares_with() {
-    if !can_be_had() {
+async fn an_oom_kill_fails_all_tasks_that_share_the_cgroup() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
-    // one that is killed before it runs is told about otherwise
+    // A task that is killed before it runs would get a different update.
     let both = work.path().join("both").display().to_string();
     let waits = with(task("waits", &format!("touch {both}; exec sleep 1000")), 0.1, 32.0);
     let hogs = format!("while [ ! -e {both} ]; do sleep 0.01; done; {}", hog(300));
     master.launch_group("pod", vec![with(task("hog", &hogs), 0.1, 32.0), waits]).await;
-    // 32 of each task and 32 of the executor
+    // 32 MB for each task and 32 MB for the executor.
     assert_out_of_memory(&master.wait_state("hog", TaskFailed).await, 96);
     assert_out_of_memory(&master.wait_state("waits", TaskFailed).await, 96);
-    let waits = apart(with(task("waits-apart", "exec sleep 1000"), 0.1, 32.0));
-    let hogs = apart(with(task("hog-apart", &hog(300)), 0.1, 32.0));
+    let waits = with_own_cgroups(with(task("waits-apart", "exec sleep 1000"), 0.1, 32.0));
+    let hogs = with_own_cgroups(with(task("hog-apart", &hog(300)), 0.1, 32.0));
     master.launch_group("pod-apart", vec![hogs, waits]).await;
     assert_out_of_memory(&master.wait_state("hog-apart", TaskFailed).await, 32);
     master.wait_state("waits-apart", TaskKilled).await;
     wait_gone(&agent);
 }
 
-/// In v2 the kernel has limits for all containers of an executor once one of them has its own.
+/// With cgroups v2, enabling a controller for one nested container enables it for all its siblings.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_shares_cgroups_beside_one_that_does_not_has_the_limit_of_all() {
-    if !can_be_had() {
+async fn a_task_with_shared_cgroups_gets_the_executor_limit() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -352,7 +352,7 @@ async fn who_shares_cgroups_beside_one_that_does_not_has_the_limit_of_all() {
     let go = work.path().join("go");
     let wait = format!("while [ ! -e {} ]; do sleep 0.01; done", go.display());
     let hogs = format!("{wait}; ({}) && echo fits; {}", hog(60), hog(300));
-    let waits = apart(with(task("apart", "exec sleep 1000"), 0.1, 64.0));
+    let waits = with_own_cgroups(with(task("apart", "exec sleep 1000"), 0.1, 64.0));
     for task in [waits, with(task("shares", &hogs), 0.1, 32.0)] {
         let id = task.task_id.value.clone();
         master.launch_group("pod", vec![task]).await;
@@ -361,14 +361,14 @@ async fn who_shares_cgroups_beside_one_that_does_not_has_the_limit_of_all() {
     agent.restart();
     master.wait_connected(2).await;
     std::fs::write(&go, "").expect("written");
-    // 32 of the executor, too
+    // Includes 32 MB for the executor.
     assert_out_of_memory(&master.wait_state("shares", TaskFailed).await, 128);
     let tasks = work.path().join("slaves/cluster-S0/frameworks/F-0001/executors/pod/runs/latest");
     assert_eq!(read(&tasks.join("tasks/shares"), "stdout"), "fits");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_chooses_no_limits_has_none() {
+async fn posix_isolators_enforce_no_limits() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &["--isolation=posix/cpu,posix/mem"]).await;
     master.launch(with(task("hog", &hog(128)), 0.1, 32.0)).await;
@@ -376,8 +376,8 @@ async fn who_chooses_no_limits_has_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_are_seen_to_by_an_agent_that_sets_none() {
-    if !can_be_had() {
+async fn existing_limits_are_maintained_after_a_restart_without_cgroups_isolation() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -394,12 +394,12 @@ async fn limits_are_seen_to_by_an_agent_that_sets_none() {
     master.launch(with(task("free", &hog(300)), 0.1, 64.0)).await;
     master.wait_state("free", TaskFinished).await;
     std::fs::write(&go, "").expect("written");
-    assert_out_of_memory(&master.wait_state("old", TaskFailed).await, 128 + MORE);
+    assert_out_of_memory(&master.wait_state("old", TaskFailed).await, 128 + EXECUTOR_MEMORY);
 }
 
-/// No kernel is needed for it: the agent looks, and the task never ends by itself.
+/// Needs no kernel support: the agent scans the sandbox, and the task never exits by itself.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {
+async fn exceeding_the_disk_quota_kills_the_task() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let isolation = "--isolation=posix/cpu,posix/mem,disk/du";
     let flags = [isolation, "--container_disk_watch_interval=20ms"];
@@ -416,7 +416,7 @@ async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {
     master.launch(sized("little", &fills(4))).await;
     let (little, pid) = running(&master, "little").await;
     let used = || statistics(&agent, &little)["disk_used_bytes"].as_u64();
-    poll("a look at the disk", || used().filter(|used| *used >= 4 * MEBIBYTE));
+    poll("a disk scan", || used().filter(|used| *used >= 4 * MEBIBYTE));
     assert_eq!(statistics(&agent, &little)["disk_limit_bytes"], 8 * MEBIBYTE);
     agent.restart();
     master.wait_connected(2).await;
@@ -424,9 +424,9 @@ async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {
     let status = master.wait_state("much", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ContainerLimitationDisk, "{}", status.message());
     assert!(status.message().ends_with("exceeds quota (8MB)"), "{}", status.message());
-    let limitation = status.limitation.as_ref().expect("what there was too much of");
+    let limitation = status.limitation.as_ref().expect("a limitation");
     assert_eq!(limitation.resources, [v1::Resource::scalar("disk", 8.0)]);
-    assert!(is_alive(pid as i32), "who kept to it runs on");
+    assert!(is_alive(pid as i32), "the task within its quota keeps running");
     let sandbox =
         agent.work_dir.join("slaves/cluster-S0/frameworks/F-0001/executors/little/runs/latest");
     std::fs::write(sandbox.join("later"), vec![1; 8 * MEBIBYTE as usize]).expect("written");
@@ -435,13 +435,13 @@ async fn who_takes_too_much_of_the_disk_is_ended_and_told_the_numbers() {
     master.launch(sized("free", &fills(16))).await;
     let (free, _) = running(&master, "free").await;
     let used = || statistics(&agent, &free)["disk_used_bytes"].as_u64();
-    poll("a look at the disk", || used().filter(|used| *used >= 16 * MEBIBYTE));
-    assert_eq!(master.heard.lock().expect("heard").states("free").last(), Some(&TaskRunning));
+    poll("a disk scan", || used().filter(|used| *used >= 16 * MEBIBYTE));
+    assert_eq!(master.received.lock().expect("a lock").states("free").last(), Some(&TaskRunning));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cgroups_of_nobody_are_removed_at_the_start_and_those_of_others_are_left() {
-    if !can_be_had() {
+async fn orphaned_cgroups_are_removed_at_startup_except_those_of_other_agents() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -449,36 +449,35 @@ async fn cgroups_of_nobody_are_removed_at_the_start_and_those_of_others_are_left
     master.launch(task("stays", "exec sleep 1000")).await;
     let (container, pid) = running(&master, "stays").await;
     agent.kill();
-    let memory = holding(&agent.cgroups_root, &container, "memory.stat");
-    let place = memory.parent().expect("the agent's place").to_owned();
-    let unknown = place.join("4a8c5d38-0000-4000-8000-000000000000/nested");
-    let others = place.with_file_name("another-agent").join("container");
+    let memory = cgroup_with_file(&agent.cgroups_root, &container, "memory.stat");
+    let root = memory.parent().expect("the agent's cgroup").to_owned();
+    let unknown = root.join("4a8c5d38-0000-4000-8000-000000000000/nested");
+    let others = root.with_file_name("another-agent").join("container");
     for directory in [&unknown, &others] {
-        std::fs::create_dir_all(directory).expect("made");
+        std::fs::create_dir_all(directory).expect("created");
     }
     let mut stray = std::process::Command::new("sleep").arg("1000").spawn().expect("started");
     std::fs::write(unknown.join("cgroup.procs"), stray.id().to_string()).expect("entered");
     agent.restart();
     master.wait_connected(2).await;
-    assert!(!stray.wait().expect("ended").success(), "what runs there is nobody's");
+    assert!(!stray.wait().expect("ended").success(), "the orphan is killed");
     assert!(!unknown.parent().expect("a parent").exists() && others.exists());
-    assert!(is_alive(pid as i32) && memory.exists(), "what is known runs on");
+    assert!(is_alive(pid as i32) && memory.exists(), "the known task keeps running");
     master.kill("stays", Some(Duration::ZERO)).await;
     master.wait_state("stays", TaskKilled).await;
     poll("removal", || (!memory.exists()).then_some(()));
 }
 
-/// An agent that cannot do what it is told to says what is missing, and one that was told nothing does
-/// without.
+/// An explicitly requested isolator that is unavailable is an error. A default one is skipped.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_is_an_error_only_if_it_was_asked_for() {
+async fn missing_cgroups_are_an_error_only_if_requested() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let nowhere = work.path().join("nowhere");
     let hierarchy = format!("--cgroups_hierarchy={}", nowhere.display());
     let (master, agent) = connected(&work.path().join("a"), &[&hierarchy]).await;
     master.launch(task("plain", "true")).await;
     master.wait_state("plain", TaskFinished).await;
-    master.launch_group("pod", vec![apart(task("apart", "true"))]).await;
+    master.launch_group("pod", vec![with_own_cgroups(task("apart", "true"))]).await;
     let status = master.wait_state("apart", TaskFailed).await;
     assert!(status.message().contains("per-task cgroups"), "{}", status.message());
     drop(agent);

@@ -11,26 +11,26 @@ use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::json;
 
 use crate::executor_volumes::volume;
-use crate::support::cgroups::can_be_had;
-use crate::support::executor::{call, connect, custom, say, update};
+use crate::support::cgroups::is_available;
+use crate::support::executor::{call, connect, custom, send_update, update};
 use crate::support::http::{get, post};
-use crate::support::outcome::{refusal, said, with_uri};
+use crate::support::outcome::{launch_error, output_of, with_uri};
 use crate::support::server::Server;
 use crate::support::{AgentProcess, FRAMEWORK, connected, poll, session, task};
 
-/// All that `GET_METRICS` says.
-fn called(agent: &AgentProcess) -> BTreeMap<String, f64> {
+/// Returns the metrics from `GET_METRICS`.
+fn get_metrics(agent: &AgentProcess) -> BTreeMap<String, f64> {
     let call = json!({ "type": "GET_METRICS", "get_metrics": {} });
-    let answer = post(agent.port, "/api/v1", &call).json();
-    let metrics = answer["get_metrics"]["metrics"].as_array().expect("a list").iter();
+    let response = post(agent.port, "/api/v1", &call).json();
+    let metrics = response["get_metrics"]["metrics"].as_array().expect("a list").iter();
     let read = |it: &serde_json::Value| Some((it["name"].as_str()?.into(), it["value"].as_f64()?));
     metrics.map(|metric| read(metric).expect("a name and a number")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_tasks_and_what_was_fetched_for_them() {
+async fn metrics_count_tasks_and_fetches() {
     let work = tempfile::tempdir().expect("a temporary directory");
-    let server = Server::start("127.0.0.1", |asked| match &*asked.path {
+    let server = Server::start("127.0.0.1", |request| match &*request.path {
         "/file" => vec![b'x'; 5000].into_response(),
         _ => StatusCode::NOT_FOUND.into_response(),
     })
@@ -39,19 +39,21 @@ async fn metrics_count_tasks_and_what_was_fetched_for_them() {
     for id in ["first", "second", "third"] {
         let mut fetches = with_uri(id, "wc -c < file", &format!("http://{}/file", server.address));
         fetches.command.as_mut().expect("a command").uris[0].cache = Some(true);
-        assert_eq!(said(&master, work.path(), fetches).await, "5000\n");
+        assert_eq!(output_of(&master, work.path(), fetches).await, "5000\n");
     }
-    assert_eq!(server.take_asked().len(), 1, "the others have it from the cache");
-    refusal(&master, with_uri("fails", "true", &format!("http://{}/moon", server.address))).await;
+    assert_eq!(server.take_requests().len(), 1, "the others have it from the cache");
+    launch_error(&master, with_uri("fails", "true", &format!("http://{}/moon", server.address)))
+        .await;
     for id in ["killed", "runs"] {
         master.launch(task(id, "sleep 1000")).await;
         master.wait_state(id, TaskRunning).await;
     }
     master.kill("killed", None).await;
     master.wait_state("killed", TaskKilled).await;
-    let used = || called(&agent)["slave/mem_used"];
-    poll("the end of all executors but one", || (used() <= 64.0).then_some(()));
-    let (called, snapshot) = (called(&agent), get(agent.port, "/metrics/snapshot").json());
+    let used = || get_metrics(&agent)["slave/mem_used"];
+    poll("removal of all executors but one", || (used() <= 64.0).then_some(()));
+    let (get_metrics, snapshot) =
+        (get_metrics(&agent), get(agent.port, "/metrics/snapshot").json());
     let prometheus = get(agent.port, "/metrics").text();
     for (name, value) in [
         ("containerizer/fetcher/cache_size_total_bytes", 1_048_576.0),
@@ -68,7 +70,7 @@ async fn metrics_count_tasks_and_what_was_fetched_for_them() {
         ("slave/mem_total", 4096.0),
         ("slave/mem_used", 64.0),
     ] {
-        assert_eq!(called.get(name), Some(&value), "{name}");
+        assert_eq!(get_metrics.get(name), Some(&value), "{name}");
         assert_eq!(snapshot[name].as_f64(), Some(value), "{name}");
         let name = name.replace("slave/", "agent/").replace('/', "_");
         let line = format!("mesolith_{name} {value}");
@@ -77,41 +79,42 @@ async fn metrics_count_tasks_and_what_was_fetched_for_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_what_executors_say_and_hear() {
+async fn metrics_count_status_updates_and_framework_messages() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
-    let refuse = || {
-        let said = call("UPDATE", &json!({ "update": { "status": update("t", "TASK_FAILED").0 } }));
-        assert!(post(agent.port, "/api/v1/executor", &said).status >= 400);
+    let send_invalid_update = || {
+        let text = call("UPDATE", &json!({ "update": { "status": update("t", "TASK_FAILED").0 } }));
+        assert!(post(agent.port, "/api/v1/executor", &text).status >= 400);
     };
     let message = |executor_id: &str| {
         let (framework_id, executor_id) = (FRAMEWORK.to_owned(), executor_id.to_owned());
         let message = FrameworkMessage { framework_id, executor_id, ..Default::default() };
-        master.say(to_agent::Message::FrameworkMessage(message))
+        master.send(to_agent::Message::FrameworkMessage(message))
     };
-    refuse();
+    send_invalid_update();
     master.launch(custom("t", "exec sleep 1000")).await;
-    refuse();
+    send_invalid_update();
     let executor = connect(&agent, &json!({}));
     executor.expect("LAUNCH");
-    say(&agent, &executor, "t", "TASK_RUNNING");
+    send_update(&agent, &executor, "t", "TASK_RUNNING");
     for executor_id in ["nobody", "e", "e"] {
         message(executor_id).await;
     }
     for _ in 0..2 {
         executor.expect("MESSAGE");
     }
-    let called = called(&agent);
-    let counted =
-        |name: &str| ["valid", "invalid"].map(|it| called[&format!("slave/{it}_{name}")] as u64);
+    let get_metrics = get_metrics(&agent);
+    let counted = |name: &str| {
+        ["valid", "invalid"].map(|it| get_metrics[&format!("slave/{it}_{name}")] as u64)
+    };
     assert_eq!(counted("status_updates"), [1, 2]);
     assert_eq!(counted("framework_messages"), [2, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_what_is_removed_and_what_cannot_be() {
-    let [work, place] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let program = place.path().join("untidy");
+async fn metrics_count_removals_and_destroy_errors() {
+    let [work, directory] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let program = directory.path().join("untidy");
     std::fs::write(&program, "#!/bin/sh\ncat > /dev/null\n[ $1 != cleanup ]\n").expect("written");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("changed");
     let isolation = format!("--isolation={}", program.display());
@@ -119,13 +122,13 @@ async fn metrics_count_what_is_removed_and_what_cannot_be() {
     let (master, agent) = connected(work.path(), &flags).await;
     master.launch(task("t", "true")).await;
     for name in ["containerizer/mesos/container_destroy_errors", "gc/path_removals_succeeded"] {
-        assert_eq!(poll(name, || Some(called(&agent)[name] as u64).filter(|it| *it > 0)), 1);
+        assert_eq!(poll(name, || Some(get_metrics(&agent)[name] as u64).filter(|it| *it > 0)), 1);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_tasks_have_is_shown_as_it_is() {
-    if !can_be_had() {
+async fn task_resources_and_limits_are_reported_exactly() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -146,16 +149,16 @@ async fn what_tasks_have_is_shown_as_it_is() {
         launch
     });
     assert!(launched.text().contains("/no/such/program"), "{}", launched.text());
-    let called = called(&agent);
+    let get_metrics = get_metrics(&agent);
     let names = ["slave/disk_used", "slave/container_launch_errors"];
-    assert_eq!(names.map(|name| called[name] as u64), [8, 1]);
+    assert_eq!(names.map(|name| get_metrics[name] as u64), [8, 1]);
     let state = get(agent.port, "/state").json();
     let limits = &state["frameworks"][0]["executors"][0]["tasks"][0]["limits"];
     assert_eq!(*limits, json!({ "cpus": "Infinity", "mem": 100.0 }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_update_that_waits_for_its_acknowledgement_is_shown() {
+async fn the_state_of_the_unacknowledged_update_is_reported() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
     master.acknowledge(false);
@@ -171,7 +174,7 @@ async fn the_update_that_waits_for_its_acknowledgement_is_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_shows_its_log() {
+async fn the_agent_log_is_readable() {
     let [work, logs] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let log = logs.path().join("log");
     std::fs::write(&log, "0123456789").expect("written");

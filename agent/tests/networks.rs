@@ -9,8 +9,8 @@ use serde_json::json;
 
 use crate::support;
 use crate::support::containers::{in_container, output};
-use crate::support::networks::{Bridge, ISOLATION, can_be_had, network};
-use crate::support::outcome::refusal;
+use crate::support::networks::{Bridge, ISOLATION, is_available, network};
+use crate::support::outcome::launch_error;
 use crate::support::{connected, free_port, poll, task};
 
 fn addresses(status: &v1::TaskStatus) -> Vec<String> {
@@ -19,12 +19,12 @@ fn addresses(status: &v1::TaskStatus) -> Vec<String> {
     networks.flat_map(|network| network.ip_addresses).filter_map(|it| it.ip_address).collect()
 }
 
-/// A server on a port that every container has for itself.
+/// A server on a fixed port in the container's network namespace.
 const SERVE: &str = "exec python3 -m http.server 8000";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_have_addresses_and_ports_of_their_own() {
-    if !can_be_had() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -35,8 +35,8 @@ async fn containers_have_addresses_and_ports_of_their_own() {
     let mut mapped = in_container(task("mapped", SERVE), &network(&ports));
     master.launch(mapped.clone()).await;
     let status = master.wait_state("mapped", TaskFailed).await;
-    let why = format!("port {port} is not among the container's resources");
-    assert!(status.message().contains(&why), "it may be another's: {status:?}");
+    let cause = format!("port {port} is not among the container's resources");
+    assert!(status.message().contains(&cause), "the port may belong to another task: {status:?}");
     let port_range = (u64::from(port), u64::from(port));
     mapped.resources.push(v1::Resource::ranges("ports", &[port_range]));
     mapped.task_id = "mapped-2".into();
@@ -52,13 +52,13 @@ async fn containers_have_addresses_and_ports_of_their_own() {
     assert!(address.starts_with(&bridge.subnet), "{address}");
     let reach = |text: String| {
         let address: SocketAddr = text.parse().expect("an address");
-        poll("an answer", || TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok());
+        poll("a response", || TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok());
     };
     reach(format!("{address}:8000"));
     reach(format!("{}.1:{port}", bridge.subnet));
     master
-        .wait_for("a healthy task", |heard| {
-            heard
+        .wait_for("a healthy task", |received| {
+            received
                 .statuses("checked")
                 .iter()
                 .any(|status| status.healthy == Some(true))
@@ -75,16 +75,16 @@ async fn containers_have_addresses_and_ports_of_their_own() {
     for id in ["mapped-2", "checked"] {
         master.kill(id, Some(Duration::ZERO)).await;
         let status = master.wait_state(id, TaskKilled).await;
-        assert!(addresses(&status)[0].starts_with(&bridge.subnet), "the next agent knows it");
+        assert!(addresses(&status)[0].starts_with(&bridge.subnet), "the address is recovered");
     }
     poll("addresses that are free", || (bridge.taken() == 0).then_some(()));
     let left = || std::fs::read_dir(work.path().join("networks")).into_iter().flatten().count();
-    poll("the end of the namespaces", || (left() == 0).then_some(()));
+    poll("removal of the namespaces", || (left() == 0).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
-    if !can_be_had() {
+async fn hostnames_resolve_and_tasks_of_a_group_share_a_network() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -98,8 +98,8 @@ async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
     master.launch(in_container(task("named", script), &named)).await;
     let status = master.wait_state("named", TaskFinished).await;
     let address = &addresses(&status)[0];
-    let said = output(work.path(), "named");
-    let words: Vec<&str> = said.split_whitespace().collect();
+    let text = output(work.path(), "named");
+    let words: Vec<&str> = text.split_whitespace().collect();
     assert_eq!(words, ["web-1", address, "web-1", address, "eth0", "lo"]);
     let mut executor = support::default_executor("pod");
     executor.container = in_container(task("x", ""), &named).container;
@@ -121,8 +121,8 @@ async fn containers_know_their_names_and_tasks_of_a_group_share_a_network() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_gets_the_address_that_it_asks_for() {
-    if !can_be_had() {
+async fn a_requested_ip_address_is_assigned() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -131,10 +131,11 @@ async fn a_container_gets_the_address_that_it_asks_for() {
     let (master, mut agent) = connected(work.path(), &[ISOLATION, &bridge.flag(), &slow]).await;
     let address = format!("{}.77", bridge.subnet);
     let at = |id: &str, address: &str| {
-        let wanted = json!({ "ip_addresses": [{ "ip_address": address }, { "protocol": "IPv4" }] });
-        in_container(task(id, "exec sleep 1000"), &network(&wanted))
+        let requested =
+            json!({ "ip_addresses": [{ "ip_address": address }, { "protocol": "IPv4" }] });
+        in_container(task(id, "exec sleep 1000"), &network(&requested))
     };
-    // Each comes while the plugins still take it back from the one before, the last to another agent.
+    // Each launch arrives while the plugins are still releasing the address; the last one follows an agent restart.
     for id in ["first", "second", "third"] {
         if id == "third" {
             agent.restart();
@@ -142,13 +143,13 @@ async fn a_container_gets_the_address_that_it_asks_for() {
         }
         master.launch(at(id, &address)).await;
         assert_eq!(addresses(&master.wait_state(id, TaskRunning).await), [&*address]);
-        let why = refusal(&master, at(&format!("beside-{id}"), &address)).await;
-        assert!(why.contains(&address), "{why}");
+        let cause = launch_error(&master, at(&format!("beside-{id}"), &address)).await;
+        assert!(cause.contains(&address), "{cause}");
         master.kill(id, None).await;
         master.wait_state(id, TaskKilled).await;
     }
-    let why = refusal(&master, at("nonsense", "moon")).await;
-    assert!(why.contains("moon"), "{why}");
+    let cause = launch_error(&master, at("nonsense", "moon")).await;
+    assert!(cause.contains("moon"), "{cause}");
 }
 
 const PORTS: [&str; 3] = [
@@ -157,12 +158,12 @@ const PORTS: [&str; 3] = [
     "--container_ports_watch_interval=20ms",
 ];
 
-/// It needs nothing of the kernel but what it tells.
+/// Needs no kernel support beyond socket listing.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_thief_is_ended_and_told_the_port() {
+async fn listening_on_an_unallocated_port_kills_the_task() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &PORTS).await;
-    let [own, stolen] = [free_port(), free_port()].map(u64::from);
+    let [own, unallocated] = [free_port(), free_port()].map(u64::from);
     let serve = |id: &str, port: u64| {
         let mut task = task(id, &format!("exec python3 -m http.server --bind 127.0.0.1 {port}"));
         task.resources.push(v1::Resource::ranges("ports", &[(own, own)]));
@@ -170,21 +171,24 @@ async fn a_port_thief_is_ended_and_told_the_port() {
     };
     master.launch(serve("honest", own)).await;
     poll("a server", || TcpStream::connect(("127.0.0.1", own as u16)).ok());
-    master.launch(serve("thief", stolen)).await;
+    master.launch(serve("thief", unallocated)).await;
     let status = master.wait_state("thief", TaskFailed).await;
     assert_eq!(status.reason(), v1::task_status::Reason::ContainerLimitation);
-    assert!(status.message().ends_with(&format!(": {stolen}")), "{}", status.message());
-    let limitation = status.limitation.as_ref().expect("what there was too much of");
-    assert_eq!(limitation.resources, [v1::Resource::ranges("ports", &[(stolen, stolen)])]);
-    let said = master.heard.lock().expect("heard").states("honest");
-    assert_eq!(said.last(), Some(&TaskRunning));
+    assert!(status.message().ends_with(&format!(": {unallocated}")), "{}", status.message());
+    let limitation = status.limitation.as_ref().expect("a limitation");
+    assert_eq!(
+        limitation.resources,
+        [v1::Resource::ranges("ports", &[(unallocated, unallocated)])]
+    );
+    let text = master.received.lock().expect("a lock").states("honest");
+    assert_eq!(text.last(), Some(&TaskRunning));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ports_are_those_of_an_executor_with_all_that_lives_in_it() {
+async fn port_enforcement_covers_nested_containers() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &PORTS).await;
-    let [own, stolen] = [free_port(), free_port()];
+    let [own, unallocated] = [free_port(), free_port()];
     let serve = |port| format!("exec python3 -m http.server --bind 127.0.0.1 {port}");
     let mut executor = support::default_executor("pod");
     executor.resources.push(v1::Resource::ranges("ports", &[(own.into(), own.into())]));
@@ -193,8 +197,8 @@ async fn ports_are_those_of_an_executor_with_all_that_lives_in_it() {
     let id = status.and_then(|status| status.container_id).expect("a container");
     poll("a server", || TcpStream::connect(("127.0.0.1", own)).ok());
     let path = [&*id.parent.as_ref().expect("an executor").value, &id.value, "thief"];
-    let launch = json!({ "command": { "value": serve(stolen) } });
+    let launch = json!({ "command": { "value": serve(unallocated) } });
     support::session::call(agent.port, "LAUNCH_CONTAINER", &path, launch);
     let status = master.wait_state("serves", TaskFailed).await;
-    assert!(status.message().ends_with(&format!(": {stolen}")), "{}", status.message());
+    assert!(status.message().ends_with(&format!(": {unallocated}")), "{}", status.message());
 }

@@ -11,20 +11,20 @@ use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use redb::{Database, TableDefinition};
 use serde_json::json;
 
-use crate::support::cgroups::{can_be_had, of_containers};
-use crate::support::containers::{can_make_namespaces, in_container};
+use crate::support::cgroups::{is_available, of_containers};
+use crate::support::containers::{can_create_namespaces, in_container};
 use crate::support::http::get;
 use crate::support::networks::{self, Bridge, network};
 use crate::support::{AgentProcess, FakeMaster, connected, poll, shim_of, task};
 
 const PLAIN: &[&str] = &["--launcher=posix", "--isolation=posix/cpu,posix/mem"];
 const OWN_PIDS: &[&str] = &["--isolation=cgroups/all,namespaces/pid"];
-/// Leaves its first process and ignores whoever asks it to end.
+/// Starts a daemon and ignores SIGTERM.
 const STUBBORN: &str = "trap '' TERM
 (setsid sh -c 'trap \"\" TERM; while :; do sleep 1; done' &)
 while :; do sleep 1; done";
 
-/// The processes with this word in their environment: all of one task's.
+/// Returns the processes whose environment contains `mark`, which identifies one task.
 fn processes_of(mark: &str) -> Vec<i32> {
     let processes = fs::read_dir("/proc").expect("/proc").flatten();
     let is_marked = |pid: &i32| {
@@ -37,13 +37,13 @@ fn processes_of(mark: &str) -> Vec<i32> {
         .collect()
 }
 
-/// Runs tasks that are hard to end, and waits until all of their processes are there.
+/// Launches tasks that ignore SIGTERM and waits until all their processes exist.
 async fn run(master: &FakeMaster, mark: &str, count: usize) {
     for number in 0..count {
         let id = format!("{mark}-{number}-");
         master.launch(task(&id, STUBBORN)).await;
         master.wait_state(&id, TaskRunning).await;
-        // two loops and what they run
+        // Two shell loops and their children.
         poll("the task's processes", || (processes_of(&id).len() >= 4).then_some(()));
     }
 }
@@ -53,7 +53,7 @@ fn shims(work_dir: &Path) -> Vec<i32> {
     containers.map(|it| shim_of(&it.path()).expect("a claim")).collect()
 }
 
-/// Has an agent lose its directory again and again, with its tasks running. `with_shims` has those die with it, too.
+/// Repeatedly deletes the work directory of an agent with running tasks. `with_shims` also kills the shims.
 async fn check_lost_directory(flags: &[&str], with_shims: bool) {
     let work = tempfile::tempdir().expect("a temporary directory");
     let work_dir = work.path().join("agent");
@@ -70,18 +70,18 @@ async fn check_lost_directory(flags: &[&str], with_shims: bool) {
         }
         let removed = Command::new("rm").arg("-rf").arg(&work_dir).status().expect("rm");
         assert!(removed.success());
-        master.heard.lock().expect("heard").forget();
+        master.received.lock().expect("a lock").forget();
         agent.restart();
         master.wait_connected(round + 1).await;
-        assert!(processes_of(&mark).is_empty(), "round {round}: they run on");
+        assert!(processes_of(&mark).is_empty(), "round {round}: orphans are still running");
         assert!(of_containers(&agent.cgroups_root).is_empty(), "round {round}: cgroups are left");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_end_whose_agent_lost_its_directory() {
+async fn containers_are_killed_when_the_work_directory_is_lost() {
     check_lost_directory(PLAIN, false).await;
-    if can_be_had() {
+    if is_available() {
         check_lost_directory(&[], false).await;
         check_lost_directory(&[], true).await;
         check_lost_directory(OWN_PIDS, true).await;
@@ -94,13 +94,13 @@ async fn agents_leave_each_others_containers_alone() {
     let [first, second, third] = ["a", "b", "c"].map(|name| work.path().join(name));
     let masters = [FakeMaster::start().await, FakeMaster::start().await, FakeMaster::start().await];
     let alive = AgentProcess::start(&masters[0], &first);
-    let mut down = alive.beside(&masters[1], &second);
+    let mut down = alive.sibling(&masters[1], &second);
     for (master, mark) in masters.iter().zip(["alive", "down"]) {
         master.wait_connected(1).await;
         run(master, &format!("{mark}-{}", alive.cgroups_root), 2).await;
     }
     down.kill();
-    let mut other = alive.beside(&masters[2], &third);
+    let mut other = alive.sibling(&masters[2], &third);
     masters[2].wait_connected(1).await;
     other.restart();
     masters[2].wait_connected(2).await;
@@ -117,7 +117,7 @@ async fn agents_leave_each_others_containers_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_end_at_whose_agents_address_another_is() {
+async fn containers_are_killed_when_a_new_agent_takes_the_address() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let [first, second] = ["a", "b"].map(|name| work.path().join(name));
     let master = FakeMaster::start().await;
@@ -129,12 +129,12 @@ async fn containers_end_at_whose_agents_address_another_is() {
     agent.work_dir = second;
     agent.restart();
     master.wait_connected(2).await;
-    assert!(processes_of(&mark).is_empty(), "they run on");
+    assert!(processes_of(&mark).is_empty(), "orphans are still running");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_address_in_another_network_is_another() {
-    if !can_make_namespaces() {
+async fn an_agent_in_another_network_namespace_kills_no_containers() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -146,19 +146,19 @@ async fn the_same_address_in_another_network_is_another() {
     let script = r#"exec unshare -n sh -c 'ip link set lo up; exec "$@"' sh "$@""#;
     agent.restart_by(script, Path::new("sh"));
     let (network, port) = (format!("/proc/{}/ns/net", agent.pid()), agent.port);
-    let ask = || {
+    let probe = || {
         setns(fs::File::open(&network).ok()?, CloneFlags::CLONE_NEWNET).ok()?;
         std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(|_| get(port, "/health"))
     };
-    poll("its answer", || std::thread::scope(|scope| scope.spawn(ask).join().expect("no panic")));
+    poll("a response", || std::thread::scope(|scope| scope.spawn(probe).join().expect("no panic")));
     let left = processes_of(&mark);
     agent.work_dir = first;
-    assert!(!left.is_empty(), "they were ended");
+    assert!(!left.is_empty(), "the containers were killed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn networks_are_left_of_which_nothing_is_written_down() {
-    if !networks::can_be_had() {
+async fn networks_are_detached_without_a_checkpoint() {
+    if !networks::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -175,15 +175,15 @@ async fn networks_are_left_of_which_nothing_is_written_down() {
     assert!(!removal.expect("rm").success(), "the namespace is mounted");
     agent.restart();
     master.wait_connected(2).await;
-    poll("the end of its networks", || (!joined.exists()).then_some(()));
-    // the task is launched again, and has one
+    poll("removal of its networks", || (!joined.exists()).then_some(()));
+    // The task is launched again and holds one address.
     assert!(bridge.taken() <= 1, "{} addresses are taken", bridge.taken());
     let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
     assert!(!mounts.contains(&*joined.to_string_lossy()), "{mounts}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_cannot_read_its_checkpoint_is_a_new_one_if_it_may() {
+async fn an_unreadable_checkpoint_starts_a_new_agent_unless_strict() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[PLAIN, &["--strict=false"]].concat()).await;
     let mark = agent.cgroups_root.clone();
@@ -202,8 +202,12 @@ async fn an_agent_that_cannot_read_its_checkpoint_is_a_new_one_if_it_may() {
     assert!(!processes_of(&mark).is_empty(), "the task runs on");
     agent.restart();
     master.wait_connected(2).await;
-    assert!(processes_of(&mark).is_empty(), "nobody knows it any more");
-    let hello = master.heard.lock().expect("heard").hellos.last().cloned().expect("a hello");
-    assert_eq!((hello.agent_id.as_str(), hello.tasks.len()), ("", 0), "the masters do the rest");
+    assert!(processes_of(&mark).is_empty(), "the orphan is killed");
+    let hello = master.received.lock().expect("a lock").hellos.last().cloned().expect("a hello");
+    assert_eq!(
+        (hello.agent_id.as_str(), hello.tasks.len()),
+        ("", 0),
+        "it registers as a new agent"
+    );
     assert_eq!(get(agent.port, "/metrics/snapshot").json()["slave/recovery_errors"], 1.0);
 }

@@ -11,8 +11,8 @@ use crate::support::containers::{in_container, statistics};
 use crate::support::netns::{
     HOST, PEER, client, isolated, reflect_once, responder, shell, tcp, udp, with_port,
 };
-use crate::support::outcome::{refusal, said};
-use crate::support::{connected, end_shims, networks, poll, task};
+use crate::support::outcome::{launch_error, output_of};
+use crate::support::{connected, kill_shims, networks, poll, task};
 
 const ISOLATION: &str = "--isolation=network/port_mapping";
 const RESOURCES: &str = "--resources=cpus:4;mem:4096;ephemeral_ports:[61440-63487]";
@@ -38,16 +38,16 @@ fn a_container_is_reachable_only_on_its_ports() {
         assert_eq!(poll("local response", || tcp(HOST, 31000)), "web");
         reflect_once(&peer, 7);
         let script = [CALL_AGENT, &client(HOST, 31000), &client(PEER, 7)].join(" && ");
-        let output = said(&master, work.path(), task("client", &script)).await;
+        let output = output_of(&master, work.path(), task("client", &script)).await;
         let port = output.trim().strip_prefix(&format!("200\nweb\n{HOST}:")).expect(&output);
         assert!((62464..=63487).contains(&port.parse::<u16>().expect("a port")), "{port}");
         master.launch(task("second", "exec sleep 1000")).await;
         master.wait_state("second", TaskRunning).await;
-        let error = refusal(&master, task("third", "true")).await;
+        let error = launch_error(&master, task("third", "true")).await;
         assert!(error.contains("all ephemeral ports are in use"), "{error}");
 
         agent.kill();
-        end_shims(work.path());
+        kill_shims(work.path());
         agent.restart();
         poll("cleanup after the crash", || (!shell("ip link").contains("vethmp")).then_some(()));
         assert!(!shell("iptables-save").contains("169.254."));
@@ -59,7 +59,7 @@ fn forwarded_ports_follow_the_tasks_of_an_executor() {
     isolated(async |_peer| {
         let work = tempfile::tempdir().expect("a temporary directory");
         let (master, _agent) = connected(work.path(), &[ISOLATION]).await;
-        assert_eq!(said(&master, work.path(), task("client", CALL_AGENT)).await, "200\n");
+        assert_eq!(output_of(&master, work.path(), task("client", CALL_AGENT)).await, "200\n");
         master
             .launch_group("pod", vec![with_port(responder("web", "", &[31000, 31001]), 31000)])
             .await;

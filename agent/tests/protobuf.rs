@@ -10,7 +10,7 @@ use crate::support::executor::custom;
 use crate::support::protobuf::{Events, post};
 use crate::support::{FRAMEWORK, connected, poll};
 
-/// No text, and with what ends the length of a record.
+/// Invalid UTF-8 that contains the RecordIO length delimiter.
 const DATA: &[u8] = b"\xff\0\n\x80";
 
 fn call(kind: call::Type) -> Call {
@@ -22,10 +22,10 @@ fn subscribe(port: u16, unacknowledged_updates: Vec<call::Update>) -> Events {
     let subscribe = Some(call::Subscribe { unacknowledged_updates, ..Default::default() });
     let call = Call { subscribe, ..call(call::Type::Subscribe) };
     let mut events = poll("executor", || Events::open(port, &call));
-    let told = events.expect(Subscribed).subscribed.expect("what it is");
-    assert_eq!(told.executor_info.executor_id, call.executor_id);
-    assert_eq!(told.framework_info.id, Some(call.framework_id));
-    assert_eq!(told.agent_info.id, Some("cluster-S0".into()));
+    let event = events.expect(Subscribed).subscribed.expect("a SUBSCRIBED event");
+    assert_eq!(event.executor_info.executor_id, call.executor_id);
+    assert_eq!(event.framework_info.id, Some(call.framework_id));
+    assert_eq!(event.agent_info.id, Some("cluster-S0".into()));
     events
 }
 
@@ -42,30 +42,30 @@ fn update(state: v1::TaskState) -> call::Update {
 }
 
 fn expect_acknowledged(events: &mut Events, call::Update { status }: &call::Update) {
-    let told = events.expect(Acknowledged).acknowledged.expect("what is acknowledged");
-    assert_eq!((&told.task_id, Some(&told.uuid)), (&status.task_id, status.uuid.as_ref()));
+    let event = events.expect(Acknowledged).acknowledged.expect("what is acknowledged");
+    assert_eq!((&event.task_id, Some(&event.uuid)), (&status.task_id, status.uuid.as_ref()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executor_hears_and_says_all_in_protobuf() {
+async fn the_executor_api_works_in_protobuf() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
     let task =
         v1::TaskInfo { data: Some(DATA.into()), ..custom("t", "touch here; exec sleep 1000") };
     master.launch(task.clone()).await;
     let mut events = subscribe(agent.port, Vec::new());
-    let given = events.expect(Launch).launch.expect("a launch").task;
-    assert_eq!((given.task_id, given.data), (task.task_id, task.data));
+    let launched = events.expect(Launch).launch.expect("a launch").task;
+    assert_eq!((launched.task_id, launched.data), (task.task_id, task.data));
     let running = update(TaskRunning);
-    let answer =
+    let response =
         post(agent.port, &Call { update: Some(running.clone()), ..call(call::Type::Update) });
-    assert_eq!(answer.status, 202, "{}", answer.text());
+    assert_eq!(response.status, 202, "{}", response.text());
     expect_acknowledged(&mut events, &running);
     let status = master.wait_state("t", TaskRunning).await;
     assert_eq!((status.uuid, status.data), (running.status.uuid, running.status.data));
     master.kill("t", None).await;
     assert_eq!(events.expect(Kill).kill.expect("a kill").task_id.value, "t");
-    // This executor, which the test plays, speaks before there is a container.
+    // The emulated executor sends calls before the container exists.
     poll("the executor's program", || {
         sandbox(work.path(), "e").join("here").exists().then_some(())
     });

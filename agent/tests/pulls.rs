@@ -12,17 +12,19 @@ use http::{HeaderValue, StatusCode};
 use serde_json::json;
 use tokio::sync::Barrier;
 
-use crate::support::busybox::{BUSYBOX, can_be_had, image};
+use crate::support::busybox::{BUSYBOX, image, is_available};
 use crate::support::connected;
 use crate::support::layout::{self, SKOPEO};
 use crate::support::netns::shell;
-use crate::support::outcome::{of_image, refusal, said, with_uri};
-use crate::support::server::{Asked, Server, redirect};
+use crate::support::outcome::{launch_error, of_image, output_of, with_uri};
+use crate::support::server::{RecordedRequest, Server, redirect};
 
 const ISOLATION: &str = "--isolation=filesystem/linux";
 
 /// Starts a server whose handler also receives the number of requests for the path so far.
-async fn counting(handler: impl Fn(&Asked, u32) -> Response + Send + Sync + 'static) -> Server {
+async fn counting(
+    handler: impl Fn(&RecordedRequest, u32) -> Response + Send + Sync + 'static,
+) -> Server {
     let counts = Mutex::new(HashMap::<String, u32>::new());
     Server::start("127.0.0.1", move |request| {
         let count = *counts
@@ -46,13 +48,13 @@ fn interrupted(start: &[u8]) -> Response {
 }
 
 /// Creates an image, and returns its manifest digest and a function that looks up request paths.
-fn repository(directory: &Path) -> (String, impl Fn(&Asked) -> Vec<u8> + use<>) {
+fn repository(directory: &Path) -> (String, impl Fn(&RecordedRequest) -> Vec<u8> + use<>) {
     let directory = directory.join("layout");
     let digest = layout::add(&directory, Some("1"), "pulled")["digest"]
         .as_str()
         .expect("a digest")
         .to_owned();
-    (digest.clone(), move |request: &Asked| {
+    (digest.clone(), move |request: &RecordedRequest| {
         let name = request.path.rsplit('/').next().filter(|it| *it != "1").unwrap_or(&digest);
         layout::blob(&directory, name).unwrap_or_default()
     })
@@ -60,7 +62,7 @@ fn repository(directory: &Path) -> (String, impl Fn(&Asked) -> Vec<u8> + use<>) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pulls_are_retried_resumed_parallel_and_revalidated() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -96,19 +98,24 @@ async fn pulls_are_retried_resumed_parallel_and_revalidated() {
     let mut fresh = image(&format!("{}/tiny:1", server.address));
     fresh["mesos"]["image"]["cached"] = json!(false);
     for id in ["first", "second"] {
-        server.take_asked();
-        assert_eq!(said(&master, work.path(), of_image(id, &fresh)).await, "pulled\n");
+        server.take_requests();
+        assert_eq!(output_of(&master, work.path(), of_image(id, &fresh)).await, "pulled\n");
     }
-    assert_eq!(server.take_asked().into_iter().map(|it| it.method).collect::<Vec<_>>(), ["HEAD"]);
-    let error =
-        refusal(&master, of_image("limited", &image(&format!("{}/tiny:limited", server.address))))
-            .await;
+    assert_eq!(
+        server.take_requests().into_iter().map(|it| it.method).collect::<Vec<_>>(),
+        ["HEAD"]
+    );
+    let error = launch_error(
+        &master,
+        of_image("limited", &image(&format!("{}/tiny:limited", server.address))),
+    )
+    .await;
     assert!(error.contains("429") && error.contains("pull limit reached"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_credential_helper_unlocks_a_nested_index() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -148,11 +155,11 @@ async fn a_credential_helper_unlocks_a_nested_index() {
         format!("--docker_config={}", json!({ "credHelpers": { &server.address: "test" } }));
     let (master, mut agent) = connected(work.path(), &[ISOLATION, &config]).await;
     let name = image(&format!("{}/tiny:1", server.address));
-    let error = refusal(&master, of_image("missing", &name)).await;
+    let error = launch_error(&master, of_image("missing", &name)).await;
     assert!(error.contains("docker-credential-test"), "{error}");
     agent.restart_by(r#"export PATH="$0:$PATH"; exec "$@""#, files.path());
     master.wait_connected(2).await;
-    assert_eq!(said(&master, work.path(), of_image("found", &name)).await, "pulled\n");
+    assert_eq!(output_of(&master, work.path(), of_image("found", &name)).await, "pulled\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,8 +181,11 @@ async fn fetches_are_retried_and_keep_credentials_private() {
     .await;
     let (master, _agent) = connected(work.path(), &[]).await;
     let uri = format!("http://token@{0}/file?{0}", server.address);
-    assert_eq!(said(&master, work.path(), with_uri("token", "cat file", &uri)).await, "/%C3%A9");
+    assert_eq!(
+        output_of(&master, work.path(), with_uri("token", "cat file", &uri)).await,
+        "/%C3%A9"
+    );
     let uri = format!("http://me:secret@{}/file?key=secret", server.address);
-    let error = refusal(&master, with_uri("wrong", "true", &uri)).await;
+    let error = launch_error(&master, with_uri("wrong", "true", &uri)).await;
     assert!(error.contains("401") && !error.contains("secret"), "{error}");
 }

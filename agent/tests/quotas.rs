@@ -11,9 +11,11 @@ use serde_json::{Value, json};
 
 use crate::executor_volumes::volume;
 use crate::support::busybox::{self, BUSYBOX, image, save};
-use crate::support::containers::{can_make_namespaces, in_container, output, sandbox, statistics};
+use crate::support::containers::{
+    can_create_namespaces, in_container, output, sandbox, statistics,
+};
 use crate::support::networks::{self, Bridge, network};
-use crate::support::outcome::{end, said};
+use crate::support::outcome::{output_of, wait_terminal};
 use crate::support::{self, AgentProcess, FakeMaster, default_executor, disk, poll, task};
 
 const STRICT: &str = "filesystem/linux,filesystem/strict,namespaces/pid";
@@ -25,7 +27,7 @@ async fn connected(work: &Path, isolation: &str, more: &[&str]) -> (FakeMaster, 
     support::connected(work, &[&flags, more].concat()).await
 }
 
-/// A task with 4 MB that stays when its script is through.
+/// Builds a task with a 4 MB quota that keeps running after its script.
 fn sized(id: &str, script: &str, container: &Value) -> v1::TaskInfo {
     in_container(disk::sized(id, 4.0, &format!("set -e; {script}; exec sleep 1000")), container)
 }
@@ -35,26 +37,26 @@ fn unlinked(file: &str) -> String {
     format!("exec 3> {file}; rm {file}; head -c 12582912 /dev/zero >&3")
 }
 
-/// The task is ended for having more than so many megabytes.
+/// Checks that the task is killed for exceeding `limit_mb`.
 async fn check(master: &FakeMaster, task: v1::TaskInfo, limit_mb: u32) {
     let id = task.task_id.value.clone();
     master.launch(task).await;
-    let status = end(master, &id).await;
+    let status = wait_terminal(master, &id).await;
     assert_eq!(status.reason(), Reason::ContainerLimitationDisk, "{id}: {}", status.message());
     assert!(status.message().ends_with(&format!("({limit_mb}MB)")), "{id}: {}", status.message());
 }
 
-/// Nothing counts but the megabyte that the task writes last.
-async fn check_spared(master: &FakeMaster, agent: &AgentProcess, task: v1::TaskInfo) {
+/// Checks that only the megabyte that the task writes last is counted.
+async fn check_not_counted(master: &FakeMaster, agent: &AgentProcess, task: v1::TaskInfo) {
     let id = task.task_id.value.clone();
     master.launch(task).await;
     master.wait_state(&id, TaskRunning).await;
     let used = || statistics(agent, &id)["disk_used_bytes"].as_u64();
-    poll("a look", || used().filter(|used| *used >> 20 == 1));
+    poll("a disk scan", || used().filter(|used| *used >> 20 == 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_deleted_and_open_counts_where_it_was() {
+async fn open_deleted_files_count_against_their_disk() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), "posix/cpu", &[]).await;
     let nothing = json!({});
@@ -65,12 +67,12 @@ async fn what_is_deleted_and_open_counts_where_it_was() {
     check(&master, in_volume, 8).await;
     let elsewhere = unlinked(&work.path().join("file").display().to_string());
     let script = format!("{elsewhere}; head -c 1M /dev/zero > later");
-    check_spared(&master, &agent, sized("elsewhere", &script, &nothing)).await;
+    check_not_counted(&master, &agent, sized("elsewhere", &script, &nothing)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_deleted_and_open_counts_in_an_image() {
-    if !busybox::can_be_had(&[BUSYBOX]) {
+async fn open_deleted_files_count_in_an_image() {
+    if !busybox::is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -80,7 +82,7 @@ async fn what_is_deleted_and_open_counts_in_an_image() {
     let install = "busybox --install -s /bin 2> /dev/null || true";
     let script =
         format!("{install}; {}; head -c 1048576 /dev/zero > /later", unlinked("/dev/file"));
-    check_spared(&master, &agent, sized("memory", &script, &image("tiny:1"))).await;
+    check_not_counted(&master, &agent, sized("memory", &script, &image("tiny:1"))).await;
     for (id, file, limit_mb) in
         [("image", "/file", 4), ("sandbox", "$MESOS_SANDBOX/file", 4), ("volume", "/data/file", 8)]
     {
@@ -92,26 +94,26 @@ async fn what_is_deleted_and_open_counts_in_an_image() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_files_of_a_network_count() {
-    if !networks::can_be_had() {
+async fn network_files_count_against_the_quota() {
+    if !networks::is_available() {
         return;
     }
     let (work, bridge) = (tempfile::tempdir().expect("a temporary directory"), Bridge::new());
     let (master, _agent) =
         connected(work.path(), "filesystem/linux,network/cni", &[&bridge.flag()]).await;
     for name in ["hosts", "hostname"] {
-        // Never the machine's, whatever is wrong.
+        // Guards against writing to the host's file if isolation is broken.
         let file = format!("/etc/{name}");
-        let machine = fs::metadata(&file).map(|it| format!("{}:{}", it.dev(), it.ino()));
-        let is_own = format!("[ $(stat -Lc %d:%i {file}) != '{}' ]", machine.unwrap_or_default());
+        let host_file = fs::metadata(&file).map(|it| format!("{}:{}", it.dev(), it.ino()));
+        let is_own = format!("[ $(stat -Lc %d:%i {file}) != '{}' ]", host_file.unwrap_or_default());
         let script = format!("{is_own}; head -c 12M /dev/zero >> {file}");
         check(&master, sized(name, &script, &network(&json!({}))), 4).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn temporary_files_count_and_are_nobody_elses() {
-    if !can_make_namespaces() {
+async fn temporary_files_are_private_and_count_against_the_quota() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -127,22 +129,22 @@ async fn temporary_files_count_and_are_nobody_elses() {
         check(&master, sized(id, &script, &nothing), 4).await;
     }
     let left = || fs::read_dir(work.path().join("run")).expect("listed").count();
-    poll("their end with their containers", || (left() == 0).then_some(()));
+    poll("removal of the temporary files", || (left() == 0).then_some(()));
     master
         .launch(sized("first", &format!("touch /tmp/{name} /var/tmp/{name} done"), &nothing))
         .await;
     poll("its files", || sandbox(work.path(), "first").join("done").exists().then_some(()));
-    let looks =
+    let inspects =
         format!("! ls /tmp/{name} && ! ls /var/tmp/{name} && ! chmod 777 /tmp && chmod -R u+rwX .");
-    let mut neighbour = task("neighbour", &looks);
+    let mut neighbour = task("neighbour", &inspects);
     neighbour.command.as_mut().expect("a command").user = Some("nobody".to_owned());
-    said(&master, work.path(), neighbour).await;
+    output_of(&master, work.path(), neighbour).await;
     assert!(["/tmp", "/var/tmp"].iter().all(|it| !Path::new(it).join(name.to_string()).exists()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_of_the_machine_is_written_to_but_volumes() {
-    if !can_make_namespaces() {
+async fn strict_isolation_allows_host_writes_only_to_volumes() {
+    if !can_create_namespaces() {
         return;
     }
     let open = || {
@@ -150,14 +152,14 @@ async fn nothing_of_the_machine_is_written_to_but_volumes() {
         builder.permissions(Permissions::from_mode(0o755)).tempdir_in("/var/lib")
     };
     let [work, host] = [(); 2].map(|()| open().expect("a temporary directory"));
-    fs::set_permissions(host.path(), Permissions::from_mode(0o777)).expect("for all");
+    fs::set_permissions(host.path(), Permissions::from_mode(0o777)).expect("chmod");
     let (master, _agent) = connected(work.path(), STRICT, &[]).await;
     let volumes = [("open", "RW"), ("closed", "RO")].map(|(inside, mode)| {
         json!({ "container_path": inside, "mode": mode, "host_path": host.path() })
     });
-    let (machine, agents) = (host.path().display(), work.path().display());
+    let (host_file, agents) = (host.path().display(), work.path().display());
     let script = format!(
-        "for it in . /tmp /var/tmp /dev/shm data open closed {machine} {agents}; do \
+        "for it in . /tmp /var/tmp /dev/shm data open closed {host_file} {agents}; do \
            mktemp -p $it > made && rm $(cat made) && echo $it; done; echo 1000 > /proc/self/oom_score_adj"
     );
     for user in ["root", "nobody"] {
@@ -165,7 +167,7 @@ async fn nothing_of_the_machine_is_written_to_but_volumes() {
         task.command.as_mut().expect("a command").user = Some(user.to_owned());
         task.resources.push(volume(user, "data", "RW"));
         master.launch(task).await;
-        assert_eq!(end(&master, user).await.state(), TaskFinished, "{user}");
+        assert_eq!(wait_terminal(&master, user).await.state(), TaskFinished, "{user}");
         assert_eq!(
             output(work.path(), user),
             ".\n/tmp\n/var/tmp\n/dev/shm\ndata\nopen\n",
@@ -175,8 +177,8 @@ async fn nothing_of_the_machine_is_written_to_but_volumes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn temporary_files_count_for_all_that_a_group_has() {
-    if !can_make_namespaces() {
+async fn temporary_files_count_against_the_group_quota() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -188,6 +190,6 @@ async fn temporary_files_count_for_all_that_a_group_has() {
     let shared = json!({ "volumes": [{ "container_path": "s", "mode": "RW", "source": source }] });
     let script = "head -c 3M /dev/zero > /tmp/file; head -c 3M /dev/zero > s/file";
     master.launch_group_on(executor, vec![sized("t", script, &shared)]).await;
-    let status = end(&master, "t").await;
+    let status = wait_terminal(&master, "t").await;
     assert!(status.message().ends_with("exceeds quota (5MB)"), "{}", status.message());
 }

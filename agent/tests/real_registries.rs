@@ -7,14 +7,14 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use serde_json::{Value, json};
 
 use crate::images::{connected, without_command};
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::busybox::{BUSYBOX, image, is_available, save};
 use crate::support::containers::{in_container, output};
 use crate::support::layout::SKOPEO;
 use crate::support::{free_port, poll, task};
 
 const REGISTRY: &str = "/usr/bin/docker-registry";
 
-/// A registry that ends with its test.
+/// A registry process that is killed on drop.
 struct Registry(std::process::Child);
 
 impl Drop for Registry {
@@ -25,7 +25,7 @@ impl Drop for Registry {
 }
 
 impl Registry {
-    /// One that keeps its files in a directory, and lets in whom this says.
+    /// Starts a registry with storage in `files` and the given authentication settings.
     fn start(files: &Path, auth: &Value) -> (Self, String) {
         let address = format!("127.0.0.1:{}", free_port());
         let config = json!({
@@ -48,7 +48,7 @@ impl Registry {
     }
 }
 
-/// Puts the image into a registry under the name `a/tiny:1`.
+/// Pushes the test image as `a/tiny:1`.
 fn push(files: &Path, address: &str, flags: &[&str]) {
     let archive = files.join("tiny.tar");
     save(&archive, |_| ());
@@ -64,7 +64,7 @@ fn push(files: &Path, address: &str, flags: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn images_come_from_registries() {
-    if !can_be_had(&[BUSYBOX, REGISTRY, SKOPEO]) {
+    if !is_available(&[BUSYBOX, REGISTRY, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -82,10 +82,10 @@ async fn images_come_from_registries() {
     assert!(status.message().contains("404"), "{}", status.message());
 }
 
-/// Those are described in another way ("schema 1").
+/// Old images use manifest schema 1.
 #[tokio::test(flavor = "multi_thread")]
-async fn old_images_come_from_registries_too() {
-    if !can_be_had(&[BUSYBOX, REGISTRY, SKOPEO]) {
+async fn schema_1_images_can_be_pulled() {
+    if !is_available(&[BUSYBOX, REGISTRY, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -108,8 +108,8 @@ async fn old_images_come_from_registries_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn registries_let_in_who_has_the_password() {
-    if !can_be_had(&[BUSYBOX, REGISTRY, SKOPEO]) {
+async fn private_registries_require_credentials() {
+    if !is_available(&[BUSYBOX, REGISTRY, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

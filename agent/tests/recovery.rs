@@ -11,12 +11,12 @@ use protocol::v1::task_status::Reason;
 use rand::{RngExt, SeedableRng};
 
 use crate::support;
-use crate::support::cgroups::{can_be_had, read};
+use crate::support::cgroups::{is_available, read};
 use crate::support::{
-    AgentProcess, FRAMEWORK, FakeMaster, Heard, connected, end_shims, poll, shim_of, task,
+    AgentProcess, FRAMEWORK, FakeMaster, Received, connected, kill_shims, poll, shim_of, task,
 };
 
-/// Lines of a file, empty if there is none.
+/// Returns the lines of a file, or none if it is missing.
 fn lines(file: &Path) -> Vec<String> {
     std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
 }
@@ -41,7 +41,7 @@ async fn hundreds_of_tasks_at_once_run_once_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_agent_forgets_nothing_and_repeats_nothing() {
+async fn agent_kills_neither_lose_nor_repeat_tasks() {
     let seed: u64 = rand::rng().random();
     #[expect(clippy::print_stdout, reason = "shown when the test fails")]
     {
@@ -85,9 +85,8 @@ async fn a_killed_agent_forgets_nothing_and_repeats_nothing() {
     assert_eq!(left, 0);
 }
 
-/// gaps 66
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_run_on_without_their_agent() {
+async fn tasks_keep_running_while_the_agent_is_down() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut agent = AgentProcess::start(&master, work.path());
@@ -110,15 +109,15 @@ async fn tasks_run_on_without_their_agent() {
     assert_eq!(status.message(), "Command exited with status 7");
     master.kill("runs", Some(Duration::ZERO)).await;
     master.wait_state("runs", TaskKilled).await;
-    let hello = master.heard.lock().expect("heard").hellos.last().cloned().expect("a hello");
+    let hello = master.received.lock().expect("a lock").hellos.last().cloned().expect("a hello");
     let reported: BTreeSet<_> = hello.tasks.iter().map(|task| task.task_id.as_str()).collect();
     assert!(reported.contains("runs"), "{reported:?}");
     assert_eq!((hello.cluster_id.as_str(), hello.agent_id.as_str()), ("cluster", "cluster-S0"));
 }
 
-/// As with `RuntimeDirectory=` of systemd, or in memory that was mounted anew.
+/// This happens with systemd's `RuntimeDirectory=` or a remounted tmpfs.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_ran_is_not_run_again_without_its_runtime_directory() {
+async fn a_task_is_not_rerun_when_its_runtime_directory_is_lost() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut agent = AgentProcess::start(&master, work.path());
@@ -149,8 +148,8 @@ async fn what_ran_is_not_run_again_without_its_runtime_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reboot_is_known_by_the_kernels_id_for_it() {
-    if !support::containers::can_make_namespaces() {
+async fn a_reboot_is_detected_by_the_boot_id() {
+    if !support::containers::can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -158,8 +157,8 @@ async fn a_reboot_is_known_by_the_kernels_id_for_it() {
     master.launch(task("before", "exec sleep 1000")).await;
     master.wait_state("before", TaskRunning).await;
     agent.kill();
-    // as a reboot does
-    end_shims(work.path());
+    // A reboot kills the shims.
+    kill_shims(work.path());
     let other = work.path().join("boot_id");
     std::fs::write(&other, "0b0e7c36-5d0f-4f6b-9d0a-3c1f2e4a5b6c\n").expect("written");
     let mounts = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
@@ -169,7 +168,7 @@ async fn a_reboot_is_known_by_the_kernels_id_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_program_can_be_replaced_under_its_tasks() {
+async fn the_executable_can_be_replaced_while_tasks_run() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
     let (old, go) = (work.path().join("old"), work.path().join("go"));
@@ -190,10 +189,10 @@ async fn the_program_can_be_replaced_under_its_tasks() {
     master.wait_state("between", TaskKilled).await;
 }
 
-/// systemd kills all that is in a service's cgroup (gaps 71).
+/// systemd kills every process in a service's cgroup.
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_run_on_when_all_of_the_agents_service_is_killed() {
-    if !can_be_had() {
+async fn tasks_survive_a_kill_of_the_service_cgroup() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -218,10 +217,9 @@ async fn tasks_run_on_when_all_of_the_agents_service_is_killed() {
     master.wait_state("runs", TaskKilled).await;
 }
 
-/// semantics 253, 316 differ: whoever asks while the agent recovers is answered when it has, by what it knows
-/// then, and not with 503.
+/// Unlike Mesos, which returns 503, the agent holds requests until recovery is complete.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_recovers_lets_callers_wait() {
+async fn requests_wait_for_recovery() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut agent = AgentProcess::start(&master, work.path());
@@ -232,14 +230,13 @@ async fn an_agent_that_recovers_lets_callers_wait() {
     let port = agent.port;
     let connected = || std::net::TcpStream::connect(("127.0.0.1", port)).ok();
     drop(poll("the agent's port", connected));
-    let answer = support::http::post(port, "/api/v1", &serde_json::json!({"type": "GET_TASKS"}));
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let tasks = answer.json();
+    let response = support::http::post(port, "/api/v1", &serde_json::json!({"type": "GET_TASKS"}));
+    assert_eq!(response.status, 200, "{}", response.text());
+    let tasks = response.json();
     let tasks = &tasks["get_tasks"]["launched_tasks"];
     assert_eq!(tasks[0]["task_id"]["value"], "t", "{tasks}");
 }
 
-/// semantics 190, 271
 #[tokio::test(flavor = "multi_thread")]
 async fn unacknowledged_updates_are_sent_again_to_a_new_leader() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -248,41 +245,40 @@ async fn unacknowledged_updates_are_sent_again_to_a_new_leader() {
     master.wait_connected(1).await;
     master.acknowledge(false);
     master.launch(task("t", "exit 1")).await;
-    let first = master.wait_for("an update", |heard| heard.updates.first().cloned()).await;
+    let first = master.wait_for("an update", |received| received.updates.first().cloned()).await;
     agent.restart();
     master
-        .wait_for("the same update", |heard| {
-            (heard.updates.iter().filter(|update| update.status == first.status).count() > 1)
+        .wait_for("the same update", |received| {
+            (received.updates.iter().filter(|update| update.status == first.status).count() > 1)
                 .then_some(())
         })
         .await;
-    assert_eq!(master.heard.lock().expect("heard").states("t").len(), 1, "one at a time");
+    assert_eq!(master.received.lock().expect("a lock").states("t").len(), 1, "one at a time");
     master.acknowledge(true);
     agent.restart();
     master.wait_state("t", TaskFailed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_of_an_older_term_is_not_listened_to() {
+async fn a_leader_with_an_older_term_is_ignored() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
-    master.heard.lock().expect("heard").term = 5;
+    master.received.lock().expect("a lock").term = 5;
     let mut agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
     master.launch(task("t", "true")).await;
     master.wait_state("t", TaskFinished).await;
-    master.heard.lock().expect("heard").term = 4;
+    master.received.lock().expect("a lock").term = 4;
     agent.restart();
     master.launch(task("u", "true")).await;
-    // It comes back again and again, since nobody better is there.
-    let comes_back = |heard: &Heard| (heard.hellos.len() >= 4).then_some(());
-    master.wait_for("hello", comes_back).await;
-    assert!(!master.heard.lock().expect("heard").has_ended("u"));
-    master.heard.lock().expect("heard").term = 6;
+    // The agent keeps reconnecting, because there is no other master.
+    let reconnects = |received: &Received| (received.hellos.len() >= 4).then_some(());
+    master.wait_for("hello", reconnects).await;
+    assert!(!master.received.lock().expect("a lock").has_ended("u"));
+    master.received.lock().expect("a lock").term = 6;
     master.wait_state("u", TaskFinished).await;
 }
 
-/// semantics 207, 226
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_tasks_are_reported_and_frameworks_shut_down() {
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -292,7 +288,7 @@ async fn unknown_tasks_are_reported_and_frameworks_shut_down() {
     let unknown =
         v1::TaskStatus { task_id: "gone".into(), state: TaskRunning.into(), ..Default::default() };
     master
-        .say(to_agent::Message::Reconcile(Reconcile {
+        .send(to_agent::Message::Reconcile(Reconcile {
             tasks: vec![unknown],
             framework_id: FRAMEWORK.to_owned(),
             partition_aware: true,
@@ -304,7 +300,7 @@ async fn unknown_tasks_are_reported_and_frameworks_shut_down() {
     assert_eq!(status.message(), "Reconciliation: task unknown to the agent");
     assert!(status.uuid.is_some(), "it is repeated until it is acknowledged");
     master.launch(task("t", "sleep 1000")).await;
-    // only now does the agent know that the framework tells lost tasks apart
+    // Only after a launch does the agent know that the framework is partition-aware.
     master.kill("never", None).await;
     let status = master.wait_state("never", TaskDropped).await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated);
@@ -313,7 +309,7 @@ async fn unknown_tasks_are_reported_and_frameworks_shut_down() {
     let index = master.next_index();
     let framework_id = FRAMEWORK.to_owned();
     master
-        .say(to_agent::Message::ShutdownFramework(ShutdownFramework { framework_id, index }))
+        .send(to_agent::Message::ShutdownFramework(ShutdownFramework { framework_id, index }))
         .await;
     poll("cleanup", || {
         let left = std::fs::read_dir(agent.work_dir.join("run")).expect("listed").count();
@@ -321,84 +317,88 @@ async fn unknown_tasks_are_reported_and_frameworks_shut_down() {
     });
 }
 
-/// gaps 51
 #[tokio::test(flavor = "multi_thread")]
-async fn a_framework_has_stopped_once_its_last_container_has_ended() {
+async fn a_framework_is_reported_stopped_after_its_last_container_exits() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let _agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
-    let [deaf, gate] = ["deaf", "gate"].map(|name| work.path().join(name));
-    let (deaf_at, gate_at) = (deaf.display(), gate.display());
+    let [trapped, gate] = ["trapped", "gate"].map(|name| work.path().join(name));
+    let (trapped_at, gate_at) = (trapped.display(), gate.display());
     let script =
-        format!("trap '' TERM; touch {deaf_at}; while [ ! -e {gate_at} ]; do sleep 0.01; done");
+        format!("trap '' TERM; touch {trapped_at}; while [ ! -e {gate_at} ]; do sleep 0.01; done");
     master.launch(task("t", &script)).await;
-    poll("the task is deaf", || deaf.exists().then_some(()));
+    poll("the trap", || trapped.exists().then_some(()));
     let index = master.next_index();
     let framework_id = FRAMEWORK.to_owned();
     let shutdown = ShutdownFramework { framework_id, index };
-    master.say(to_agent::Message::ShutdownFramework(shutdown)).await;
+    master.send(to_agent::Message::ShutdownFramework(shutdown)).await;
     let is_stopped = |it: &from_agent::Message| matches!(it, from_agent::Message::FrameworkStopped(it) if it.framework_id == FRAMEWORK);
-    let is_said = |heard: &Heard| heard.messages.iter().any(is_stopped);
-    let is_early = |heard: &Heard| (heard.confirmed >= index).then(|| is_said(heard));
-    assert!(!master.wait_for("the directive is taken", is_early).await, "it runs");
+    let is_reported = |received: &Received| received.messages.iter().any(is_stopped);
+    let is_early =
+        |received: &Received| (received.confirmed >= index).then(|| is_reported(received));
+    assert!(!master.wait_for("a confirmation", is_early).await, "it runs");
     std::fs::write(&gate, "").expect("written");
-    master.wait_for("the end", |heard| is_said(heard).then_some(())).await;
+    master.wait_for("the end", |received| is_reported(received).then_some(())).await;
 }
 
-/// Whether a process has ended, though its parent may not know yet.
-fn is_over(pid: u32) -> bool {
+/// Returns whether a process has exited, even if it is not yet reaped.
+fn has_exited(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.is_empty() || stat.contains(") Z")
 }
 
-/// Runs a task that does not end by itself, and says its process.
-async fn run_for_long(master: &FakeMaster) -> u32 {
+/// Launches a long-running task and returns its pid.
+async fn launch_sleep(master: &FakeMaster) -> u32 {
     master.launch(task("t", "sleep 1000")).await;
     let status = master.wait_state("t", TaskRunning).await;
     status.container_status.and_then(|status| status.executor_pid).expect("a pid")
 }
 
-/// SIGUSR1: the agent says good-bye, ends its tasks and itself, and is a new one ever after.
+/// On SIGUSR1 the agent unregisters, kills its tasks and exits. It then starts as a new agent.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_unregisters_ends_its_tasks_and_forgets_who_it_was() {
+async fn unregistering_kills_tasks_and_discards_the_agent_id() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
-    let pid = run_for_long(&master).await;
-    assert!(agent.unregister().success(), "an end that was wanted");
-    let said = master.heard.lock().expect("heard").messages.clone();
-    let farewells =
-        said.iter().filter(|message| matches!(message, from_agent::Message::Unregister(_)));
-    assert_eq!(farewells.count(), 1, "{said:?}");
-    assert!(is_over(pid), "its task ended before it");
+    let pid = launch_sleep(&master).await;
+    assert!(agent.unregister().success(), "a clean exit");
+    let reported = master.received.lock().expect("a lock").messages.clone();
+    let unregistrations =
+        reported.iter().filter(|message| matches!(message, from_agent::Message::Unregister(_)));
+    assert_eq!(unregistrations.count(), 1, "{reported:?}");
+    assert!(has_exited(pid), "its task ended before it");
     agent.restart();
     master.wait_connected(2).await;
-    let hello = master.heard.lock().expect("heard").hellos.last().cloned().expect("a hello");
+    let hello = master.received.lock().expect("a lock").hellos.last().cloned().expect("a hello");
     assert_eq!((hello.agent_id.as_str(), hello.last_launch_index), ("", 0), "a new agent");
 }
 
-/// semantics 228: whatever starts it again.
+/// This holds however the agent is restarted.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_was_marked_gone_ends_its_tasks_and_stays_out() {
+async fn an_agent_marked_gone_kills_its_tasks_and_cannot_restart() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
-    let pid = run_for_long(&master).await;
+    let pid = launch_sleep(&master).await;
     let refused = Refused { reason: "marked gone".to_owned(), shutdown: true, gone: true };
-    master.say(to_agent::Message::Refused(refused)).await;
+    master.send(to_agent::Message::Refused(refused)).await;
     poll("end of the agent", || agent.has_ended().then_some(()));
-    assert!(is_over(pid), "its task ended before it");
-    let said = AgentProcess::failure(&master, work.path(), &[]);
-    let way_back = format!("clear {}", work.path().display());
-    assert!(said.contains(&way_back), "{said}");
-    assert_eq!(master.heard.lock().expect("heard").hellos.len(), 1, "no master hears of it");
+    assert!(has_exited(pid), "its task ended before it");
+    let reported = AgentProcess::failure(&master, work.path(), &[]);
+    let remedy = format!("clear {}", work.path().display());
+    assert!(reported.contains(&remedy), "{reported}");
+    assert_eq!(
+        master.received.lock().expect("a lock").hellos.len(),
+        1,
+        "it does not register again"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shim_that_is_killed_takes_its_container_with_it() {
+async fn killing_a_shim_kills_its_container() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let _agent = AgentProcess::start(&master, work.path());
@@ -409,17 +409,17 @@ async fn a_shim_that_is_killed_takes_its_container_with_it() {
     let id = container.container_id.expect("an id");
     let shim = shim_of(&work.path().join(format!("run/{id}"))).expect("a claim");
     let shim = nix::unistd::Pid::from_raw(shim);
-    // A container can have that sent to the group of a shim whose process enters it, so no other may be in there.
+    // A container can signal the process group of a shim that enters it, so the shim must be alone in its group.
     assert_eq!(nix::unistd::getpgid(Some(shim)), Ok(shim));
     nix::sys::signal::kill(shim, nix::sys::signal::Signal::SIGKILL).expect("killed");
     let status = master.wait_state("t", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated);
     let pid = container.executor_pid.expect("a pid");
-    poll("end of the container", || is_over(pid).then_some(()));
+    poll("end of the container", || has_exited(pid).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_start_and_run_on_when_the_shims_parent_was_killed() {
+async fn containers_survive_a_kill_of_the_fork_server() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
@@ -437,12 +437,12 @@ async fn containers_start_and_run_on_when_the_shims_parent_was_killed() {
     }
 }
 
-/// What waits for a server when its agent dies is launched again, however many they are.
+/// Launches that are still fetching when the agent dies are restarted, however many there are.
 #[tokio::test(flavor = "multi_thread")]
-async fn hundreds_of_launches_under_way_are_taken_up() {
+async fn hundreds_of_pending_launches_are_resumed() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
-    // it takes connections, and says nothing
+    // Accepts connections and never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
     let uri = format!("http://{}/file", silent.local_addr().expect("an address"));
     for number in 0..150 {

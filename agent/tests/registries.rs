@@ -15,26 +15,26 @@ use protocol::v1::command_info::Uri;
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::busybox::{BUSYBOX, can_be_had, image};
+use crate::support::busybox::{BUSYBOX, image, is_available};
 use crate::support::layout::{self, SKOPEO};
-use crate::support::outcome::{of_image, refusal, said};
-use crate::support::server::{Asked, Server, redirect};
+use crate::support::outcome::{launch_error, of_image, output_of};
+use crate::support::server::{RecordedRequest, Server, redirect};
 use crate::support::{AgentProcess, FakeMaster};
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const LOGIN: &str = "me:secret";
-const OURS: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+const HOST_ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
-/// How a registry differs from one that is open to all.
+/// Access rules of the emulated registry.
 #[derive(Debug, Clone, Copy, Default)]
 struct Rules {
-    /// Tokens are for who has [`LOGIN`].
+    /// Whether tokens require [`LOGIN`].
     is_private: bool,
-    /// A token is good for one request.
+    /// Whether a token is valid for only one request.
     tokens_expire: bool,
 }
 
-/// The three servers. They have `a/tiny:1`, and `a/tiny:foreign`, which is for other machines alone.
+/// The three servers. They hold `a/tiny:1` and `a/tiny:foreign`, which exists only for other architectures.
 struct Hub {
     registry: Server,
     tokens: Server,
@@ -46,24 +46,25 @@ impl Hub {
     async fn start(rules: Rules) -> Self {
         let files = tempfile::tempdir().expect("a temporary directory");
         let layout = files.path().join("layout");
-        let store = Server::start("127.0.0.3", move |asked| part(&layout, &asked.path)).await;
+        let store = Server::start("127.0.0.3", move |request| part(&layout, &request.path)).await;
         Self::with_store(rules, files, store).await
     }
 
     async fn with_store(rules: Rules, files: tempfile::TempDir, store: Server) -> Self {
         let valid = Arc::<Mutex<Vec<String>>>::default();
-        let given = Arc::clone(&valid);
-        let tokens = Server::start("127.0.0.2", move |asked| token(rules, &given, asked)).await;
+        let issued = Arc::clone(&valid);
+        let tokens =
+            Server::start("127.0.0.2", move |request| token(rules, &issued, request)).await;
         let layout = files.path().join("layout");
         let front = Front {
             rules,
             valid,
-            ours: layout::add(&layout, Some("1"), "for this machine"),
+            manifest: layout::add(&layout, Some("1"), "for this machine"),
             layout,
             tokens: tokens.address.clone(),
             store: store.address.clone(),
         };
-        let registry = Server::start("127.0.0.1", move |asked| front.answer(asked)).await;
+        let registry = Server::start("127.0.0.1", move |request| front.respond(request)).await;
         Self { registry, tokens, store, files }
     }
 
@@ -73,78 +74,84 @@ impl Hub {
             .await
     }
 
-    /// What `docker login` writes.
+    /// Returns a Docker config file as `docker login` writes it.
     fn logins(&self, login: &str) -> String {
         let login = json!({ "auth": BASE64_STANDARD.encode(login) });
         json!({ "auths": { &self.registry.address: login } }).to_string()
     }
 }
 
-/// The server that has the registry's name.
+/// The registry API server.
 struct Front {
     rules: Rules,
-    /// What it lets in with.
+    /// Valid `Authorization` header values.
     valid: Arc<Mutex<Vec<String>>>,
     layout: PathBuf,
-    ours: Value,
+    manifest: Value,
     tokens: String,
     store: String,
 }
 
 impl Front {
-    fn answer(&self, asked: &Asked) -> Response {
+    fn respond(&self, request: &RecordedRequest) -> Response {
         let mut valid = self.valid.lock().expect("tokens");
-        if !asked.authorization.as_ref().is_some_and(|pass| valid.contains(pass)) {
+        if !request.authorization.as_ref().is_some_and(|pass| valid.contains(pass)) {
             return challenge(&self.tokens);
         }
         if self.rules.tokens_expire {
             valid.clear();
         }
-        match asked.path.strip_prefix("/v2/a/tiny/").and_then(|rest| rest.split_once('/')) {
-            Some(("manifests", "1")) if asked.accept.contains(INDEX) => self.index(OURS),
+        match request.path.strip_prefix("/v2/a/tiny/").and_then(|rest| rest.split_once('/')) {
+            Some(("manifests", "1")) if request.accept.contains(INDEX) => {
+                self.index(HOST_ARCHITECTURE)
+            }
             Some(("manifests", "foreign")) => self.index("mips64le"),
             Some(("manifests", digest)) => part(&self.layout, digest),
             Some(("blobs", digest)) => {
-                let place = format!("http://{}/{digest}?signature=a%2Fb", self.store);
-                redirect(StatusCode::TEMPORARY_REDIRECT, &place)
+                let location = format!("http://{}/{digest}?signature=a%2Fb", self.store);
+                redirect(StatusCode::TEMPORARY_REDIRECT, &location)
             }
             _ => StatusCode::NOT_FOUND.into_response(),
         }
     }
 
-    /// A list of images, of which only that for Linux on this architecture can be had.
+    /// Returns an image index in which only the Linux entry for `architecture` exists.
     fn index(&self, architecture: &str) -> Response {
         let other = |architecture: &str, os: &str| {
             let platform = json!({ "architecture": architecture, "os": os });
             json!({ "digest": format!("sha256:{}", "0".repeat(64)), "platform": platform })
         };
-        let mut real = self.ours.clone();
+        let mut real = self.manifest.clone();
         real["platform"] = json!({ "architecture": architecture, "os": "linux" });
-        let images =
-            [other("s390x", "linux"), other(OURS, "windows"), real, other("unknown", "unknown")];
+        let images = [
+            other("s390x", "linux"),
+            other(HOST_ARCHITECTURE, "windows"),
+            real,
+            other("unknown", "unknown"),
+        ];
         let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": images });
         index.to_string().into_response()
     }
 }
 
-/// Sends a client for a token.
+/// Returns a bearer challenge that names the token server.
 fn challenge(server: &str) -> Response {
     let realm = format!("http://{server}/token");
     let text = format!(r#"Bearer realm="{realm}",service="hub",scope="repository:a/tiny:pull""#);
     (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, text)]).into_response()
 }
 
-fn token(rules: Rules, valid: &Mutex<Vec<String>>, asked: &Asked) -> Response {
-    if asked.path != "/token?service=hub&scope=repository%3Aa%2Ftiny%3Apull" {
+fn token(rules: Rules, valid: &Mutex<Vec<String>>, request: &RecordedRequest) -> Response {
+    if request.path != "/token?service=hub&scope=repository%3Aa%2Ftiny%3Apull" {
         return StatusCode::BAD_REQUEST.into_response();
     }
     let login = format!("Basic {}", BASE64_STANDARD.encode(LOGIN));
-    if asked.authorization != rules.is_private.then_some(login) {
+    if request.authorization != rules.is_private.then_some(login) {
         return StatusCode::UNAUTHORIZED.into_response();
     }
     let token = uuid::Uuid::new_v4().to_string();
     valid.lock().expect("tokens").push(format!("Bearer {token}"));
-    // Registries have two names for it.
+    // Registries use either field name.
     let name = if rules.tokens_expire { "access_token" } else { "token" };
     json!({ name: token, "expires_in": 300 }).to_string().into_response()
 }
@@ -155,43 +162,43 @@ fn part(layout: &Path, path: &str) -> Response {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn anybody_gets_a_token_and_the_image_for_this_machine() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+async fn an_anonymous_pull_gets_a_token_and_the_host_platform() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let hub = Hub::start(Rules::default()).await;
     let (master, _agent) = hub.connected(work.path(), &[]).await;
-    let words = said(&master, work.path(), of_image("t", &image("a/tiny:1"))).await;
-    assert_eq!(words, "for this machine\n");
-    assert_eq!(hub.tokens.take_asked().len(), 1, "one token is enough");
-    let stored = hub.store.take_asked();
-    assert_eq!(stored.len(), 4, "how it runs, and three layers: {stored:?}");
-    for asked in stored {
-        assert!(asked.path.ends_with("?signature=a%2Fb"), "{asked:?}");
-        assert_eq!(asked.authorization, None, "the token is for the registry alone");
+    let stdout = output_of(&master, work.path(), of_image("t", &image("a/tiny:1"))).await;
+    assert_eq!(stdout, "for this machine\n");
+    assert_eq!(hub.tokens.take_requests().len(), 1, "one token is enough");
+    let stored = hub.store.take_requests();
+    assert_eq!(stored.len(), 4, "the config and three layers: {stored:?}");
+    for request in stored {
+        assert!(request.path.ends_with("?signature=a%2Fb"), "{request:?}");
+        assert_eq!(request.authorization, None, "the token is for the registry alone");
     }
-    let why = refusal(&master, of_image("foreign", &image("a/tiny:foreign"))).await;
-    assert!(why.contains(&format!("no manifest for linux/{OURS}")), "{why}");
+    let cause = launch_error(&master, of_image("foreign", &image("a/tiny:foreign"))).await;
+    assert!(cause.contains(&format!("no manifest for linux/{HOST_ARCHITECTURE}")), "{cause}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_that_expires_during_a_pull_is_renewed() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let hub = Hub::start(Rules { is_private: true, tokens_expire: true }).await;
     let logins = format!("--docker_config={}", hub.logins(LOGIN));
     let (master, _agent) = hub.connected(work.path(), &[&logins]).await;
-    let words = said(&master, work.path(), of_image("t", &image("a/tiny:1"))).await;
-    assert_eq!(words, "for this machine\n");
-    assert_eq!(hub.tokens.take_asked().len(), 6, "for the list, the image and its four parts");
+    let stdout = output_of(&master, work.path(), of_image("t", &image("a/tiny:1"))).await;
+    assert_eq!(stdout, "for this machine\n");
+    assert_eq!(hub.tokens.take_requests().len(), 6, "for the list, the image and its four parts");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_agent_logs_in_with_what_its_file_says_now() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+async fn the_docker_config_is_reread_for_each_pull() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -203,42 +210,43 @@ async fn the_agent_logs_in_with_what_its_file_says_now() {
     let (master, _agent) = hub.connected(work.path(), &[&flag]).await;
     for (id, logins) in [("elsewhere", elsewhere), ("wrong", hub.logins("me:guess"))] {
         std::fs::write(&file, logins).expect("written");
-        let why = refusal(&master, of_image(id, &image("a/tiny:1"))).await;
-        assert!(why.contains("returned 401 Unauthorized for the token request"), "{why}");
+        let cause = launch_error(&master, of_image(id, &image("a/tiny:1"))).await;
+        assert!(cause.contains("returned 401 Unauthorized for the token request"), "{cause}");
     }
     std::fs::write(&file, hub.logins(LOGIN)).expect("written");
-    let words = said(&master, work.path(), of_image("right", &image("a/tiny:1"))).await;
-    assert_eq!(words, "for this machine\n");
-    let stored = hub.store.take_asked();
-    assert!(stored.iter().all(|asked| asked.authorization.is_none()), "{stored:?}");
+    let stdout = output_of(&master, work.path(), of_image("right", &image("a/tiny:1"))).await;
+    assert_eq!(stdout, "for this machine\n");
+    let stored = hub.store.take_requests();
+    assert!(stored.iter().all(|request| request.authorization.is_none()), "{stored:?}");
 }
 
-/// Who stores the layers could name any server as the one that gives tokens.
+/// Otherwise the blob server could name any token server and collect the password.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_registry_says_where_the_password_goes() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+async fn challenges_from_the_blob_server_are_ignored() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let files = tempfile::tempdir().expect("a temporary directory");
-    let thief = Server::start("127.0.0.4", |_| r#"{"token":"thanks"}"#.into_response()).await;
-    let address = thief.address.clone();
+    let intruder = Server::start("127.0.0.4", |_| r#"{"token":"thanks"}"#.into_response()).await;
+    let address = intruder.address.clone();
     let store = Server::start("127.0.0.3", move |_| challenge(&address)).await;
     let hub = Hub::with_store(Rules { is_private: true, ..Rules::default() }, files, store).await;
     let logins = format!("--docker_config={}", hub.logins(LOGIN));
     let (master, _agent) = hub.connected(work.path(), &[&logins]).await;
-    let why = refusal(&master, of_image("t", &image("a/tiny:1"))).await;
-    let stolen = thief.take_asked();
+    let cause = launch_error(&master, of_image("t", &image("a/tiny:1"))).await;
+    let stolen = intruder.take_requests();
     assert!(stolen.is_empty(), "{stolen:?}");
-    assert!(why.contains("401") && why.contains(&hub.store.address), "{why}");
+    assert!(cause.contains("401") && cause.contains(&hub.store.address), "{cause}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn layers_that_are_here_are_not_fetched_again() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+async fn cached_layers_are_not_fetched_again() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
-    // How it runs is always asked for. Of three layers one is covered wholly by the next, and overlays do not keep it.
+    // The config blob is always fetched. One of the three layers is hidden by an opaque whiteout, so the overlay
+    // backend does not store it.
     for (backend, again) in [("overlay", 2), ("copy", 1)] {
         let work = tempfile::tempdir().expect("a temporary directory");
         let hub = Hub::start(Rules::default()).await;
@@ -248,17 +256,17 @@ async fn layers_that_are_here_are_not_fetched_again() {
         fresh["mesos"]["image"]["cached"] = json!(false);
         for (id, parts) in [("first", 4), ("second", again)] {
             assert_eq!(
-                said(&master, work.path(), of_image(id, &fresh)).await,
+                output_of(&master, work.path(), of_image(id, &fresh)).await,
                 "for this machine\n"
             );
-            assert_eq!(hub.store.take_asked().len(), parts, "{backend} {id}");
+            assert_eq!(hub.store.take_requests().len(), parts, "{backend} {id}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_logins_of_a_task_go_before_those_of_the_agent() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+async fn task_credentials_take_precedence_over_agent_credentials() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -271,25 +279,29 @@ async fn the_logins_of_a_task_go_before_those_of_the_agent() {
             json!({ "type": "VALUE", "value": { "data": data } });
         of_image(id, &image)
     };
-    assert!(refusal(&master, with("wrong", hub.logins("me:guess"))).await.contains("401"));
+    assert!(launch_error(&master, with("wrong", hub.logins("me:guess"))).await.contains("401"));
     let elsewhere = hub.logins("me:guess").replace(&hub.registry.address, "r.example");
-    assert_eq!(said(&master, work.path(), with("other", elsewhere)).await, "for this machine\n");
+    assert_eq!(
+        output_of(&master, work.path(), with("other", elsewhere)).await,
+        "for this machine\n"
+    );
 }
 
-/// As Marathon's users do.
+/// This is how Marathon users pass registry credentials.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_docker_container_brings_its_login_among_its_uris() {
-    if !can_be_had(&[BUSYBOX, SKOPEO]) {
+async fn a_docker_config_can_be_fetched_as_a_uri() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let hub = Hub::start(Rules { is_private: true, ..Rules::default() }).await;
     let (master, _agent) = hub.connected(work.path(), &[]).await;
     let (files, logins) = (hub.files.path(), hub.logins(LOGIN));
-    std::fs::set_permissions(files, PermissionsExt::from_mode(0o755)).expect("for all");
+    std::fs::set_permissions(files, PermissionsExt::from_mode(0o755)).expect("chmod");
     std::fs::write(files.join("others"), &logins).expect("written");
-    let pack = |name: &str, kind, content: &str| {
-        let mut archive = tar::Builder::new(std::fs::File::create(files.join(name)).expect("made"));
+    let write_archive = |name: &str, kind, content: &str| {
+        let mut archive =
+            tar::Builder::new(std::fs::File::create(files.join(name)).expect("created"));
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(0o600);
@@ -297,10 +309,10 @@ async fn a_docker_container_brings_its_login_among_its_uris() {
         header.set_link_name(files.join("others")).expect("a short name");
         archive
             .append_data(&mut header, ".docker/config.json", content.as_bytes())
-            .expect("packed");
+            .expect("archived");
     };
-    pack("link.tar", tar::EntryType::Symlink, "");
-    pack("docker.tar", tar::EntryType::Regular, &logins);
+    write_archive("link.tar", tar::EntryType::Symlink, "");
+    write_archive("docker.tar", tar::EntryType::Regular, &logins);
     let with = |id, names: [&str; 2]| {
         let mut task =
             of_image(id, &json!({ "type": "DOCKER", "docker": { "image": "a/tiny:1" } }));
@@ -309,24 +321,24 @@ async fn a_docker_container_brings_its_login_among_its_uris() {
         (command.uris, command.user) = (names.map(uri).to_vec(), Some("nobody".to_owned()));
         task
     };
-    let why = refusal(&master, with("link", ["others", "link.tar"])).await;
-    assert!(why.contains("401"), "{why}");
+    let cause = launch_error(&master, with("link", ["others", "link.tar"])).await;
+    assert!(cause.contains("401"), "{cause}");
     let zeros = || futures::stream::repeat_with(|| Ok::<_, std::io::Error>(vec![0; 1 << 16]));
     let endless =
         Server::start("127.0.0.1", move |_| Body::from_stream(zeros()).into_response()).await;
     let mut task = with("endless", ["others", "others"]);
     task.command.as_mut().expect("a command").uris[0].value =
         format!("http://{}/a", endless.address);
-    let why = refusal(&master, task).await;
-    assert!(why.contains("401"), "it is given up long before the disk is full: {why}");
-    let words = said(&master, work.path(), with("own", ["others", "docker.tar"])).await;
-    assert_eq!(words, "for this machine\n");
+    let cause = launch_error(&master, task).await;
+    assert!(cause.contains("401"), "the fetch is aborted long before the disk is full: {cause}");
+    let stdout = output_of(&master, work.path(), with("own", ["others", "docker.tar"])).await;
+    assert_eq!(stdout, "for this machine\n");
     let left = std::fs::read_dir(work.path().join("images/partial")).expect("a directory");
     assert_eq!(left.count(), 0);
     let old: Value = serde_json::from_str(&logins).expect("JSON");
     std::fs::write(files.join(".dockercfg"), old["auths"].to_string()).expect("written");
     let empty = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = hub.connected(empty.path(), &[]).await;
-    let words = said(&master, empty.path(), with("old", ["others", ".dockercfg"])).await;
-    assert_eq!(words, "for this machine\n");
+    let stdout = output_of(&master, empty.path(), with("old", ["others", ".dockercfg"])).await;
+    assert_eq!(stdout, "for this machine\n");
 }

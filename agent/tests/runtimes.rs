@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use crate::support;
 use crate::support::busybox::{BUSYBOX, image, save};
-use crate::support::containers::{can_make_namespaces, in_container, output};
+use crate::support::containers::{can_create_namespaces, in_container, output};
 use crate::support::oci::{Bundle, runtimes};
 use crate::support::{AgentProcess, FakeMaster, task};
 
-/// Prints what the kernel says of a container from inside.
-const LOOK: &str = "cd /proc/self; for kind in cgroup ipc mnt net pid user uts; do \
+/// Script that prints a container's environment from inside.
+const PROBE: &str = "cd /proc/self; for kind in cgroup ipc mnt net pid user uts; do \
      echo namespace $kind $(busybox readlink ns/$kind); done; \
      busybox sed -n 's/^\\(Cap...\\|NoNewPrivs\\):\\s*/rights \\1 /p' status; \
      busybox sed -n 's/^Max /limit /p' limits; \
@@ -25,12 +25,13 @@ const LOOK: &str = "cd /proc/self; for kind in cgroup ipc mnt net pid user uts; 
      echo user $(busybox id -u) $(busybox id -g); busybox hostname; \
      for device in /dev/[!s]*; do busybox test -c $device && echo device $device; done; true";
 
-/// What only ours has: a sandbox, and files about the machine's network, which the task shares.
-const OWN: [&str; 4] = ["/mnt/mesos/sandbox", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
-/// What only theirs have: Mesos gives no message queues.
-const THEIRS: [&str; 1] = ["/dev/mqueue"];
+/// Mounts that only Mesolith has: the sandbox, and the host's network files.
+const ONLY_MESOLITH: [&str; 4] =
+    ["/mnt/mesos/sandbox", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+/// Mounts that only the other runtimes have. Mesos does not mount message queues.
+const ONLY_OTHERS: [&str; 1] = ["/dev/mqueue"];
 
-/// What was printed, in words that do not change from one container to the next.
+/// Normalizes the output to lines that are the same for every container.
 fn found(printed: &str) -> BTreeSet<String> {
     printed.lines().filter_map(normal).collect()
 }
@@ -39,31 +40,35 @@ fn normal(line: &str) -> Option<String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words[..] {
         ["namespace", kind, id] => {
-            let machine = std::fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
-            let is_shared = machine == Path::new(id);
+            let host = std::fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
+            let is_shared = host == Path::new(id);
             Some(format!("namespace {kind} {}", if is_shared { "shared" } else { "own" }))
         }
-        // ours shows the cgroups that it uses, theirs all; how devices come to be there is a runtime's own affair
-        ["mount", _, _, _, _, place, ..] if place.starts_with("/sys/fs/cgroup") => None,
-        ["mount", _, _, _, _, place, .., "devtmpfs", _, _] if place.starts_with("/dev/") => None,
-        ["mount", _, _, _, _, place, ..] if OWN.contains(&place) || THEIRS.contains(&place) => None,
-        ["mount", _, _, _, _, place, options, .., kind, _, _] => {
-            // so is what lies below everything
-            let kind = if place == "/" { "any" } else { kind };
-            // and what is laid over what must not be read
-            let is_mask = place.starts_with("/proc/") && kind.ends_with("tmpfs");
+        // Mesolith mounts only the cgroups that it uses, the others all. How devices are created is up to the runtime.
+        ["mount", _, _, _, _, target, ..] if target.starts_with("/sys/fs/cgroup") => None,
+        ["mount", _, _, _, _, target, .., "devtmpfs", _, _] if target.starts_with("/dev/") => None,
+        ["mount", _, _, _, _, target, ..]
+            if ONLY_MESOLITH.contains(&target) || ONLY_OTHERS.contains(&target) =>
+        {
+            None
+        }
+        ["mount", _, _, _, _, target, options, .., kind, _, _] => {
+            // So is the type of the root filesystem.
+            let kind = if target == "/" { "any" } else { kind };
+            // So is the type of a masking mount.
+            let is_mask = target.starts_with("/proc/") && kind.ends_with("tmpfs");
             let kind = if is_mask { "mask" } else { kind };
             let is_read_only = !is_mask && options.split(',').any(|it| it == "ro");
-            Some(format!("mount {place} {kind}{}", if is_read_only { " ro" } else { "" }))
+            Some(format!("mount {target} {kind}{}", if is_read_only { " ro" } else { "" }))
         }
         ["mount", ..] => None,
         _ => Some(words.join(" ")),
     }
 }
 
-/// The task by another runtime, with what ours is to have.
-fn by(runtime: &str) -> BTreeSet<String> {
-    let bundle = Bundle::new(runtime, &["/bin/sh", "-c", LOOK], |config| {
+/// Runs the probe with another runtime, configured like the Mesolith task.
+fn run_with(runtime: &str) -> BTreeSet<String> {
+    let bundle = Bundle::new(runtime, &["/bin/sh", "-c", PROBE], |config| {
         config["hostname"] = json!("same");
         config["process"]["env"] = json!(["PATH=/bin"]);
         let namespaces = config["linux"]["namespaces"].as_array_mut().expect("namespaces");
@@ -71,7 +76,7 @@ fn by(runtime: &str) -> BTreeSet<String> {
         if namespaces.iter().all(|namespace| namespace["type"] != "cgroup") {
             namespaces.push(json!({ "type": "cgroup" }));
         }
-        // Mesos has programs of all users inherit them
+        // Mesos makes capabilities inheritable for all users.
         let capabilities = &mut config["process"]["capabilities"];
         capabilities["inheritable"] = capabilities["bounding"].clone();
         capabilities["ambient"] = capabilities["bounding"].clone();
@@ -85,8 +90,8 @@ fn by(runtime: &str) -> BTreeSet<String> {
     found(&String::from_utf8_lossy(&output.stdout))
 }
 
-/// What those runtimes suggest, in Mesos's words.
-fn same() -> Value {
+/// Returns the defaults of those runtimes as a `ContainerInfo`.
+fn oci_defaults() -> Value {
     let capabilities = json!({ "capabilities": ["AUDIT_WRITE", "KILL", "NET_BIND_SERVICE"] });
     let mut container = image("tiny:1");
     container["hostname"] = json!("same");
@@ -98,9 +103,9 @@ fn same() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_finds_what_it_finds_in_other_runtimes() {
+async fn the_container_environment_matches_oci_runtimes() {
     let runtimes = runtimes();
-    if !can_make_namespaces() || runtimes.is_empty() || !Path::new(BUSYBOX).exists() {
+    if !can_create_namespaces() || runtimes.is_empty() || !Path::new(BUSYBOX).exists() {
         support::skip("requires root, busybox-static, and crun or runc");
         return;
     }
@@ -113,14 +118,14 @@ async fn a_task_finds_what_it_finds_in_other_runtimes() {
                      linux/capabilities,linux/nnp";
     let _agent = AgentProcess::start_with(&master, work.path(), &[isolation, &registry]);
     master.wait_connected(1).await;
-    let mut looks = in_container(task("looks", LOOK), &same());
-    // there are 32 more that only Mesos adds
-    looks.resources = vec![v1::Resource::scalar("mem", 32.0), v1::Resource::scalar("pids", 100.0)];
-    master.launch(looks).await;
+    let mut probe = in_container(task("looks", PROBE), &oci_defaults());
+    // Mesos adds 32 MB for the executor.
+    probe.resources = vec![v1::Resource::scalar("mem", 32.0), v1::Resource::scalar("pids", 100.0)];
+    master.launch(probe).await;
     master.wait_state("looks", TaskFinished).await;
     let ours = found(&output(work.path(), "looks"));
     for runtime in runtimes {
-        let theirs = by(runtime);
+        let theirs = run_with(runtime);
         let only = |these: &BTreeSet<String>, those: &BTreeSet<String>| -> Vec<String> {
             these.difference(those).cloned().collect()
         };

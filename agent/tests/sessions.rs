@@ -9,11 +9,11 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use crate::support;
-use crate::support::containers::can_make_namespaces;
+use crate::support::containers::can_create_namespaces;
 use crate::support::session::{Input, Output, call, try_call, wait, with_limits};
 use crate::support::{FakeMaster, connected, poll, task};
 
-/// Runs a task, and names its container.
+/// Launches a task and returns its container id.
 async fn running(master: &FakeMaster, id: &str, script: &str) -> String {
     master.launch(task(id, script)).await;
     let status = master.wait_state(id, TaskRunning).await;
@@ -25,86 +25,84 @@ fn is_alive(pid: &str) -> bool {
     stat.rsplit(')').next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with(" Z"))
 }
 
-/// Names of the containers that the agent keeps something of.
-fn kept(work: &Path) -> Vec<String> {
+/// Lists the containers that have a runtime directory.
+fn runtime_directories(work: &Path) -> Vec<String> {
     let entries = fs::read_dir(work.join("run")).expect("a directory");
     entries
         .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
         .collect()
 }
 
-/// semantics 283
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_runs_in_a_tasks_container_and_its_end_is_told() {
+async fn a_session_runs_in_the_task_container_and_reports_its_exit() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
-    let host = running(&master, "t", "echo hello > here; exec sleep 1000").await;
+    let parent = running(&master, "t", "echo hello > here; exec sleep 1000").await;
     poll("the task's file", || {
-        let mut session = Output::session(agent.port, &[&host, "a"], "cat here; exit 3", false);
+        let mut session = Output::session(agent.port, &[&parent, "a"], "cat here; exit 3", false);
         session.read_to_end();
         (session.stdout == "hello\n").then_some(()).or_else(|| {
-            // ended sessions are remembered: another try needs another name
-            call(agent.port, "REMOVE_CONTAINER", &[&host, "a"], json!({}));
+            // A terminated session keeps its name until it is removed.
+            call(agent.port, "REMOVE_CONTAINER", &[&parent, "a"], json!({}));
             None
         })
     });
-    assert_eq!(wait(agent.port, &[&host, "a"]), Some(3 << 8));
+    assert_eq!(wait(agent.port, &[&parent, "a"]), Some(3 << 8));
     let script = "echo $MESOS_TASK_ID; echo wrong >&2; kill -9 $$";
-    let mut session = Output::session(agent.port, &[&host, "b"], script, false);
+    let mut session = Output::session(agent.port, &[&parent, "b"], script, false);
     session.read_to_end();
     assert_eq!((session.stdout.as_str(), session.stderr.as_str()), ("t\n", "wrong\n"));
-    assert_eq!(wait(agent.port, &[&host, "b"]), Some(9));
+    assert_eq!(wait(agent.port, &[&parent, "b"]), Some(9));
     assert_eq!(Output::session(agent.port, &["no-such", "a"], "true", false).status, 404);
-    assert_eq!(Output::session(agent.port, &[&host, "b"], "true", false).status, 202, "in use");
-    assert_eq!(Output::session(agent.port, &[&host, "c"], "\0", false).status, 400);
-    let mut session = Output::session(agent.port, &[&host, "d"], "cat here", false);
+    assert_eq!(Output::session(agent.port, &[&parent, "b"], "true", false).status, 202, "in use");
+    assert_eq!(Output::session(agent.port, &[&parent, "c"], "\0", false).status, 400);
+    let mut session = Output::session(agent.port, &[&parent, "d"], "cat here", false);
     session.read_to_end();
-    assert_eq!(session.stdout, "hello\n", "what failed took nothing along");
+    assert_eq!(session.stdout, "hello\n", "failed launches have no effect");
     master.kill("t", None).await;
     master.wait_state("t", TaskKilled).await;
-    poll("the end of all", || kept(work.path()).is_empty().then_some(()));
+    poll("cleanup", || runtime_directories(work.path()).is_empty().then_some(()));
 }
 
-/// semantics 283
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_ends_with_its_connection_and_with_its_agent() {
+async fn a_session_terminates_with_its_connection_or_the_agent() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
-    let host = running(&master, "t", "exec sleep 1000").await;
+    let parent = running(&master, "t", "exec sleep 1000").await;
     let script = "trap '' TERM HUP; echo $$.; while :; do sleep 1; done";
-    let mut session = Output::session(agent.port, &[&host, "a"], script, false);
+    let mut session = Output::session(agent.port, &[&parent, "a"], script, false);
     session.expect(".\n");
     let pid = session.stdout.replace('.', "");
     assert!(is_alive(&pid));
     let inside = json!({ "command": { "value": "true" } });
-    let inside = call(agent.port, "LAUNCH_CONTAINER", &[&host, "a", "b"], inside);
+    let inside = call(agent.port, "LAUNCH_CONTAINER", &[&parent, "a", "b"], inside);
     assert_eq!(inside.status, 400, "it would work where the task's own containers do");
     drop(session);
-    poll("the end of the session", || (!is_alive(&pid)).then_some(()));
-    let mut session = Output::session(agent.port, &[&host, "b"], script, false);
+    poll("removal of the session", || (!is_alive(&pid)).then_some(()));
+    let mut session = Output::session(agent.port, &[&parent, "b"], script, false);
     session.expect(".\n");
     let pid = session.stdout.replace('.', "");
     agent.restart();
-    poll("the end of the session", || (!is_alive(&pid)).then_some(()));
+    poll("removal of the session", || (!is_alive(&pid)).then_some(()));
     master.wait_connected(2).await;
-    let mut session = Output::session(agent.port, &[&host, "c"], "echo again", false);
+    let mut session = Output::session(agent.port, &[&parent, "c"], "echo again", false);
     session.read_to_end();
     assert_eq!(session.stdout, "again\n");
 }
 
-/// Whatever containers have to themselves, and whoever their parent is.
+/// Covers each kind of isolation and of parent container.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_has_what_its_task_has() {
-    if !can_make_namespaces() {
+async fn a_session_has_the_isolation_of_its_task() {
+    if !can_create_namespaces() {
         return;
     }
     let all = "filesystem/linux,namespaces/pid,namespaces/ipc,linux/seccomp,linux/capabilities";
     for isolation in ["posix/cpu,posix/mem", "cgroups/all", all] {
         let work = tempfile::tempdir().expect("a temporary directory");
         let (master, agent) = connected(work.path(), &[&format!("--isolation={isolation}")]).await;
-        let look = "cd /proc/self; readlink ns/pid ns/mnt ns/ipc ns/uts ns/net; cat limits; \
+        let probe = "cd /proc/self; readlink ns/pid ns/mnt ns/ipc ns/uts ns/net; cat limits; \
                     grep -E 'Uid|Groups|Cap|Seccomp|NoNew' status; grep -E 'memory|cpu' cgroup";
-        let script = format!("({look}) > seen; mv seen is; exec sleep 1000");
+        let script = format!("({probe}) > seen; mv seen is; exec sleep 1000");
         master.launch(task("alone", &script)).await;
         master.launch_group("pod", vec![task("one", &script), task("other", &script)]).await;
         for id in ["alone", "one"] {
@@ -115,7 +113,7 @@ async fn a_session_has_what_its_task_has() {
                 id.parent.iter().map(|parent| parent.value.as_str()).collect();
             path.extend([id.value.as_str(), "a"]);
             let script = format!(
-                "while [ ! -e is ]; do sleep 0.01; done; cat is; echo ==; cd $MESOS_SANDBOX; {look}"
+                "while [ ! -e is ]; do sleep 0.01; done; cat is; echo ==; cd $MESOS_SANDBOX; {probe}"
             );
             let mut session = Output::session(agent.port, &path, &script, false);
             session.read_to_end();
@@ -132,17 +130,16 @@ async fn a_session_has_what_its_task_has() {
             master.kill(id, None).await;
             master.wait_state(id, TaskKilled).await;
         }
-        poll("the end of all", || kept(work.path()).is_empty().then_some(()));
+        poll("cleanup", || runtime_directories(work.path()).is_empty().then_some(()));
     }
 }
 
-/// semantics 278
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_read_what_clients_send() {
+async fn attached_input_reaches_the_process() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
-    let host = running(&master, "t", "exec sleep 1000").await;
-    let path = [host.as_str(), "a"];
+    let parent = running(&master, "t", "exec sleep 1000").await;
+    let path = [parent.as_str(), "a"];
     let mut session = Output::session(agent.port, &path, "sort; echo end", false);
     let mut input = Input::open(agent.port, &path);
     let many: Vec<String> = (0..50_000).map(|number| format!("{number:06}")).collect();
@@ -152,34 +149,33 @@ async fn programs_read_what_clients_send() {
     input.write("");
     session.read_to_end();
     assert_eq!(session.stdout, format!("{}\nend\n", many.join("\n")));
-    assert_eq!(input.answer().0, 200);
-    let mut session = Output::session(agent.port, &[&host, "b"], "cat", false);
-    let mut garbage = Input::open(agent.port, &[&host, "b"]);
+    assert_eq!(input.finish().0, 200);
+    let mut session = Output::session(agent.port, &[&parent, "b"], "cat", false);
+    let mut garbage = Input::open(agent.port, &[&parent, "b"]);
     garbage.send(b"7\n{\"a\": 1");
-    assert_eq!(garbage.answer().0, 400);
-    let mut garbage = Input::open(agent.port, &[&host, "b"]);
+    assert_eq!(garbage.finish().0, 400);
+    let mut garbage = Input::open(agent.port, &[&parent, "b"]);
     garbage.send(b"no length\n");
-    assert_eq!(garbage.answer().0, 400);
-    assert_eq!(Input::open(agent.port, &["no-such"]).answer().0, 404);
-    let mut input = Input::open(agent.port, &[&host, "b"]);
+    assert_eq!(garbage.finish().0, 400);
+    assert_eq!(Input::open(agent.port, &["no-such"]).finish().0, 404);
+    let mut input = Input::open(agent.port, &[&parent, "b"]);
     input.write("still here");
     session.expect("still here");
 }
 
-/// semantics 278
 #[tokio::test(flavor = "multi_thread")]
-async fn a_terminal_has_a_size_and_keys_and_an_end() {
+async fn a_terminal_supports_resize_interrupt_and_eof() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
-    let host = running(&master, "t", "exec sleep 1000").await;
-    let path = [host.as_str(), "a"];
+    let parent = running(&master, "t", "exec sleep 1000").await;
+    let path = [parent.as_str(), "a"];
     let mut session = Output::session(agent.port, &path, "stty size; tty; exec sh -i", true);
     session.expect("30 100\r\n/dev/pts/");
     let mut input = Input::open(agent.port, &path);
     input.resize(31, 101);
     input.write("stty size\n");
     session.expect("31 101\r\n");
-    // Ctrl-C ends the command in front, and not the shell behind it
+    // Ctrl-C interrupts the foreground command, not the shell.
     input.write("trap 'echo inter''rupted' INT; sh -c 'echo sta\"\"rted; exec sleep 1000'\n");
     session.expect("started");
     input.write("\u{3}");
@@ -189,24 +185,24 @@ async fn a_terminal_has_a_size_and_keys_and_an_end() {
     input.write("exit 5\n");
     session.read_to_end();
     assert_eq!(wait(agent.port, &path), Some(5 << 8));
-    let mut session = Output::session(agent.port, &[&host, "b"], "cat; echo over", true);
-    Input::open(agent.port, &[&host, "b"]).write("");
+    let mut session = Output::session(agent.port, &[&parent, "b"], "cat; echo over", true);
+    Input::open(agent.port, &[&parent, "b"]).write("");
     session.expect("over");
-    let mut session = Output::session(agent.port, &[&host, "c"], "cat; echo over", true);
-    let mut input = Input::open(agent.port, &[&host, "c"]);
+    let mut session = Output::session(agent.port, &[&parent, "c"], "cat; echo over", true);
+    let mut input = Input::open(agent.port, &[&parent, "c"]);
     input.write("half a line");
     input.write("");
     session.expect("over");
 }
 
-/// Who watches and does not read misses what comes, and the task goes on.
+/// A client that does not read misses output and does not block the task.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tasks_terminal_is_shared_and_waits_for_nobody() {
+async fn a_task_terminal_is_shared_and_slow_clients_do_not_block_it() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
-    let over = work.path().join("over");
+    let flooded = work.path().join("over");
     let flood =
-        format!("[ $line != flood ] || {{ yes | head -c 20000000; touch {}; }}", over.display());
+        format!("[ $line != flood ] || {{ yes | head -c 20000000; touch {}; }}", flooded.display());
     let script = format!("while read line; do echo \"<$line>\"; {flood}; done; exit 4");
     let mut with_terminal = task("t", &script);
     with_terminal.container = Some(protocol::v1::ContainerInfo {
@@ -217,33 +213,32 @@ async fn a_tasks_terminal_is_shared_and_waits_for_nobody() {
     master.launch(with_terminal).await;
     let status = master.wait_state("t", TaskRunning).await;
     let id = status.container_status.and_then(|status| status.container_id).expect("a container");
-    let asleep = Output::attach(agent.port, &[&id.value]);
-    assert_eq!(asleep.status, 200);
-    let mut awake = Output::attach(agent.port, &[&id.value]);
+    let stalled = Output::attach(agent.port, &[&id.value]);
+    assert_eq!(stalled.status, 200);
+    let mut reader = Output::attach(agent.port, &[&id.value]);
     Input::open(agent.port, &[&id.value]).write("one\n");
-    awake.expect("<one>");
-    drop(awake);
+    reader.expect("<one>");
+    drop(reader);
     Input::open(agent.port, &[&id.value]).write("flood\n");
-    poll("the end of the flood", || over.exists().then_some(()));
+    poll("removal of the flood", || flooded.exists().then_some(()));
     agent.restart();
     master.wait_connected(2).await;
-    let mut awake = Output::attach(agent.port, &[&id.value]);
+    let mut reader = Output::attach(agent.port, &[&id.value]);
     Input::open(agent.port, &[&id.value]).write("two\n");
-    awake.expect("<two>");
+    reader.expect("<two>");
     Input::open(agent.port, &[&id.value]).write("");
     let status = master.wait_state("t", protocol::v1::TaskState::TaskFailed).await;
     assert_eq!(status.message(), "Command exited with status 4");
-    drop(asleep);
+    drop(stalled);
     let plain = running(&master, "plain", "exec sleep 1000").await;
     assert_eq!(Output::attach(agent.port, &[&plain]).status, 400, "no terminal");
 }
 
-/// semantics 279 to 282
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_containers_have_ends_of_their_own() {
+async fn nested_containers_have_their_own_lifecycle() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
-    let host = running(&master, "t", "exec sleep 1000").await;
+    let parent = running(&master, "t", "exec sleep 1000").await;
     let go = work.path().join("go");
     let script = format!(
         "echo $MESOS_SANDBOX; while [ ! -e {} ]; do sleep 0.01; done; exit 7",
@@ -252,57 +247,61 @@ async fn containers_in_containers_have_ends_of_their_own() {
     let launch = |port, path: &[&str], script: &str| {
         call(port, "LAUNCH_CONTAINER", path, json!({ "command": { "value": script } })).status
     };
-    assert_eq!(launch(agent.port, &[&host, "a"], &script), 200);
-    assert_eq!(launch(agent.port, &[&host, "a"], &script), 202);
-    assert_eq!(launch(agent.port, &[&host, "a", "b"], "exec sleep 1000"), 200);
-    assert_eq!(launch(agent.port, &[&host, "bad"], "exec /no/such/program"), 200);
+    assert_eq!(launch(agent.port, &[&parent, "a"], &script), 200);
+    assert_eq!(launch(agent.port, &[&parent, "a"], &script), 202);
+    assert_eq!(launch(agent.port, &[&parent, "a", "b"], "exec sleep 1000"), 200);
+    assert_eq!(launch(agent.port, &[&parent, "bad"], "exec /no/such/program"), 200);
     let missing = json!({ "command": { "shell": false, "value": "/no/such/program" } });
-    let missing = call(agent.port, "LAUNCH_CONTAINER", &[&host, "missing"], missing);
+    let missing = call(agent.port, "LAUNCH_CONTAINER", &[&parent, "missing"], missing);
     assert_eq!(missing.status, 400, "{}", missing.text());
     assert!(missing.text().contains("/no/such/program"), "{}", missing.text());
     let remove = |port, path: &[&str]| call(port, "REMOVE_CONTAINER", path, json!({})).status;
-    assert_eq!(remove(agent.port, &[&host, "a"]), 500, "it runs");
-    // It ends while nobody looks.
+    assert_eq!(remove(agent.port, &[&parent, "a"]), 500, "it runs");
+    // The container exits while the agent is down.
     agent.kill();
     fs::write(&go, "").expect("written");
     agent.restart();
     master.wait_connected(2).await;
-    assert_eq!(wait(agent.port, &[&host, "a"]), Some(7 << 8));
-    // What lived in it ended with it.
-    poll("the end of b", || {
-        let b = call(agent.port, "KILL_CONTAINER", &[&host, "a", "b"], json!({}));
+    assert_eq!(wait(agent.port, &[&parent, "a"]), Some(7 << 8));
+    // Its nested containers terminate with it.
+    poll("removal of b", || {
+        let b = call(agent.port, "KILL_CONTAINER", &[&parent, "a", "b"], json!({}));
         (b.status == 404).then_some(())
     });
     let sandbox =
         fs::read_dir(work.path().join("slaves/cluster-S0/frameworks/F-0001/executors/t/runs"));
-    let sandbox = sandbox.expect("sandboxes").flatten().find(|it| it.file_name() == host.as_str());
+    let sandbox =
+        sandbox.expect("sandboxes").flatten().find(|it| it.file_name() == parent.as_str());
     let sandbox = sandbox.expect("the task's").path().join("containers/a");
     let written = fs::read_to_string(sandbox.join("stdout")).expect("its output");
     assert_eq!(written.trim_end(), sandbox.canonicalize().expect("a path").to_string_lossy());
-    assert_eq!(remove(agent.port, &[&host, "a"]), 200);
-    assert_eq!(remove(agent.port, &[&host, "a"]), 200, "said again");
+    assert_eq!(remove(agent.port, &[&parent, "a"]), 200);
+    assert_eq!(remove(agent.port, &[&parent, "a"]), 200, "removal is idempotent");
     assert_eq!(remove(agent.port, &["no-such", "a"]), 404);
     assert!(!sandbox.exists());
     for (kind, expected) in [
-        ("WAIT_CONTAINER", format!("Container {host}.a cannot be found")),
-        ("KILL_CONTAINER", format!("Container '{host}.a' cannot be found (or is already killed)")),
+        ("WAIT_CONTAINER", format!("Container {parent}.a cannot be found")),
+        (
+            "KILL_CONTAINER",
+            format!("Container '{parent}.a' cannot be found (or is already killed)"),
+        ),
     ] {
-        let unknown = call(agent.port, kind, &[&host, "a"], json!({}));
+        let unknown = call(agent.port, kind, &[&parent, "a"], json!({}));
         assert_eq!((unknown.status, unknown.text()), (404, expected));
     }
-    assert_eq!(launch(agent.port, &[&host, "a"], "exec sleep 1000"), 200, "its name is free");
-    let kill = call(agent.port, "KILL_CONTAINER", &[&host, "a"], json!({ "signal": 15 }));
+    assert_eq!(launch(agent.port, &[&parent, "a"], "exec sleep 1000"), 200, "its name is free");
+    let kill = call(agent.port, "KILL_CONTAINER", &[&parent, "a"], json!({ "signal": 15 }));
     assert_eq!(kill.status, 200);
-    assert_eq!(wait(agent.port, &[&host, "a"]), Some(15));
-    assert_eq!(launch(agent.port, &[&host, "c"], "exec sleep 1000"), 200);
+    assert_eq!(wait(agent.port, &[&parent, "a"]), Some(15));
+    assert_eq!(launch(agent.port, &[&parent, "c"], "exec sleep 1000"), 200);
     master.kill("t", None).await;
     master.wait_state("t", TaskKilled).await;
-    poll("the end of all", || kept(work.path()).is_empty().then_some(()));
+    poll("cleanup", || runtime_directories(work.path()).is_empty().then_some(()));
 }
 
-/// Who does not know whether a launch was heard says it again, and has one container.
+/// A client that got no response retries the launch and ends up with exactly one container.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_dies_while_containers_are_made_loses_none() {
+async fn an_agent_crash_during_nested_launches_loses_no_container() {
     let seed: u64 = rand::rng().random();
     #[expect(clippy::print_stdout, reason = "shown when the test fails")]
     {
@@ -311,12 +310,12 @@ async fn an_agent_that_dies_while_containers_are_made_loses_none() {
     let mut random = rand::rngs::StdRng::seed_from_u64(seed);
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
-    let host = running(&master, "t", "exec sleep 1000").await;
+    let parent = running(&master, "t", "exec sleep 1000").await;
     let launch = |port, path: &[&str], number: i64| {
         let mut more = with_limits(&format!("exit {number}"));
         let container = &mut more["container"];
         container["linux_info"]["share_cgroups"] = json!(number % 3 != 0);
-        // every other one has a place of its own, and some have limits
+        // Every second container has a volume, and some have limits.
         if number % 2 == 0 {
             container["volumes"] = json!([{ "container_path": "up", "mode": "RW", "source": {
                 "type": "SANDBOX_PATH", "sandbox_path": { "type": "PARENT", "path": "" } } }]);
@@ -325,10 +324,10 @@ async fn an_agent_that_dies_while_containers_are_made_loses_none() {
     };
     for round in 2..14 {
         let launching = [0, 1, 2, 3, 4, 5, 6, 7].map(|number: i64| {
-            let (port, host, own) = (agent.port, host.clone(), format!("{round}-{number}"));
+            let (port, parent, own) = (agent.port, parent.clone(), format!("{round}-{number}"));
             std::thread::spawn(move || {
-                let answer = launch(port, &[&host, &own], number);
-                (own, number, answer)
+                let response = launch(port, &[&parent, &own], number);
+                (own, number, response)
             })
         });
         std::thread::sleep(Duration::from_millis(random.random_range(0..80)));
@@ -336,9 +335,9 @@ async fn an_agent_that_dies_while_containers_are_made_loses_none() {
         poll("its port", || std::net::TcpStream::connect(("127.0.0.1", agent.port)).ok());
         let mut ended = Vec::new();
         for launched in launching {
-            let (own, number, answer) = launched.join().expect("an end");
-            let path = [host.as_str(), &own];
-            if answer != Some(200) {
+            let (own, number, response) = launched.join().expect("an end");
+            let path = [parent.as_str(), &own];
+            if response != Some(200) {
                 let again = launch(agent.port, &path, number);
                 assert!(matches!(again, Some(200 | 202)), "{own}: {again:?}");
             }
@@ -347,18 +346,18 @@ async fn an_agent_that_dies_while_containers_are_made_loses_none() {
             ended.push(own);
         }
         master.wait_connected(round).await;
-        poll("the end of all", || (kept(work.path()) == [host.clone()]).then_some(()));
+        poll("cleanup", || (runtime_directories(work.path()) == [parent.clone()]).then_some(()));
         let cgroups = support::cgroups::of_containers(&agent.cgroups_root);
-        let is_hosts = |path: &std::path::PathBuf| path.ends_with(&host);
-        assert!(cgroups.iter().all(is_hosts), "{cgroups:?}");
+        let is_parent = |path: &std::path::PathBuf| path.ends_with(&parent);
+        assert!(cgroups.iter().all(is_parent), "{cgroups:?}");
         for own in ended {
-            let removed = call(agent.port, "REMOVE_CONTAINER", &[&host, &own], json!({}));
+            let removed = call(agent.port, "REMOVE_CONTAINER", &[&parent, &own], json!({}));
             assert_eq!(removed.status, 200);
         }
         let runs = work.path().join("slaves/cluster-S0/frameworks/F-0001/executors/t/runs");
-        let left = fs::read_dir(runs.join(&host).join("containers")).into_iter().flatten();
+        let left = fs::read_dir(runs.join(&parent).join("containers")).into_iter().flatten();
         assert_eq!(left.count(), 0, "no sandbox is left");
-        assert_eq!(fs::read_dir(runs).expect("sandboxes").count(), 2, "the host's, and a link");
+        assert_eq!(fs::read_dir(runs).expect("sandboxes").count(), 2, "the parent's, and a link");
     }
 }
 
@@ -375,8 +374,8 @@ async fn standalone_containers_belong_to_no_task() {
     agent.restart();
     master.wait_connected(2).await;
     let listed = |show: bool| {
-        let wanted = json!({ "show_standalone": show });
-        let call = json!({ "type": "GET_CONTAINERS", "get_containers": wanted });
+        let options = json!({ "show_standalone": show });
+        let call = json!({ "type": "GET_CONTAINERS", "get_containers": options });
         support::http::post(agent.port, "/api/v1", &call).text()
     };
     assert!(listed(true).contains("redis") && !listed(false).contains("redis"));
@@ -388,8 +387,8 @@ async fn standalone_containers_belong_to_no_task() {
     assert_eq!(call(agent.port, "KILL_CONTAINER", &["redis"], json!({})).status, 200);
     assert_eq!(wait(agent.port, &["redis"]), Some(9));
     let cgroups = || support::cgroups::of_containers(&agent.cgroups_root);
-    let is_clean = || kept(work.path()).is_empty() && cgroups().is_empty();
-    poll("the end of all but its sandbox", || is_clean().then_some(()));
+    let is_clean = || runtime_directories(work.path()).is_empty() && cgroups().is_empty();
+    poll("removal of all but its sandbox", || is_clean().then_some(()));
     agent.restart();
     master.wait_connected(3).await;
     assert_eq!((wait(agent.port, &["redis"]), log.exists()), (Some(9), true));
@@ -398,24 +397,28 @@ async fn standalone_containers_belong_to_no_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_containers_whose_task_ends_as_they_begin() {
+async fn nested_launches_that_race_with_the_task_exit_leak_nothing() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &[]).await;
     for number in 0..20 {
         let id = format!("t{number}");
-        let host = running(&master, &id, &format!("exec sleep 0.0{number:02}")).await;
+        let parent = running(&master, &id, &format!("exec sleep 0.0{number:02}")).await;
         let sessions = ["a", "b", "c"].map(|own| {
-            let (port, host) = (agent.port, host.clone());
+            let (port, parent) = (agent.port, parent.clone());
             std::thread::spawn(move || {
-                let mut it = Output::session(port, &[&host, own], "exec sleep 1000", false);
+                let mut it = Output::session(port, &[&parent, own], "exec sleep 1000", false);
                 if it.status == 200 {
                     it.read_to_end();
                 }
             })
         });
         for own in ["d", "e", "f"] {
-            let launched =
-                call(agent.port, "LAUNCH_CONTAINER", &[&host, own], with_limits("exec sleep 1000"));
+            let launched = call(
+                agent.port,
+                "LAUNCH_CONTAINER",
+                &[&parent, own],
+                with_limits("exec sleep 1000"),
+            );
             assert!([200, 400, 404].contains(&launched.status), "{}", launched.text());
         }
         for session in sessions {
@@ -423,7 +426,7 @@ async fn nothing_is_left_of_containers_whose_task_ends_as_they_begin() {
         }
         master.wait_state(&id, TaskFinished).await;
     }
-    poll("the end of all", || kept(work.path()).is_empty().then_some(()));
+    poll("cleanup", || runtime_directories(work.path()).is_empty().then_some(()));
     let cgroups = || support::cgroups::of_containers(&agent.cgroups_root);
-    poll("the end of the cgroups", || cgroups().is_empty().then_some(()));
+    poll("removal of the cgroups", || cgroups().is_empty().then_some(()));
 }

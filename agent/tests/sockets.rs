@@ -7,14 +7,14 @@ use protocol::v1;
 use protocol::v1::TaskState::{TaskKilled, TaskRunning};
 use serde_json::{Value, json};
 
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::busybox::{BUSYBOX, image, is_available, save};
 use crate::support::executor::custom;
 use crate::support::{AgentProcess, connected};
 
 const PYTHON: &str = "/usr/bin/python3";
 const EXECUTOR: &str = include_str!("support/executor.py");
 
-/// A task of an executor of its own, which is that program, in a container as JSON says.
+/// Builds a task with its own Python executor in the given container.
 fn task_in(id: &str, container: &Value) -> v1::TaskInfo {
     let mut task = custom(id, "");
     let executor = task.executor.as_mut().expect("an executor");
@@ -31,8 +31,8 @@ fn task_in(id: &str, container: &Value) -> v1::TaskInfo {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn executors_reach_each_agent_by_its_socket() {
-    if !can_be_had(&[BUSYBOX, PYTHON]) {
+async fn executors_reconnect_over_the_domain_socket() {
+    if !is_available(&[BUSYBOX, PYTHON]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -61,9 +61,9 @@ async fn executors_reach_each_agent_by_its_socket() {
     let mut stream = UnixStream::connect(&socket).expect("connected");
     let request = b"GET /state HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n";
     stream.write_all(request).expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    assert!(answer.starts_with("HTTP/1.1 403 "), "it is for executors: {answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    assert!(response.starts_with("HTTP/1.1 403 "), "it is for executors: {response}");
     let other = tempfile::tempdir().expect("a temporary directory");
     let location = format!("--domain_socket_location={}", socket.display());
     let failure = AgentProcess::failure(&master, other.path(), &[on, &location]);

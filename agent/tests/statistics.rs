@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::support;
 use crate::support::containers::{in_container, statistics};
 use crate::support::http::get;
-use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::networks::{Bridge, is_available, network};
 use crate::support::{AgentProcess, connected, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
@@ -29,7 +29,7 @@ fn volume(id: &str) -> v1::Resource {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_volume_is_told_beside_the_sandbox() {
+async fn disk_usage_is_reported_per_volume() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--isolation=disk/du", "--container_disk_watch_interval=20ms"];
     let (master, mut agent) = connected(work.path(), &flags).await;
@@ -44,42 +44,42 @@ async fn each_volume_is_told_beside_the_sandbox() {
         fs::write(file, vec![1; (megabytes * MEBIBYTE) as usize]).expect("written");
     }
     for start in 2..4 {
-        // In whole megabytes: directories take room, too.
-        let told = || {
-            let told = statistics(&agent, "pod");
-            let disks = told["disk_statistics"].as_array().cloned().unwrap_or_default();
+        // Compares whole megabytes, because directories also use space.
+        let usage = || {
+            let usage = statistics(&agent, "pod");
+            let disks = usage["disk_statistics"].as_array().cloned().unwrap_or_default();
             let used = disks.into_iter().map(|disk| {
                 let id = disk["persistence"]["id"].as_str().unwrap_or("sandbox").to_owned();
                 (id, disk["used_bytes"].as_u64().unwrap_or(0) / MEBIBYTE)
             });
             let expected = [("sandbox", 3), ("of-executor", 5), ("of-task", 7)];
-            used.eq(expected.map(|(id, used)| (id.to_owned(), used))).then_some(told)
+            used.eq(expected.map(|(id, used)| (id.to_owned(), used))).then_some(usage)
         };
-        let told = poll("a look at all disks", told);
-        assert_eq!(told["disk_statistics"][0]["used_bytes"], told["disk_used_bytes"]);
-        assert_eq!(told["disk_statistics"][1]["limit_bytes"], 64 * MEBIBYTE);
+        let usage = poll("a scan of all disks", usage);
+        assert_eq!(usage["disk_statistics"][0]["used_bytes"], usage["disk_used_bytes"]);
+        assert_eq!(usage["disk_statistics"][1]["limit_bytes"], 64 * MEBIBYTE);
         agent.restart();
         master.wait_connected(start).await;
     }
 }
 
-/// What two endpoints say of the one container in a network, if it is the same.
+/// Returns the network statistics of the only container, once both endpoints agree.
 fn traffic(agent: &AgentProcess) -> Value {
     let of = |path| {
-        let mut told = get(agent.port, path).json()[0]["statistics"].take();
-        let told = told.as_object_mut().expect("statistics");
-        told.retain(|name, _| name.starts_with("net_"));
-        Value::Object(std::mem::take(told))
+        let mut usage = get(agent.port, path).json()[0]["statistics"].take();
+        let usage = usage.as_object_mut().expect("statistics");
+        usage.retain(|name, _| name.starts_with("net_"));
+        Value::Object(std::mem::take(usage))
     };
     poll("a pause", || {
-        let told = of("/containers");
-        (told == of("/monitor/statistics")).then_some(told)
+        let usage = of("/containers");
+        (usage == of("/monitor/statistics")).then_some(usage)
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_container_sends_and_receives_is_told_from_its_side() {
-    if !can_be_had() {
+async fn network_statistics_are_from_the_container_side() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -94,13 +94,13 @@ async fn what_a_container_sends_and_receives_is_told_from_its_side() {
     stream.write_all(b"GET /file HTTP/1.0\r\n\r\n").expect("sent");
     stream.read_to_end(&mut Vec::new()).expect("read");
     for start in 2..4 {
-        let told = traffic(&agent);
-        let number = |name: &str| told[name].as_u64().unwrap_or_else(|| panic!("{name}: {told}"));
-        assert!(number("net_tx_bytes") > 8 * MEBIBYTE, "{told}");
-        assert!((1..MEBIBYTE).contains(&number("net_rx_bytes")), "{told}");
-        assert!(number("net_tx_packets") > 0 && number("net_rx_packets") > 0, "{told}");
+        let usage = traffic(&agent);
+        let number = |name: &str| usage[name].as_u64().unwrap_or_else(|| panic!("{name}: {usage}"));
+        assert!(number("net_tx_bytes") > 8 * MEBIBYTE, "{usage}");
+        assert!((1..MEBIBYTE).contains(&number("net_rx_bytes")), "{usage}");
+        assert!(number("net_tx_packets") > 0 && number("net_rx_packets") > 0, "{usage}");
         let lost = ["net_tx_errors", "net_tx_dropped", "net_rx_errors", "net_rx_dropped"];
-        assert!(lost.into_iter().all(|name| number(name) < 100), "{told}");
+        assert!(lost.into_iter().all(|name| number(name) < 100), "{usage}");
         agent.restart();
         master.wait_connected(start).await;
     }
@@ -110,10 +110,10 @@ async fn what_a_container_sends_and_receives_is_told_from_its_side() {
     assert_eq!(traffic(&agent), json!({}));
 }
 
-/// The kernel counts this in cgroups of v1 only.
+/// The kernel has these counters only in cgroups v1.
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_that_the_kernel_takes_back_is_pressure() {
-    if !support::cgroups::can_be_had() {
+async fn reclaim_is_reported_as_memory_pressure() {
+    if !support::cgroups::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -122,24 +122,24 @@ async fn memory_that_the_kernel_takes_back_is_pressure() {
     let script = if is_unified {
         "exec sleep 1000"
     } else {
-        // The files that it reads have no room in its memory, but need none.
+        // The file exceeds the memory limit, but its page cache can be reclaimed.
         "dd if=/dev/zero of=file bs=1M count=96; while :; do cat file > /dev/null; done"
     };
     master.launch(task("reads", script)).await;
     master.wait_state("reads", TaskRunning).await;
     let levels = ["low", "medium", "critical"].map(|level| format!("mem_{level}_pressure_counter"));
     if is_unified {
-        let told = statistics(&agent, "reads");
-        assert!(levels.iter().all(|level| told[level].is_null()), "{told}");
+        let usage = statistics(&agent, "reads");
+        assert!(levels.iter().all(|level| usage[level].is_null()), "{usage}");
         return;
     }
     for start in 2..4 {
-        let told = poll("memory pressure", || {
-            let told = statistics(&agent, "reads");
-            told[&levels[0]].as_u64().filter(|count| *count > 0).map(|_| told)
+        let usage = poll("memory pressure", || {
+            let usage = statistics(&agent, "reads");
+            usage[&levels[0]].as_u64().filter(|count| *count > 0).map(|_| usage)
         });
-        let counts = levels.each_ref().map(|level| told[level].as_u64());
-        assert!(counts[0] >= counts[1] && counts[1] >= counts[2] && counts[2].is_some(), "{told}");
+        let counts = levels.each_ref().map(|level| usage[level].as_u64());
+        assert!(counts[0] >= counts[1] && counts[1] >= counts[2] && counts[2].is_some(), "{usage}");
         agent.restart();
         master.wait_connected(start).await;
     }

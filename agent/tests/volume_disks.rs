@@ -13,10 +13,10 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning}
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::containers::{can_make_namespaces, output, sandbox};
+use crate::support::containers::{can_create_namespaces, output, sandbox};
 use crate::support::disk::Disk;
 use crate::support::http::get;
-use crate::support::outcome::end;
+use crate::support::outcome::wait_terminal;
 use crate::support::{connected, task};
 
 fn scalar(name: &str, value: u32) -> Value {
@@ -27,7 +27,7 @@ fn source(kind: &str, root: &Path) -> Value {
     json!({ "type": kind, kind.to_lowercase(): { "root": root } })
 }
 
-/// The flag by which an agent has these disks.
+/// Returns a `--resources` flag with these disks.
 fn with_disks(sources: &[Value]) -> String {
     let disk = |source| {
         let mut disk = scalar("disk", 64);
@@ -39,7 +39,7 @@ fn with_disks(sources: &[Value]) -> String {
     format!("--resources={}", json!(resources))
 }
 
-/// A task of nobody's with a volume at `data`.
+/// Builds a task of user `nobody` with a volume at `data`.
 fn with_volume(id: &str, source: &Value, command: &str) -> v1::TaskInfo {
     let mut volume = scalar("disk", 8);
     volume["reservations"] = json!([{ "type": "DYNAMIC", "role": "r" }]);
@@ -56,13 +56,13 @@ fn with_volume(id: &str, source: &Value, command: &str) -> v1::TaskInfo {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_on_disks_of_their_own_are_their_tasks_alone() {
-    if !can_make_namespaces() {
+async fn volumes_on_separate_disks_are_hidden_from_other_tasks() {
+    if !can_create_namespaces() {
         return;
     }
     let [work, shared] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    let whole = Disk::mount("size=16m");
-    let roots = [whole.0.path(), shared.path()].map(|it| it.canonicalize().expect("a path"));
+    let mount_disk = Disk::mount("size=16m");
+    let roots = [mount_disk.0.path(), shared.path()].map(|it| it.canonicalize().expect("a path"));
     let sources = [source("MOUNT", &roots[0]), source("PATH", &roots[1])];
     let flags = ["--isolation=filesystem/linux", &with_disks(&sources)];
     let (master, _agent) = connected(work.path(), &flags).await;
@@ -70,17 +70,17 @@ async fn volumes_on_disks_of_their_own_are_their_tasks_alone() {
         master.launch(with_volume(id, source, "echo mine > data/word; cat data/word")).await;
         master.wait_state(id, TaskFinished).await;
         assert_eq!(output(work.path(), id), "mine\n");
-        let thief = format!("thief-of-{id}");
+        let intruder = format!("thief-of-{id}");
         let search = format!("find {} {} -name word", roots[0].display(), roots[1].display());
-        master.launch(task(&thief, &search)).await;
-        master.wait_state(&thief, TaskFinished).await;
-        assert_eq!(output(work.path(), &thief), "");
+        master.launch(task(&intruder, &search)).await;
+        master.wait_state(&intruder, TaskFinished).await;
+        assert_eq!(output(work.path(), &intruder), "");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_is_the_next_users_as_soon_as_the_end_of_a_task_is_told() {
-    if !can_make_namespaces() {
+async fn a_volume_is_reusable_by_another_user_once_its_task_is_terminal() {
+    if !can_create_namespaces() {
         return;
     }
     let [work, disk] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
@@ -98,20 +98,20 @@ async fn a_volume_is_the_next_users_as_soon_as_the_end_of_a_task_is_told() {
         } else {
             master.launch(task).await;
         }
-        assert_eq!(end(&master, user).await.state(), TaskFinished, "{user}");
+        assert_eq!(wait_terminal(&master, user).await.state(), TaskFinished, "{user}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
-    if !can_make_namespaces() {
+async fn volumes_on_a_disk_mounted_later_are_hidden() {
+    if !can_create_namespaces() {
         return;
     }
-    let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
+    let (work, parent) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
     let none = None::<&str>;
-    mount(none, above.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
-    let root = above.0.path().canonicalize().expect("a path").join("disk");
-    fs::create_dir(&root).expect("made");
+    mount(none, parent.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
+    let root = parent.0.path().canonicalize().expect("a path").join("disk");
+    fs::create_dir(&root).expect("created");
     let source = source("PATH", &root);
     let flags = ["--isolation=filesystem/linux", &with_disks(std::slice::from_ref(&source))];
     let (master, _agent) = connected(work.path(), &flags).await;
@@ -124,85 +124,86 @@ async fn nobody_finds_volumes_on_a_disk_that_is_mounted_later() {
     master.launch(with_volume("owner", &source, "echo mine > data/word")).await;
     master.wait_state("owner", TaskFinished).await;
     assert!(root.join("volumes/roles/r/v/word").exists());
-    File::create(sandbox(work.path(), "thief").join("go")).expect("made");
+    File::create(sandbox(work.path(), "thief").join("go")).expect("created");
     master.wait_state("thief", TaskFinished).await;
     assert_eq!(output(work.path(), "thief"), "");
     umount2(&root, MntFlags::MNT_DETACH).expect("unmounted");
 }
 
-/// What hides a disk goes when that is unmounted.
+/// Unmounting a disk also removes the mount that hides it.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_finds_volumes_on_a_disk_that_is_mounted_anew() {
-    if !can_make_namespaces() {
+async fn volumes_on_a_remounted_disk_are_inaccessible() {
+    if !can_create_namespaces() {
         return;
     }
-    let (work, above) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
+    let (work, parent) = (tempfile::tempdir().expect("a temporary directory"), Disk::mount(""));
     let none = None::<&str>;
-    mount(none, above.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
-    let [place, content] = ["place", "content"].map(|name| above.0.path().join(name));
-    for directory in [&place, &content.join("root")] {
-        fs::create_dir_all(directory).expect("made");
+    mount(none, parent.0.path(), none, MsFlags::MS_SHARED, none).expect("shared");
+    let [mount_point, content] = ["place", "content"].map(|name| parent.0.path().join(name));
+    for directory in [&mount_point, &content.join("root")] {
+        fs::create_dir_all(directory).expect("created");
     }
-    let bind = || mount(Some(&content), &place, none, MsFlags::MS_BIND, none).expect("mounted");
-    let source = source("PATH", &place.join("root"));
+    let bind =
+        || mount(Some(&content), &mount_point, none, MsFlags::MS_BIND, none).expect("mounted");
+    let source = source("PATH", &mount_point.join("root"));
     let flags = ["--isolation=filesystem/linux", &with_disks(std::slice::from_ref(&source))];
     bind();
     let (master, _agent) = connected(work.path(), &flags).await;
     master.launch(with_volume("owner", &source, "echo mine > data/word")).await;
     master.wait_state("owner", TaskFinished).await;
-    umount2(&place, MntFlags::MNT_DETACH).expect("unmounted");
-    let root = place.join("root").display().to_string();
+    umount2(&mount_point, MntFlags::MNT_DETACH).expect("unmounted");
+    let root = mount_point.join("root").display().to_string();
     let search = format!(
         "until [ -e {root} ]; do sleep 0.01; done; ls {root}; cat {root}/volumes/roles/r/v/word"
     );
-    let mut thief = task("thief", &search);
-    thief.command.as_mut().expect("a command").user = Some("nobody".to_owned());
-    master.launch(thief).await;
+    let mut intruder = task("thief", &search);
+    intruder.command.as_mut().expect("a command").user = Some("nobody".to_owned());
+    master.launch(intruder).await;
     master.wait_state("thief", TaskRunning).await;
     bind();
     master.wait_state("thief", TaskFailed).await;
     assert_eq!(output(work.path(), "thief"), "volumes\n");
 }
 
-/// A file system whose server never answers.
+/// A FUSE filesystem whose server never responds.
 struct Hanging {
     server: Option<File>,
-    place: tempfile::TempDir,
+    mount_point: tempfile::TempDir,
 }
 
 impl Hanging {
     fn mount() -> Option<Self> {
         let server = File::options().read(true).write(true).open("/dev/fuse").ok()?;
-        let place = tempfile::tempdir().expect("a temporary directory");
+        let mount_point = tempfile::tempdir().expect("a temporary directory");
         let number = server.as_raw_fd();
         let options = format!("fd={number},rootmode=40000,user_id=0,group_id=0,allow_other");
         let none = MsFlags::empty();
-        mount(Some("hangs"), place.path(), Some("fuse"), none, Some(&*options)).ok()?;
-        Some(Self { server: Some(server), place })
+        mount(Some("hangs"), mount_point.path(), Some("fuse"), none, Some(&*options)).ok()?;
+        Some(Self { server: Some(server), mount_point })
     }
 }
 
 impl Drop for Hanging {
     fn drop(&mut self) {
-        // Whoever waits gets an error.
+        // Closing the device fails all pending requests.
         drop(self.server.take());
-        let _ = umount2(self.place.path(), MntFlags::MNT_DETACH);
+        let _ = umount2(self.mount_point.path(), MntFlags::MNT_DETACH);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_does_not_answer_is_in_nobodys_way_but_its_tasks() {
+async fn an_unresponsive_disk_blocks_only_its_tasks() {
     check_hanging("").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nor_is_one_whose_root_lies_below_what_does_not_answer() {
+async fn an_unresponsive_ancestor_of_a_disk_blocks_only_its_tasks() {
     check_hanging("a/b").await;
 }
 
-/// The root of a disk is at this path in a file system that hangs.
+/// Runs tasks while a disk's root, at `below` in a filesystem, is unresponsive.
 async fn check_hanging(below: &str) {
-    if !can_make_namespaces() {
+    if !can_create_namespaces() {
         return;
     }
     let Some(mut disk) = Hanging::mount() else {
@@ -210,7 +211,7 @@ async fn check_hanging(below: &str) {
         return;
     };
     let work = tempfile::tempdir().expect("a temporary directory");
-    let source = source("PATH", &disk.place.path().join(below));
+    let source = source("PATH", &disk.mount_point.path().join(below));
     let flags =
         ["--isolation=filesystem/linux,disk/du", &with_disks(std::slice::from_ref(&source))];
     let (master, mut agent) = connected(work.path(), &flags).await;
@@ -222,7 +223,7 @@ async fn check_hanging(below: &str) {
         master.launch(task(&id, "echo hello")).await;
         master.wait_state(&id, TaskFinished).await;
         let link = sandbox(work.path(), &id).join("link");
-        std::os::unix::fs::symlink(disk.place.path().join("file"), &link).expect("a link");
+        std::os::unix::fs::symlink(disk.mount_point.path().join("file"), &link).expect("a link");
         let _waiting = [(); 20].map(|()| {
             let mut stream = TcpStream::connect(("127.0.0.1", agent.port)).expect("connected");
             let request = format!("GET /files/read?path={}&offset=0 HTTP/1.1", link.display());
@@ -241,7 +242,7 @@ async fn check_hanging(below: &str) {
     master.wait_state("waits-7", TaskKilled).await;
     drop(disk.server.take());
     master.wait_state("waits-8", TaskFailed).await;
-    // Now it answers with errors.
+    // The disk now returns errors.
     master.launch(task("last", "true")).await;
     master.wait_state("last", TaskFinished).await;
 }

@@ -19,32 +19,32 @@ use crate::support::executor::custom;
 use crate::support::{AgentProcess, FakeMaster, poll};
 
 const MEBIBYTE: u64 = 1 << 20;
-/// mkfs.xfs refuses to make smaller ones.
+/// The smallest size that mkfs.xfs accepts.
 const DISK_BYTES: u64 = 512 * MEBIBYTE;
 const FULL: &str = "No space left on device";
 const BEGIN: &str = "echo begin >&2";
 const END: &str = "echo over >&2; exec sleep 1000";
 
-/// An XFS in a file, unmounted when the test ends.
+/// A loop-mounted XFS, unmounted on drop.
 struct Disk {
-    place: PathBuf,
+    mount_point: PathBuf,
     _directory: tempfile::TempDir,
 }
 
 impl Disk {
-    /// None, and a loud word, if this machine cannot have one.
+    /// Creates the filesystem, or reports a skip.
     fn new() -> Option<Self> {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let (file, place) = (directory.path().join("disk"), directory.path().join("mounted"));
-        fs::create_dir(&place).expect("made");
+        let (file, mount_point) = (directory.path().join("disk"), directory.path().join("mounted"));
+        fs::create_dir(&mount_point).expect("created");
         let sized = fs::File::create(&file).and_then(|file| file.set_len(DISK_BYTES));
         sized.expect("a file for the disk");
-        let (file, mounted) = (file.as_os_str(), place.as_os_str());
+        let (file, mounted) = (file.as_os_str(), mount_point.as_os_str());
         let made = run(Command::new("mkfs.xfs").arg("-q").arg(file));
         let options = "loop,prjquota";
         let mount = || run(Command::new("mount").args(["-o", options]).args([file, mounted]));
         match made.and_then(|()| mount()) {
-            Ok(()) => Some(Self { place, _directory: directory }),
+            Ok(()) => Some(Self { mount_point, _directory: directory }),
             Err(error) => {
                 support::skip(format!("requires XFS with project quotas: {error}"));
                 None
@@ -55,7 +55,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        let _ = umount2(&self.place, MntFlags::MNT_DETACH);
+        let _ = umount2(&self.mount_point, MntFlags::MNT_DETACH);
     }
 }
 
@@ -68,33 +68,33 @@ fn run(command: &mut Command) -> Result<(), String> {
 async fn connected(disk: &Disk, flags: &[&str]) -> (FakeMaster, AgentProcess) {
     let master = FakeMaster::start().await;
     let flags = [&["--enforce_container_disk_quota"], flags].concat();
-    let agent = AgentProcess::start_with(&master, &disk.place.join("work"), &flags);
+    let agent = AgentProcess::start_with(&master, &disk.mount_point.join("work"), &flags);
     master.wait_connected(1).await;
     (master, agent)
 }
 
 const ISOLATION: &str = "--isolation=posix/cpu,posix/mem,disk/xfs";
 
-/// A task that asks for so much of the disk, in megabytes.
-/// A script that tries to write so many megabytes, and goes on. Its words have room in a block that it takes before.
+/// Returns a script that tries to write `megabytes` and keeps running. It first prints a line to allocate a block for
+/// its error messages.
 fn fill(file: &str, megabytes: u32) -> String {
     format!("{BEGIN}; dd if=/dev/zero of={file} bs=1M count={megabytes}; {END}")
 }
 
-/// What a task has said in its sandbox, once it has tried to write.
+/// Waits until a task has tried to write and returns its standard error.
 fn errors(sandbox: &Path) -> String {
     let errors = || read_to_string(sandbox.join("stderr")).ok();
     poll("a task that has written", || errors().filter(|errors| errors.ends_with("over\n")))
 }
 
-/// Whether so many megabytes are nearly full: what a file system keeps of a file beside its content counts, too.
+/// Asserts that usage is within a megabyte of the limit. Metadata also counts.
 fn assert_full(used: &Value, megabytes: u64) {
     let (used, limit) = (used.as_u64().expect("bytes"), megabytes * MEBIBYTE);
     assert!((limit - MEBIBYTE..=limit).contains(&used), "{used} of {limit}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_kernel_refuses_more_than_was_asked_for() {
+async fn the_kernel_enforces_the_disk_quota() {
     let Some(disk) = Disk::new() else { return };
     let (master, mut agent) = connected(&disk, &[ISOLATION, "--xfs_project_range=[5-6]"]).await;
     for (id, megabytes) in [("small", 4), ("large", 8)] {
@@ -105,9 +105,9 @@ async fn the_kernel_refuses_more_than_was_asked_for() {
     }
     for start in 2..4 {
         for (id, megabytes) in [("small", 4), ("large", 8)] {
-            let told = statistics(&agent, id);
-            assert_eq!(told["disk_limit_bytes"], megabytes * MEBIBYTE, "{told}");
-            assert_full(&told["disk_used_bytes"], megabytes);
+            let usage = statistics(&agent, id);
+            assert_eq!(usage["disk_limit_bytes"], megabytes * MEBIBYTE, "{usage}");
+            assert_full(&usage["disk_used_bytes"], megabytes);
         }
         agent.restart();
         master.wait_connected(start).await;
@@ -116,11 +116,11 @@ async fn the_kernel_refuses_more_than_was_asked_for() {
     let status = master.wait_state("late", TaskFailed).await;
     let expected = "all projects of --xfs-project-range=[5-6] are in use";
     assert!(status.message().contains(expected), "{}", status.message());
-    // A file that a task has taken out of its project is no reason to keep its sandbox.
+    // A file that a task has moved out of its project must not block removal of the sandbox.
     fs::remove_file(sandbox(&agent.work_dir, "small").join("file")).expect("removed");
     let moved = sandbox(&agent.work_dir, "small").join("a/b");
-    // XFS frees what was removed in the background.
-    poll("room for directories", || fs::create_dir_all(moved.join("c/d")).ok());
+    // XFS frees deleted files in the background.
+    poll("free space", || fs::create_dir_all(moved.join("c/d")).ok());
     run(Command::new("xfs_io").args(["-r", "-c", "chproj 77"]).arg(&moved)).expect("taken out");
     for id in ["small", "large"] {
         master.kill(id, None).await;
@@ -129,7 +129,7 @@ async fn the_kernel_refuses_more_than_was_asked_for() {
     agent.flags.extend(["--gc_delay=0secs", "--disk_watch_interval=20ms"].map(str::to_owned));
     agent.restart();
     master.wait_connected(4).await;
-    poll("the end of the sandboxes", || {
+    poll("removal of the sandboxes", || {
         let gone = |id: &&str| !sandbox(&agent.work_dir, id).exists();
         ["small", "large", "late"].iter().all(gone).then_some(())
     });
@@ -140,7 +140,7 @@ async fn the_kernel_refuses_more_than_was_asked_for() {
     }
 }
 
-/// Directories pass on what limits a task's files, and it owns both.
+/// Files inherit the project from their directory, and the task owns both.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_seccomp_profile_keeps_files_in_their_project() {
     let Some(disk) = Disk::new() else { return };
@@ -168,10 +168,10 @@ async fn volumes_have_limits_of_their_own() {
     master.wait_state("task", TaskRunning).await;
     let errors = errors(&sandbox(&agent.work_dir, "task"));
     assert_eq!(errors.matches(FULL).count(), 1, "{errors}");
-    let told = statistics(&agent, "task");
-    let used = told["disk_used_bytes"].as_u64().expect("bytes");
-    assert!((2 * MEBIBYTE..3 * MEBIBYTE).contains(&used), "{told}");
-    let volume = &told["disk_statistics"][0];
+    let usage = statistics(&agent, "task");
+    let used = usage["disk_used_bytes"].as_u64().expect("bytes");
+    assert!((2 * MEBIBYTE..3 * MEBIBYTE).contains(&used), "{usage}");
+    let volume = &usage["disk_statistics"][0];
     assert_eq!(
         (&volume["persistence"]["id"], &volume["limit_bytes"]),
         (&json!("v"), &json!(8 * MEBIBYTE))
@@ -180,7 +180,7 @@ async fn volumes_have_limits_of_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_that_comes_with_a_later_task_has_its_limit_too() {
+async fn a_volume_attached_later_has_a_quota() {
     let Some(disk) = Disk::new() else { return };
     let (master, agent) = connected(&disk, &[ISOLATION]).await;
     let script = format!("until [ -L data ]; do sleep 0.1; done; {}", fill("data/file", 16));
@@ -194,22 +194,22 @@ async fn a_volume_that_comes_with_a_later_task_has_its_limit_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_of_a_group_have_a_limit_together() {
+async fn tasks_of_a_group_share_a_quota() {
     let Some(disk) = Disk::new() else { return };
     let (master, agent) = connected(&disk, &[ISOLATION]).await;
-    // 32 of the executor, too
+    // The executor adds 32 MB.
     let tasks = ["a", "b"].map(|id| sized(id, 4.0, &fill("file", 30)));
     master.launch_group("pod", tasks.to_vec()).await;
     let tasks = sandbox(&agent.work_dir, "pod").join("tasks");
     let errors = ["a", "b"].map(|id| errors(&tasks.join(id)));
     assert!(errors.iter().any(|errors| errors.contains(FULL)), "{errors:?}");
-    let told = statistics(&agent, "pod");
-    assert_eq!(told["disk_limit_bytes"], 40 * MEBIBYTE, "{told}");
-    assert_full(&told["disk_used_bytes"], 40);
+    let usage = statistics(&agent, "pod");
+    assert_eq!(usage["disk_limit_bytes"], 40 * MEBIBYTE, "{usage}");
+    assert_full(&usage["disk_used_bytes"], 40);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_changed_of_an_image_counts() {
+async fn the_writable_layer_counts_against_the_quota() {
     let Some(disk) = Disk::new() else { return };
     assert!(Path::new(BUSYBOX).exists(), "Debian's busybox-static is needed");
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -227,9 +227,9 @@ async fn what_is_changed_of_an_image_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn temporary_files_and_those_of_a_network_count() {
+async fn temporary_and_network_files_count_against_the_quota() {
     let Some(disk) = Disk::new() else { return };
-    let networks = format!("--network_cni_config_dir={}", disk.place.display());
+    let networks = format!("--network_cni_config_dir={}", disk.mount_point.display());
     let isolation = "--isolation=filesystem/linux,filesystem/strict,network/cni,disk/xfs";
     let (master, agent) = connected(&disk, &[isolation, &networks]).await;
     let alone = json!({ "network_infos": [{ "name": "none" }] });
@@ -242,7 +242,7 @@ async fn temporary_files_and_those_of_a_network_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_to_be_ended_for_it_is_told_the_numbers() {
+async fn xfs_kill_containers_reports_the_quota() {
     let Some(disk) = Disk::new() else { return };
     let flags = [ISOLATION, "--xfs_kill_containers", "--container_disk_watch_interval=20ms"];
     let (master, _agent) = connected(&disk, &flags).await;
@@ -258,7 +258,7 @@ async fn who_is_to_be_ended_for_it_is_told_the_numbers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_without_quotas_says_what_is_missing() {
+async fn startup_fails_without_project_quotas() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let text = AgentProcess::failure(&FakeMaster::start().await, work.path(), &[ISOLATION]);
     assert!(text.contains("--isolation=disk/xfs") && text.contains("prjquota"), "{text}");

@@ -14,16 +14,16 @@ use rand::RngExt;
 
 use super::{FakeMaster, cgroups, poll};
 
-/// An agent as a process of its own, killed when the test ends.
+/// An agent process that is killed on drop.
 #[derive(Debug)]
 pub(crate) struct AgentProcess {
     child: Child,
     pub(crate) port: u16,
     pub(crate) work_dir: PathBuf,
-    /// Cgroup below which all of its are, and nobody else's.
+    /// The parent cgroup of all its containers, unique to this test.
     pub(crate) cgroups_root: String,
     master: u16,
-    /// Flags beside those that every test needs.
+    /// Flags in addition to the defaults.
     pub(crate) flags: Vec<String>,
 }
 
@@ -32,7 +32,7 @@ impl AgentProcess {
         Self::start_with(master, work_dir, &[])
     }
 
-    /// Starts one with flags of the test's own.
+    /// Starts an agent with additional flags.
     pub(crate) fn start_with(master: &FakeMaster, work_dir: &Path, flags: &[&str]) -> Self {
         let (master, port, cgroups_root) = (master.port, free_port(), new_cgroups_root());
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
@@ -40,12 +40,12 @@ impl AgentProcess {
         Self { child, port, work_dir: work_dir.to_owned(), cgroups_root, master, flags }
     }
 
-    /// Starts one as another user, in a directory of his. Its warnings go to the file `log` there.
+    /// Starts an agent as `user` in `home`. Its warnings go to the file `log` there.
     pub(crate) fn start_as(master: &FakeMaster, home: &Path, user: &User) -> Self {
         let (master, port, cgroups_root) = (master.port, free_port(), new_cgroups_root());
         let (work_dir, flags) = (home.join("work"), vec!["--tell-warnings".to_owned()]);
         let agent = command(master, &work_dir, port, &cgroups_root, &flags);
-        // Where it was built he may not be let in.
+        // The user may not have access to the build directory.
         let (built, program) = (agent.get_program(), home.join("agent"));
         let copied = |_| std::fs::copy(built, &program).map(drop);
         std::fs::hard_link(built, &program).or_else(copied).expect("a program");
@@ -55,15 +55,15 @@ impl AgentProcess {
         Self { child: own.spawn().expect("an agent"), port, work_dir, cgroups_root, master, flags }
     }
 
-    /// Starts another one below the same cgroup.
-    pub(crate) fn beside(&self, master: &FakeMaster, work_dir: &Path) -> Self {
+    /// Starts another agent with the same cgroups root.
+    pub(crate) fn sibling(&self, master: &FakeMaster, work_dir: &Path) -> Self {
         let (master, port, flags) = (master.port, free_port(), self.flags.clone());
         let child = spawn(master, work_dir, port, &self.cgroups_root, &flags);
         let (work_dir, cgroups_root) = (work_dir.to_owned(), self.cgroups_root.clone());
         Self { child, port, work_dir, cgroups_root, master, flags }
     }
 
-    /// Starts one that cannot run, and gives back what it says.
+    /// Starts an agent that must fail, and returns its standard error.
     pub(crate) fn failure(master: &FakeMaster, work_dir: &Path, flags: &[&str]) -> String {
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let mut command = command(master.port, work_dir, free_port(), "mesolith-test-none", &flags);
@@ -72,7 +72,7 @@ impl AgentProcess {
         String::from_utf8_lossy(&output.stderr).into_owned()
     }
 
-    /// kill -9.
+    /// Sends SIGKILL and reaps the process.
     pub(crate) fn kill(&mut self) {
         self.child.kill().expect("killed");
         self.child.wait().expect("reaped");
@@ -84,14 +84,14 @@ impl AgentProcess {
         self.child = spawn(*master, work_dir, *port, cgroups_root, flags);
     }
 
-    /// Starts it again as systemd does, in this cgroup of its own.
+    /// Restarts the agent in a service cgroup, as systemd does.
     pub(crate) fn restart_as_service(&mut self) -> PathBuf {
         let service = cgroups::make_service(&self.service());
         self.restart_by(r#"echo $$ > "$0" && exec "$@""#, &service.join("cgroup.procs"));
         service
     }
 
-    /// Has a script start it again, which finds the file in `$0` and the agent's command in `$@`.
+    /// Restarts the agent through a script, which gets `file` in `$0` and the agent's command in `$@`.
     pub(crate) fn restart_by(&mut self, script: &str, file: &Path) {
         self.kill();
         let agent =
@@ -109,15 +109,15 @@ impl AgentProcess {
         self.child.id()
     }
 
-    /// Ends it for good, and waits for that.
+    /// Sends SIGUSR1 and waits for the agent to exit.
     pub(crate) fn unregister(&mut self) -> std::process::ExitStatus {
         let pid = nix::unistd::Pid::from_raw(self.child.id() as i32);
         nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGUSR1).expect("signalled");
-        poll("end of the agent", || self.child.try_wait().expect("asked"))
+        poll("end of the agent", || self.child.try_wait().expect("a wait status"))
     }
 
     pub(crate) fn has_ended(&mut self) -> bool {
-        self.child.try_wait().expect("asked").is_some()
+        self.child.try_wait().expect("a wait status").is_some()
     }
 }
 
@@ -162,22 +162,22 @@ impl Drop for AgentProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        end_shims(&self.work_dir);
+        kill_shims(&self.work_dir);
         unmount(&self.work_dir);
         cgroups::remove(&self.cgroups_root);
         cgroups::remove(&self.service());
     }
 }
 
-/// The pid of the shim that has claimed a runtime directory.
+/// Returns the pid of the shim that has claimed a runtime directory.
 pub(crate) fn shim_of(container: &Path) -> Option<i32> {
     let claim = std::fs::read(container.join("claim")).ok()?;
     let mut records = serde_json::Deserializer::from_slice(&claim).into_iter::<serde_json::Value>();
     Some(records.next()?.ok()?["pid"].as_i64()? as i32)
 }
 
-/// Ends the containers that a test leaves: each shim is named by its claim.
-pub(crate) fn end_shims(work_dir: &Path) {
+/// Kills the shims of the remaining containers.
+pub(crate) fn kill_shims(work_dir: &Path) {
     let Ok(containers) = std::fs::read_dir(work_dir.join("run")) else { return };
     for container in containers.flatten() {
         if let Some(pid) = shim_of(&container.path()) {
@@ -187,28 +187,27 @@ pub(crate) fn end_shims(work_dir: &Path) {
     }
 }
 
-/// Unmounts the namespaces and the memory that a test leaves: its directory could not be removed.
+/// Unmounts leftover namespaces and shared memory, which would block removal of the directory.
 fn unmount(work_dir: &Path) {
     let containers = |name| std::fs::read_dir(work_dir.join(name)).into_iter().flatten().flatten();
     for container in
         containers("networks").chain(containers("port_mapping")).chain(containers("ipc"))
     {
-        // Not every container got as far as to have one.
+        // Some containers did not get far enough to have these.
         for name in ["ns", "shm"] {
             let _ = umount2(&container.path().join(name), MntFlags::MNT_DETACH);
         }
     }
 }
 
-/// A free port below those that the kernel gives to outgoing connections, so that it stays free
-/// while an agent is dead.
+/// Returns a free port below the ephemeral range, so that it stays free while an agent is down.
 pub(crate) fn free_port() -> u16 {
     let candidates = std::iter::repeat_with(|| rand::rng().random_range(10_000..30_000));
     let mut free = candidates.take(1_000).filter(|port| is_free(*port));
     free.next().expect("a free port")
 }
 
-/// A test of port mappings that was killed leaves the machine's rules, which send what comes for a port elsewhere.
+/// Also tries to connect, because a killed port mapping test can leave NAT rules that redirect the port.
 fn is_free(port: u16) -> bool {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     let is_reached = |_open| TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();

@@ -4,20 +4,20 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::containers::can_make_namespaces;
+use super::containers::can_create_namespaces;
 
 pub(crate) const BUSYBOX: &str = "/bin/busybox";
 
-/// Whether a test can make images and run containers in them, which takes these programs; says so if not.
-pub(crate) fn can_be_had(programs: &[&str]) -> bool {
+/// Returns whether the test can run containers and `programs` exist. Reports a skip otherwise.
+pub(crate) fn is_available(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| !Path::new(program).exists());
     if let Some(missing) = missing {
         super::skip(format!("requires {missing}"));
     }
-    missing.is_none() && can_make_namespaces()
+    missing.is_none() && can_create_namespaces()
 }
 
-/// A tar archive of files and directories (`name/`), each with its mode, and links, which have none.
+/// Builds a tar archive. Files and directories (`name/`) have a mode; entries without one are symlinks.
 fn archive(entries: &[(&str, &[u8], Option<u32>)]) -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
     for (path, content, mode) in entries {
@@ -31,15 +31,15 @@ fn archive(entries: &[(&str, &[u8], Option<u32>)]) -> Vec<u8> {
             if path.ends_with('/') {
                 header.set_entry_type(tar::EntryType::Directory);
             }
-            builder.append_data(&mut header, path, *content).expect("packed");
+            builder.append_data(&mut header, path, *content).expect("archived");
         } else {
             header.set_entry_type(tar::EntryType::Symlink);
             header.set_size(0);
             let target = std::str::from_utf8(content).expect("a path");
-            builder.append_link(&mut header, path, target).expect("packed");
+            builder.append_link(&mut header, path, target).expect("archived");
         }
     }
-    builder.into_inner().expect("packed")
+    builder.into_inner().expect("archived")
 }
 
 fn digest(content: &[u8]) -> String {
@@ -47,24 +47,24 @@ fn digest(content: &[u8]) -> String {
     digest.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-/// Writes an image as `docker save` does: a layer of which nothing is to be seen, busybox, and a layer that takes a file of
-/// that away.
-pub(crate) fn save(file: &Path, spoil: impl FnOnce(&mut Vec<u8>)) {
-    save_all(&json!({}), file, 0, spoil);
+/// Writes an image as `docker save` does, with three layers: one that is completely hidden, busybox, and one with a
+/// whiteout.
+pub(crate) fn save(file: &Path, corrupt: impl FnOnce(&mut Vec<u8>)) {
+    save_all(&json!({}), file, 0, corrupt);
 }
 
-/// The same with so many layers more; after 120 they come again. They have a link that leads nowhere where each container
-/// has a file.
+/// Writes the image with `more` additional layers, which repeat after 120. They contain a dangling symlink at
+/// `/etc/resolv.conf`.
 pub(crate) fn save_deep(file: &Path, more: usize) {
     save_all(&json!({}), file, more, |_| ());
 }
 
-/// The same, with something else said of how its programs run.
-pub(crate) fn save_with(said: &Value, file: &Path) {
-    save_all(said, file, 0, |_| ());
+/// Writes the image with changes to its runtime configuration.
+pub(crate) fn save_with(overrides: &Value, file: &Path) {
+    save_all(overrides, file, 0, |_| ());
 }
 
-fn save_all(said: &Value, file: &Path, more: usize, spoil: impl FnOnce(&mut Vec<u8>)) {
+fn save_all(overrides: &Value, file: &Path, more: usize, corrupt: impl FnOnce(&mut Vec<u8>)) {
     let busybox = std::fs::read(BUSYBOX).expect("busybox");
     let hidden = archive(&[("hidden", b"x", Some(0o644))]);
     let lower = archive(&[
@@ -82,7 +82,7 @@ fn save_all(said: &Value, file: &Path, more: usize, spoil: impl FnOnce(&mut Vec<
     let link = ("etc/resolv.conf", &b"/run/systemd/resolve/stub-resolv.conf"[..], None);
     layers.extend(numbers.map(|it| archive(&[("etc/number", it.as_bytes(), Some(0o644)), link])));
     let digests: Vec<_> = layers.iter().map(|layer| digest(layer)).collect();
-    // as builders tell how each came to be, and what else they did
+    // Builders record one history entry per layer, and some without a layer.
     let mut history = vec![json!({ "created_by": "a test" }); layers.len()];
     history.extend(vec![json!({ "created_by": "a test", "empty_layer": true }); 2]);
     let mut config = json!({
@@ -100,9 +100,9 @@ fn save_all(said: &Value, file: &Path, more: usize, spoil: impl FnOnce(&mut Vec<
     config["config"]
         .as_object_mut()
         .expect("an object")
-        .extend(said.as_object().expect("an object").clone());
+        .extend(overrides.as_object().expect("an object").clone());
     let config = config.to_string().into_bytes();
-    spoil(&mut layers[0]);
+    corrupt(&mut layers[0]);
     let names: Vec<_> = (0..layers.len()).map(|number| format!("{number}/layer.tar")).collect();
     let manifest = json!([{ "Config": "config.json", "RepoTags": ["tiny:1"], "Layers": names }]);
     let manifest = manifest.to_string().into_bytes();
@@ -112,7 +112,7 @@ fn save_all(said: &Value, file: &Path, more: usize, spoil: impl FnOnce(&mut Vec<
     std::fs::write(file, archive(&files)).expect("written");
 }
 
-/// A container made from an image of this name.
+/// Returns container settings that use the named image.
 pub(crate) fn image(name: &str) -> Value {
     json!({ "mesos": { "image": { "type": "DOCKER", "docker": { "name": name } } } })
 }

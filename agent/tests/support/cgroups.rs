@@ -7,45 +7,45 @@ use super::poll;
 
 const MOUNT: &str = "/sys/fs/cgroup";
 
-/// Directories of a root in every hierarchy that there is.
-fn tops(root: &str) -> Vec<PathBuf> {
+/// Returns the directory of `root` in every hierarchy.
+fn roots(root: &str) -> Vec<PathBuf> {
     let hierarchies = fs::read_dir(MOUNT).into_iter().flatten().flatten().map(|it| it.path());
-    let places = hierarchies.chain([PathBuf::from(MOUNT)]).map(|hierarchy| hierarchy.join(root));
-    places.filter(|place| place.is_dir()).collect()
+    let paths = hierarchies.chain([PathBuf::from(MOUNT)]).map(|hierarchy| hierarchy.join(root));
+    paths.filter(|path| path.is_dir()).collect()
 }
 
-/// All directories below one, those at the bottom first.
-fn below(directory: &Path) -> Vec<PathBuf> {
+/// Lists all subdirectories, deepest first.
+fn descendants(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let inner =
         entries.map(|entry| entry.path()).filter(|path| path.is_dir() && !path.is_symlink());
-    inner.flat_map(|inner| below(&inner).into_iter().chain([inner])).collect()
+    inner.flat_map(|inner| descendants(&inner).into_iter().chain([inner])).collect()
 }
 
-/// The cgroups of a root in which processes can be, in all hierarchies: those of containers.
+/// Lists the container cgroups under `root` in all hierarchies.
 pub(crate) fn of_containers(root: &str) -> Vec<PathBuf> {
     let depth = |path: &Path| path.components().count();
-    let all = tops(root).into_iter().flat_map(|top| {
-        let least = depth(&top) + 2;
-        below(&top).into_iter().filter(move |path| depth(path) >= least)
+    let all = roots(root).into_iter().flat_map(|top| {
+        let minimum = depth(&top) + 2;
+        descendants(&top).into_iter().filter(move |path| depth(path) >= minimum)
     });
     all.collect()
 }
 
-/// The directory of a container in the hierarchy that has this file.
-pub(crate) fn holding(root: &str, container_id: &str, file: &str) -> PathBuf {
+/// Returns a container's cgroup in the hierarchy that has `file`.
+pub(crate) fn cgroup_with_file(root: &str, container_id: &str, file: &str) -> PathBuf {
     let found = of_containers(root).into_iter().find(|path| {
         path.file_name().is_some_and(|name| name == container_id) && path.join(file).exists()
     });
     found.unwrap_or_else(|| panic!("no cgroup of {container_id} has {file}"))
 }
 
-/// The content of the first file of these that there is, as one hierarchy or the other calls it.
+/// Reads a cgroup file. A missing file reads as empty.
 pub(crate) fn read(directory: &Path, file: &str) -> String {
     fs::read_to_string(directory.join(file)).unwrap_or_default().trim().to_owned()
 }
 
-/// Makes the cgroup of a service where systemd would.
+/// Creates a service cgroup where systemd would.
 pub(crate) fn make_service(name: &str) -> PathBuf {
     let systemd = Path::new(MOUNT).join("systemd");
     let hierarchy = if systemd.is_dir() { systemd } else { MOUNT.into() };
@@ -54,12 +54,12 @@ pub(crate) fn make_service(name: &str) -> PathBuf {
     service
 }
 
-/// Removes a root with all below it, once what is dying there is dead.
+/// Kills all processes under `root` and removes its cgroups.
 pub(crate) fn remove(root: &str) {
-    for top in tops(root) {
-        for directory in below(&top).into_iter().chain([top]) {
+    for top in roots(root) {
+        for directory in descendants(&top).into_iter().chain([top]) {
             poll("end of a cgroup", || {
-                // a container that was just being started may come later
+                // A container that was starting may join late.
                 for pid in read(&directory, "cgroup.procs").lines() {
                     let _ = std::process::Command::new("kill").args(["-9", pid]).status();
                 }
@@ -70,8 +70,8 @@ pub(crate) fn remove(root: &str) {
     }
 }
 
-/// Whether this machine lets the test's agent hold containers to anything. Says loudly if not.
-pub(crate) fn can_be_had() -> bool {
+/// Returns whether the host supports cgroups isolation. Reports a skip otherwise.
+pub(crate) fn is_available() -> bool {
     let root = nix::unistd::geteuid().is_root();
     let hierarchies = ["memory", "cpu", "pids", "freezer"];
     let v1 = hierarchies.iter().all(|name| Path::new(MOUNT).join(name).join("tasks").exists());

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::AgentProcess;
 use super::http::post;
 
-/// Whether this machine lets the test's agent give namespaces to containers. Says loudly if not.
-pub(crate) fn can_make_namespaces() -> bool {
+/// Returns whether the test can create namespaces. Reports a skip otherwise.
+pub(crate) fn can_create_namespaces() -> bool {
     let can = nix::unistd::geteuid().is_root();
     if !can {
         super::skip("requires root");
@@ -17,14 +17,14 @@ pub(crate) fn can_make_namespaces() -> bool {
     can
 }
 
-/// A task with a container as JSON says.
+/// Sets a task's `ContainerInfo` from JSON.
 pub(crate) fn in_container(mut task: v1::TaskInfo, container: &Value) -> v1::TaskInfo {
-    let mut whole = json!({ "type": "MESOS" });
-    whole
+    let mut merged = json!({ "type": "MESOS" });
+    merged
         .as_object_mut()
         .expect("an object")
         .extend(container.as_object().expect("an object").clone());
-    let container = protocol::json::from_slice(whole.to_string().as_bytes());
+    let container = protocol::json::from_slice(merged.to_string().as_bytes());
     task.container = Some(container.expect("a container"));
     task
 }
@@ -33,12 +33,12 @@ pub(crate) fn sandbox(work: &Path, id: &str) -> PathBuf {
     work.join("slaves/cluster-S0/frameworks/F-0001/executors").join(id).join("runs/latest")
 }
 
-/// What a task that is over has said.
+/// Reads a task's standard output.
 pub(crate) fn output(work: &Path, id: &str) -> String {
     std::fs::read_to_string(sandbox(work, id).join("stdout")).expect("output")
 }
 
-/// What the agent says of the use of an executor's container.
+/// Returns the resource statistics of an executor's container.
 pub(crate) fn statistics(agent: &AgentProcess, executor: &str) -> Value {
     let body = post(agent.port, "/api/v1", &json!({ "type": "GET_CONTAINERS" })).json();
     let containers = body["get_containers"]["containers"].as_array().cloned().unwrap_or_default();

@@ -9,18 +9,18 @@ use protocol::v1;
 
 use super::{poll, task};
 
-/// A small disk, in memory.
+/// A small tmpfs.
 pub(crate) struct Disk(pub(crate) tempfile::TempDir);
 
 impl Disk {
     pub(crate) fn mount(options: &str) -> Self {
-        let place = tempfile::tempdir().expect("a temporary directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let kind = Some("tmpfs");
-        mount(kind, place.path(), kind, MsFlags::empty(), Some(options)).expect("mounted");
-        Self(place)
+        mount(kind, directory.path(), kind, MsFlags::empty(), Some(options)).expect("mounted");
+        Self(directory)
     }
 
-    /// Waits until it takes no more bytes, or no more files.
+    /// Waits until the disk is out of blocks or inodes.
     pub(crate) fn wait_full(&self) {
         poll("a full disk", || {
             let disk = statvfs(self.0.path()).expect("a disk");
@@ -35,14 +35,14 @@ impl Drop for Disk {
     }
 }
 
-/// A task that asks for so many megabytes of the disk.
+/// Builds a task that requests `disk` megabytes.
 pub(crate) fn sized(id: &str, disk: f64, script: &str) -> v1::TaskInfo {
     let mut task = task(id, script);
     task.resources.push(v1::Resource::scalar("disk", disk));
     task
 }
 
-/// The names in a task's sandbox.
+/// Lists a directory, sorted by name.
 pub(crate) fn files(sandbox: &Path) -> Vec<String> {
     let entries = fs::read_dir(sandbox).into_iter().flatten().flatten();
     let mut names: Vec<_> =

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::http::{Subscription, post};
 use super::{AgentProcess, FRAMEWORK, poll, task};
 
-/// A task of the executor `e`, whose process does this.
+/// Builds a task of the custom executor `e`, which runs the script `executor`.
 pub(crate) fn custom(task_id: &str, executor: &str) -> v1::TaskInfo {
     let command = v1::CommandInfo { value: Some(executor.to_owned()), ..Default::default() };
     let executor = v1::ExecutorInfo {
@@ -59,14 +59,19 @@ pub(crate) fn connect(agent: &AgentProcess, unacknowledged: &Value) -> Subscript
     subscription
 }
 
-pub(crate) fn say(agent: &AgentProcess, executor: &Subscription, task_id: &str, state: &str) {
+pub(crate) fn send_update(
+    agent: &AgentProcess,
+    executor: &Subscription,
+    task_id: &str,
+    state: &str,
+) {
     let (status, uuid) = update(task_id, state);
-    let answer = post(
+    let response = post(
         agent.port,
         "/api/v1/executor",
         &call("UPDATE", &json!({ "update": { "status": status } })),
     );
-    assert_eq!(answer.status, 202, "{}", answer.text());
+    assert_eq!(response.status, 202, "{}", response.text());
     let event = executor.expect("ACKNOWLEDGED");
     assert_eq!(event["acknowledged"]["uuid"], uuid);
 }

@@ -7,15 +7,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 
 use serde_json::Value;
 
-/// An answer, whole.
+/// A complete HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("no JSON: {}", self.text()))
     }
@@ -26,7 +26,7 @@ impl Answer {
 }
 
 /// Sends one request; `line` is its first line, `headers` are sent as they are.
-pub(crate) fn send(port: u16, line: &str, headers: &[String], body: &[u8]) -> Answer {
+pub(crate) fn send(port: u16, line: &str, headers: &[String], body: &[u8]) -> HttpResponse {
     let mut reader = request(port, line, headers, body);
     let (status, headers) = read_head(&mut reader);
     let mut body = Vec::new();
@@ -39,14 +39,14 @@ pub(crate) fn send(port: u16, line: &str, headers: &[String], body: &[u8]) -> An
         body.resize(length.unwrap_or(0), 0);
         reader.read_exact(&mut body).expect("a whole body");
     }
-    Answer { status, headers, body }
+    HttpResponse { status, headers, body }
 }
 
-pub(crate) fn get(port: u16, path: &str) -> Answer {
+pub(crate) fn get(port: u16, path: &str) -> HttpResponse {
     send(port, &format!("GET {path} HTTP/1.1"), &[], b"")
 }
 
-pub(crate) fn post(port: u16, path: &str, call: &Value) -> Answer {
+pub(crate) fn post(port: u16, path: &str, call: &Value) -> HttpResponse {
     let headers =
         ["Content-Type: application/json".to_owned(), "Accept: application/json".to_owned()];
     send(port, &format!("POST {path} HTTP/1.1"), &headers, call.to_string().as_bytes())
@@ -85,7 +85,7 @@ pub(super) fn read_head(reader: &mut impl BufRead) -> (u16, BTreeMap<String, Str
     }
 }
 
-/// One HTTP chunk; nothing after the last.
+/// Reads one HTTP chunk. Returns `None` after the last.
 pub(super) fn read_chunk(reader: &mut impl BufRead) -> Option<Vec<u8>> {
     let mut line = String::new();
     reader.read_line(&mut line).ok()?;
@@ -104,7 +104,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Subscribes; the answer's status if that was refused. Each chunk must be one record.
+    /// Subscribes, or returns the status of the rejection. Each chunk must be one record.
     pub(crate) fn open(port: u16, call: &Value) -> Result<Self, u16> {
         let headers = ["Content-Type: application/json".to_owned()];
         let line = "POST /api/v1/executor HTTP/1.1";
@@ -132,7 +132,7 @@ impl Subscription {
         Ok(Self { events, stream })
     }
 
-    /// The next event, which must be of this type.
+    /// Returns the next event, which must be of this type.
     pub(crate) fn expect(&self, kind: &str) -> Value {
         let event =
             self.events.recv_timeout(super::DEADLINE).unwrap_or_else(|_| panic!("no {kind}"));

@@ -9,12 +9,12 @@ use super::busybox::save_with;
 
 pub(crate) const SKOPEO: &str = "/usr/bin/skopeo";
 
-/// Adds an image that says `words` to a layout, with a tag or without; how the layout's index names it.
+/// Adds an image that prints `words` to a layout, and returns its index entry.
 pub(crate) fn add(layout: &Path, tag: Option<&str>, words: &str) -> Value {
     let files = tempfile::tempdir().expect("a temporary directory");
     let (archive, digest) = (files.path().join("tiny.tar"), files.path().join("digest"));
     save_with(&json!({ "Cmd": [words] }), &archive);
-    std::fs::create_dir_all(layout).expect("made");
+    std::fs::create_dir_all(layout).expect("created");
     let tag = tag.map(|tag| format!(":{tag}")).unwrap_or_default();
     let copied = Command::new(SKOPEO)
         .args(["copy", "--insecure-policy", "--digestfile"])
@@ -31,7 +31,7 @@ pub(crate) fn add(layout: &Path, tag: Option<&str>, words: &str) -> Value {
     images.find(|image| image["digest"] == *digest).expect("it is listed").clone()
 }
 
-/// The part that has this digest.
+/// Reads the blob with this digest.
 pub(crate) fn blob(layout: &Path, digest: &str) -> Option<Vec<u8>> {
     std::fs::read(layout.join("blobs").join(digest.replace(':', "/"))).ok()
 }

@@ -18,36 +18,36 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{DEADLINE, FRAMEWORK, default_executor, framework};
 
-/// Everything the agent said, and the way to it.
+/// The messages received from the agent, and the channel to it.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct Received {
     pub(crate) hellos: Vec<Hello>,
-    /// Updates as they came, repetitions included.
+    /// Updates in order of arrival, including duplicates.
     pub(crate) updates: Vec<Update>,
-    /// When each of them came.
+    /// The arrival time of each update.
     pub(crate) times: Vec<Instant>,
-    /// The same by task, without repetitions.
+    /// Statuses by task, without duplicates.
     statuses: BTreeMap<String, Vec<v1::TaskStatus>>,
     pub(crate) messages: Vec<from_agent::Message>,
     pub(crate) confirmed: u64,
     to_agent: Option<mpsc::Sender<Result<ToAgent, Status>>>,
     is_acknowledging: bool,
-    /// All that the agent was told, or would have been if it had been there.
-    said: Vec<to_agent::Message>,
+    /// All messages for the agent, including those sent while it was disconnected.
+    sent: Vec<to_agent::Message>,
     index: u64,
-    /// Custom executors that were launched and have not ended, by id.
+    /// Ids of the custom executors that were launched and have not exited.
     executors: BTreeSet<String>,
     pub(crate) term: u64,
 }
 
-/// A master that takes any agent in, and does what the test says.
+/// A master that admits any agent and is driven by the test.
 #[derive(Debug, Clone)]
 pub(crate) struct FakeMaster {
-    pub(crate) heard: Arc<Mutex<Heard>>,
+    pub(crate) received: Arc<Mutex<Received>>,
     pub(crate) port: u16,
 }
 
-struct Service(Arc<Mutex<Heard>>);
+struct Service(Arc<Mutex<Received>>);
 
 type Outbound = Pin<Box<dyn futures::Stream<Item = Result<ToAgent, Status>> + Send>>;
 
@@ -60,15 +60,14 @@ impl Agents for Service {
         request: Request<Streaming<FromAgent>>,
     ) -> Result<Response<Outbound>, Status> {
         let (sender, receiver) = mpsc::channel(100_000);
-        let heard = Arc::clone(&self.0);
+        let received = Arc::clone(&self.0);
         let mut inbound = request.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(FromAgent { message: Some(message) })) = inbound.message().await {
-                // Answered before anybody else can speak on this stream: the first message to an
-                // agent must be its welcome.
-                let mut heard = heard.lock().expect("heard");
-                for answer in heard.take(message, &sender) {
-                    let _ = sender.try_send(Ok(ToAgent { message: Some(answer) }));
+                // Responds under the lock, because the welcome must be the first message on the stream.
+                let mut received = received.lock().expect("a lock");
+                for response in received.handle(message, &sender) {
+                    let _ = sender.try_send(Ok(ToAgent { message: Some(response) }));
                 }
             }
         });
@@ -76,8 +75,8 @@ impl Agents for Service {
     }
 }
 
-impl Heard {
-    fn take(
+impl Received {
+    fn handle(
         &mut self,
         message: from_agent::Message,
         sender: &mpsc::Sender<Result<ToAgent, Status>>,
@@ -85,27 +84,27 @@ impl Heard {
         match message {
             from_agent::Message::Hello(hello) => {
                 self.to_agent = Some(sender.clone());
-                let owed = self.owed(hello.last_launch_index);
+                let pending = self.pending(hello.last_launch_index);
                 self.hellos.push(hello);
                 let welcome = to_agent::Message::Welcome(Welcome {
                     cluster_id: "cluster".to_owned(),
                     agent_id: "cluster-S0".to_owned(),
                     term: self.term,
                     ping_interval_ms: 10_000,
-                    // Nobody pings: the stream is held for as long as it lives.
+                    // This master sends no pings, so the timeout must never expire.
                     ping_timeout_ms: 3_600_000,
                     masters: Vec::new(),
                     hostname: "fake.example".to_owned(),
                 });
-                [vec![welcome], owed].concat()
+                [vec![welcome], pending].concat()
             }
             from_agent::Message::Update(update) => {
                 self.updates.push(update.clone());
                 self.times.push(Instant::now());
                 if let Some(status) = &update.status {
-                    let known = self.statuses.entry(status.task_id.value.clone()).or_default();
-                    if known.iter().all(|known| known.uuid != status.uuid) {
-                        known.push(status.clone());
+                    let recorded = self.statuses.entry(status.task_id.value.clone()).or_default();
+                    if recorded.iter().all(|recorded| recorded.uuid != status.uuid) {
+                        recorded.push(status.clone());
                     }
                 }
                 let status = update.status.filter(|_| self.is_acknowledging);
@@ -124,7 +123,7 @@ impl Heard {
             }
             unregister @ from_agent::Message::Unregister(_) => {
                 self.messages.push(unregister);
-                self.said.clear();
+                self.sent.clear();
                 vec![to_agent::Message::Unregistered(Unregistered {})]
             }
             other => {
@@ -137,27 +136,27 @@ impl Heard {
         }
     }
 
-    /// What a leader repeats when an agent is back: launches and volumes that it had not made durable, and kills of tasks
-    /// that have not ended. Streams break on a slow machine, too.
-    fn owed(&self, last_launch_index: u64) -> Vec<to_agent::Message> {
-        let is_owed = |message: &&to_agent::Message| match message {
+    /// Returns what a leader resends after a reconnection: launches and resources that the agent has not checkpointed,
+    /// and kills of active tasks. Streams also break on slow hosts.
+    fn pending(&self, last_launch_index: u64) -> Vec<to_agent::Message> {
+        let is_pending = |message: &&to_agent::Message| match message {
             to_agent::Message::Launch(launch) => launch.index > last_launch_index,
             to_agent::Message::LaunchGroup(launch) => launch.index > last_launch_index,
             to_agent::Message::Resources(resources) => resources.index > last_launch_index,
             to_agent::Message::Kill(kill) => !self.has_ended(&kill.task_id),
             _ => false,
         };
-        self.said.iter().filter(is_owed).cloned().collect()
+        self.sent.iter().filter(is_pending).cloned().collect()
     }
 
-    /// Has the next agent be a new one, to which nothing is repeated.
+    /// Discards the sent messages, so that none is resent to the next agent.
     pub(crate) fn forget(&mut self) {
-        self.said.clear();
+        self.sent.clear();
     }
 
-    /// Says something to the agent, or to the next one if it is a launch or a kill and nobody is there to hear it.
-    pub(crate) fn say(&mut self, message: to_agent::Message) {
-        self.said.push(message.clone());
+    /// Sends a message to the agent. Launches and kills are resent if it is disconnected.
+    pub(crate) fn send(&mut self, message: to_agent::Message) {
+        self.sent.push(message.clone());
         if let Some(sender) = &self.to_agent {
             let _ = sender.try_send(Ok(ToAgent { message: Some(message) }));
         }
@@ -167,17 +166,17 @@ impl Heard {
         self.states(task_id).iter().any(|state| state.is_terminal())
     }
 
-    /// Agents that have come so far, whatever became of their streams.
+    /// Counts the agent processes that have registered so far.
     pub(crate) fn agents(&self) -> usize {
         self.hellos.iter().map(|hello| &hello.session_id).collect::<BTreeSet<_>>().len()
     }
 
-    /// States of a task in the order in which they were first told.
+    /// Returns the states of a task in the order first reported.
     pub(crate) fn states(&self, task_id: &str) -> Vec<v1::TaskState> {
         self.statuses(task_id).iter().map(v1::TaskStatus::state).collect()
     }
 
-    /// Updates of a task without repetitions.
+    /// Returns the statuses of a task without duplicates.
     pub(crate) fn statuses(&self, task_id: &str) -> Vec<v1::TaskStatus> {
         self.statuses.get(task_id).cloned().unwrap_or_default()
     }
@@ -188,32 +187,32 @@ impl FakeMaster {
     pub(crate) async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let heard = Heard { is_acknowledging: true, term: 1, ..Heard::default() };
-        let heard = Arc::new(Mutex::new(heard));
-        // Small messages must not wait for one another.
+        let received = Received { is_acknowledging: true, term: 1, ..Received::default() };
+        let received = Arc::new(Mutex::new(received));
+        // Disables Nagle's algorithm, which would delay small messages.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-        let service = rpc::agents_server(Service(Arc::clone(&heard)));
+        let service = rpc::agents_server(Service(Arc::clone(&received)));
         tokio::spawn(
             tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming),
         );
-        Self { heard, port }
+        Self { received, port }
     }
 
     pub(crate) fn acknowledge(&self, is_acknowledging: bool) {
-        self.heard.lock().expect("heard").is_acknowledging = is_acknowledging;
+        self.received.lock().expect("a lock").is_acknowledging = is_acknowledging;
     }
 
-    /// Says something once there is an agent.
-    pub(crate) async fn say(&self, message: to_agent::Message) {
+    /// Waits for an agent and sends it a message.
+    pub(crate) async fn send(&self, message: to_agent::Message) {
         self.wait_connected(1).await;
-        self.heard.lock().expect("heard").say(message);
+        self.received.lock().expect("a lock").send(message);
     }
 
-    /// The index for the next directive.
+    /// Returns the index for the next directive.
     pub(crate) fn next_index(&self) -> u64 {
-        let mut heard = self.heard.lock().expect("heard");
-        heard.index += 1;
-        heard.index
+        let mut received = self.received.lock().expect("a lock");
+        received.index += 1;
+        received.index
     }
 
     pub(crate) async fn launch(&self, task: v1::TaskInfo) -> u64 {
@@ -224,14 +223,14 @@ impl FakeMaster {
 
     pub(crate) async fn launch_at(&self, index: u64, task: v1::TaskInfo) {
         let starts_executor = task.executor.as_ref().is_none_or(|executor| {
-            let mut heard = self.heard.lock().expect("heard");
-            heard.executors.insert(executor.executor_id.value.clone())
+            let mut received = self.received.lock().expect("a lock");
+            received.executors.insert(executor.executor_id.value.clone())
         });
-        Box::pin(self.launch_saying(index, task, starts_executor)).await;
+        Box::pin(self.launch_explicit(index, task, starts_executor)).await;
     }
 
-    /// A launch that says of its executor what the test wants it to.
-    pub(crate) async fn launch_saying(
+    /// Sends a launch with an explicit `starts_executor`.
+    pub(crate) async fn launch_explicit(
         &self,
         index: u64,
         task: v1::TaskInfo,
@@ -239,7 +238,7 @@ impl FakeMaster {
     ) {
         let (framework, starts_executor) = (Some(framework()), Some(starts_executor));
         let launch = Launch { index, framework, task: Some(task), starts_executor };
-        self.say(to_agent::Message::Launch(launch.into())).await;
+        self.send(to_agent::Message::Launch(launch.into())).await;
     }
 
     /// Launches tasks together on a default executor.
@@ -254,13 +253,13 @@ impl FakeMaster {
         tasks: Vec<v1::TaskInfo>,
     ) {
         let starts_executor = {
-            let mut heard = self.heard.lock().expect("heard");
-            heard.executors.insert(executor.executor_id.value.clone())
+            let mut received = self.received.lock().expect("a lock");
+            received.executors.insert(executor.executor_id.value.clone())
         };
         let (index, framework) = (self.next_index(), Some(framework()));
         let executor = Some(executor);
         let launch = LaunchGroup { index, framework, executor, tasks, starts_executor };
-        self.say(to_agent::Message::LaunchGroup(launch.into())).await;
+        self.send(to_agent::Message::LaunchGroup(launch.into())).await;
     }
 
     pub(crate) async fn kill(&self, task_id: &str, grace: Option<Duration>) {
@@ -268,18 +267,18 @@ impl FakeMaster {
             grace_period: Some(v1::DurationInfo { nanoseconds: grace.as_nanos() as i64 }),
         });
         let (framework_id, task_id) = (FRAMEWORK.to_owned(), task_id.to_owned());
-        self.say(to_agent::Message::Kill(Kill { framework_id, task_id, kill_policy })).await;
+        self.send(to_agent::Message::Kill(Kill { framework_id, task_id, kill_policy })).await;
     }
 
-    /// Waits until something was heard, and gives back what the test looks for.
+    /// Waits until `probe` finds a value in the received messages.
     pub(crate) async fn wait_for<T>(
         &self,
         what: &str,
-        mut look: impl FnMut(&Heard) -> Option<T>,
+        mut probe: impl FnMut(&Received) -> Option<T>,
     ) -> T {
         let started = Instant::now();
         loop {
-            if let Some(found) = look(&self.heard.lock().expect("heard")) {
+            if let Some(found) = probe(&self.received.lock().expect("a lock")) {
                 return found;
             }
             assert!(started.elapsed() < DEADLINE, "no {what}: {:#?}", self.summary());
@@ -288,23 +287,23 @@ impl FakeMaster {
     }
 
     fn summary(&self) -> BTreeMap<String, Vec<(v1::TaskState, String)>> {
-        let heard = self.heard.lock().expect("heard");
+        let received = self.received.lock().expect("a lock");
         let mut tasks: BTreeMap<String, Vec<_>> = BTreeMap::new();
-        for status in heard.updates.iter().filter_map(|update| update.status.as_ref()) {
-            let told = (status.state(), status.message().to_owned());
-            tasks.entry(status.task_id.value.clone()).or_default().push(told);
+        for status in received.updates.iter().filter_map(|update| update.status.as_ref()) {
+            let entry = (status.state(), status.message().to_owned());
+            tasks.entry(status.task_id.value.clone()).or_default().push(entry);
         }
         tasks
     }
 
-    /// Waits until this many agents have come, one after another.
+    /// Waits until this many agent processes have registered.
     pub(crate) async fn wait_connected(&self, agents: usize) {
-        self.wait_for("agent", |heard| (heard.agents() >= agents).then_some(())).await;
+        self.wait_for("agent", |received| (received.agents() >= agents).then_some(())).await;
     }
 
     pub(crate) async fn wait_state(&self, task_id: &str, state: v1::TaskState) -> v1::TaskStatus {
-        self.wait_for(&format!("{state:?} of {task_id}"), |heard| {
-            heard.statuses(task_id).into_iter().find(|status| status.state() == state)
+        self.wait_for(&format!("{state:?} of {task_id}"), |received| {
+            received.statuses(task_id).into_iter().find(|status| status.state() == state)
         })
         .await
     }

@@ -23,16 +23,15 @@ use std::time::{Duration, Instant};
 use protocol::v1;
 use protocol::v1::framework_info::{Capability, capability};
 
-pub(crate) use agent::{AgentProcess, end_shims, free_port, shim_of};
+pub(crate) use agent::{AgentProcess, free_port, kill_shims, shim_of};
 pub(crate) use agent_sys::testing::skip;
-pub(crate) use master::{FakeMaster, Heard};
+pub(crate) use master::{FakeMaster, Received};
 
-/// How long any test waits for anything: longer than the busiest machine takes, since no test has
-/// to see it pass.
+/// The timeout of every wait. It is generous because passing tests never reach it.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(300);
 pub(crate) const FRAMEWORK: &str = "F-0001";
 
-/// A master and an agent that has registered with it, with flags of the test's own.
+/// Starts a fake master and a registered agent with additional flags.
 pub(crate) async fn connected(work: &Path, flags: &[&str]) -> (FakeMaster, AgentProcess) {
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start_with(&master, work, flags);
@@ -69,7 +68,7 @@ pub(crate) fn task(task_id: &str, script: &str) -> v1::TaskInfo {
     }
 }
 
-/// An executor that the agent plays itself.
+/// Builds a default executor, which the agent emulates.
 pub(crate) fn default_executor(executor_id: &str) -> v1::ExecutorInfo {
     v1::ExecutorInfo {
         r#type: Some(v1::executor_info::Type::Default.into()),
@@ -84,11 +83,11 @@ pub(crate) fn default_executor(executor_id: &str) -> v1::ExecutorInfo {
     }
 }
 
-/// Polls until `look` finds something.
-pub(crate) fn poll<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+/// Polls until `probe` returns a value.
+pub(crate) fn poll<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = probe() {
             return found;
         }
         assert!(started.elapsed() < DEADLINE, "no {what}");

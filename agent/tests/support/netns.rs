@@ -10,7 +10,7 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, setns, unshare};
 use protocol::v1;
 
-use super::containers::can_make_namespaces;
+use super::containers::can_create_namespaces;
 use super::task;
 
 pub(crate) const HOST: &str = "192.0.2.1";
@@ -36,7 +36,7 @@ fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 
 /// Runs `test` on a host with the address [`HOST`] whose firewall drops forwarded packets by default, as with Docker.
 pub(crate) fn isolated(test: impl AsyncFnOnce(Peer) + Send) {
-    if !can_make_namespaces() {
+    if !can_create_namespaces() {
         return;
     }
     if ["ip", "iptables"].iter().any(|it| Command::new(it).arg("-V").output().is_err()) {

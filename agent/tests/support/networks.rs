@@ -6,13 +6,13 @@ use std::path::Path;
 use rand::RngExt;
 use serde_json::{Value, json};
 
-use super::containers::can_make_namespaces;
+use super::containers::can_create_namespaces;
 use super::{AgentProcess, FakeMaster, connected};
 
 const PLUGINS: &str = "/usr/lib/cni";
 pub(crate) const ISOLATION: &str = "--isolation=filesystem/linux,network/cni";
 
-/// A bridge of the test's own, with a subnet that nobody else is likely to have.
+/// A bridge network with a random subnet.
 pub(crate) struct Bridge {
     name: String,
     pub(crate) subnet: String,
@@ -32,19 +32,19 @@ impl Bridge {
         });
         let bridge = json!({ "type": "bridge", "bridge": name, "isGateway": true, "ipam": ipam });
         let ports = json!({ "type": "portmap", "capabilities": { "portMappings": true } });
-        let whole = json!({ "name": "test", "cniVersion": "0.4.0", "plugins": [bridge, ports] });
-        std::fs::create_dir(files.path().join("config")).expect("made");
+        let config = json!({ "name": "test", "cniVersion": "0.4.0", "plugins": [bridge, ports] });
+        std::fs::create_dir(files.path().join("config")).expect("created");
         let file = files.path().join("config/test.conflist");
-        std::fs::write(file, whole.to_string()).expect("written");
+        std::fs::write(file, config.to_string()).expect("written");
         Self { name, subnet, files }
     }
 
-    /// The flag by which agents find it.
+    /// Returns the flag that points an agent at this network.
     pub(crate) fn flag(&self) -> String {
         format!("--network_cni_config_dir={}", self.files.path().join("config").display())
     }
 
-    /// The flag by which an agent runs a script before each call of `portmap`.
+    /// Returns a flag that makes an agent run `script` before each call of `portmap`.
     pub(crate) fn before_portmap(&self, script: &str) -> String {
         let plugin = self.files.path().join("portmap");
         let script = format!("#!/bin/sh\n{script}\nexec {PLUGINS}/portmap\n");
@@ -57,7 +57,7 @@ impl Bridge {
         connected(work, &[ISOLATION, &self.flag()]).await
     }
 
-    /// Addresses that are taken.
+    /// Counts the allocated addresses.
     pub(crate) fn taken(&self) -> usize {
         let files =
             std::fs::read_dir(self.files.path().join("addresses/test")).into_iter().flatten();
@@ -72,15 +72,15 @@ impl Drop for Bridge {
     }
 }
 
-pub(crate) fn can_be_had() -> bool {
+pub(crate) fn is_available() -> bool {
     let has_plugins = Path::new(PLUGINS).join("bridge").exists();
     if !has_plugins {
         super::skip("requires Debian's containernetworking-plugins");
     }
-    has_plugins && can_make_namespaces()
+    has_plugins && can_create_namespaces()
 }
 
-/// A container in the network that every [`Bridge`] makes.
+/// Returns container settings that join the network of a [`Bridge`].
 pub(crate) fn network(more: &Value) -> Value {
     let mut network = json!({ "name": "test" });
     network.as_object_mut().expect("an object").extend(more.as_object().expect("one").clone());

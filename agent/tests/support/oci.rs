@@ -8,21 +8,22 @@ use serde_json::{Value, json};
 
 use super::busybox::BUSYBOX;
 
-/// Those that this machine has.
+/// Lists the installed runtimes.
 pub(crate) fn runtimes() -> Vec<&'static str> {
     let is_here = |name: &&str| Path::new("/usr/bin").join(name).exists();
     ["crun", "runc"].into_iter().filter(is_here).collect()
 }
 
-/// A directory with busybox and a description, as runtimes want it.
+/// An OCI bundle with busybox.
 pub(crate) struct Bundle(tempfile::TempDir);
 
 impl Bundle {
-    /// A container as `runtime` suggests it, with these words to run, and what the test changes.
+    /// Creates a bundle from the default configuration of `runtime`, with the arguments `words` and the edits of
+    /// `change`.
     pub(crate) fn new(runtime: &str, words: &[&str], change: impl FnOnce(&mut Value)) -> Self {
         let bundle = tempfile::tempdir().expect("a temporary directory");
         let programs = bundle.path().join("rootfs/bin");
-        std::fs::create_dir_all(&programs).expect("made");
+        std::fs::create_dir_all(&programs).expect("created");
         std::fs::copy(BUSYBOX, programs.join("busybox")).expect("busybox");
         symlink("busybox", programs.join("sh")).expect("a link");
         let made = Command::new(runtime).arg("spec").current_dir(bundle.path()).status();
@@ -42,9 +43,9 @@ impl Bundle {
         self.0.path()
     }
 
-    /// Runs a shell's script in the directory, where both runtimes work.
+    /// Runs a shell script in the bundle directory.
     pub(crate) fn run(&self, script: &str) -> Output {
-        // crun refuses machines that have cgroups of both kinds
+        // crun rejects hosts with hybrid cgroups.
         let script = format!("umount -l /sys/fs/cgroup/unified 2> /dev/null; {script}");
         let mut command = Command::new("unshare");
         let output =

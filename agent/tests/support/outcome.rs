@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::containers::{in_container, output};
 use super::{FakeMaster, task};
 
-/// A task that leaves it to its image what to run.
+/// Builds a task that runs the image's default command.
 pub(crate) fn of_image(id: &str, container: &Value) -> v1::TaskInfo {
     let mut task = task(id, "");
     task.command = Some(v1::CommandInfo { shell: Some(false), ..Default::default() });
     in_container(task, container)
 }
 
-/// A task that runs a script once it has this file.
+/// Builds a task that fetches `uri` and runs a script.
 pub(crate) fn with_uri(id: &str, script: &str, uri: &str) -> v1::TaskInfo {
     let mut task = task(id, script);
     let uri = v1::command_info::Uri { value: uri.to_owned(), ..Default::default() };
@@ -24,27 +24,27 @@ pub(crate) fn with_uri(id: &str, script: &str, uri: &str) -> v1::TaskInfo {
     task
 }
 
-/// The last update of a task.
-pub(crate) async fn end(master: &FakeMaster, id: &str) -> v1::TaskStatus {
-    let last = |heard: &super::Heard| heard.statuses(id).pop();
-    let ended = |heard: &_| last(heard).filter(|status| status.state().is_terminal());
+/// Waits for the terminal update of a task.
+pub(crate) async fn wait_terminal(master: &FakeMaster, id: &str) -> v1::TaskStatus {
+    let last = |received: &super::Received| received.statuses(id).pop();
+    let ended = |received: &_| last(received).filter(|status| status.state().is_terminal());
     master.wait_for(&format!("end of {id}"), ended).await
 }
 
-/// Runs a task that must finish; what it has said.
-pub(crate) async fn said(master: &FakeMaster, work: &Path, task: v1::TaskInfo) -> String {
+/// Runs a task that must finish and returns its output.
+pub(crate) async fn output_of(master: &FakeMaster, work: &Path, task: v1::TaskInfo) -> String {
     let id = task.task_id.value.clone();
     master.launch(task).await;
-    let status = end(master, &id).await;
+    let status = wait_terminal(master, &id).await;
     assert_eq!(status.state(), TaskFinished, "{id}: {}", status.message());
     output(work, &id)
 }
 
-/// Launches a task whose container cannot be made; why.
-pub(crate) async fn refusal(master: &FakeMaster, task: v1::TaskInfo) -> String {
+/// Launches a task whose container must fail to start, and returns the message.
+pub(crate) async fn launch_error(master: &FakeMaster, task: v1::TaskInfo) -> String {
     let id = task.task_id.value.clone();
     master.launch(task).await;
-    let status = end(master, &id).await;
+    let status = wait_terminal(master, &id).await;
     let expected = (TaskFailed, v1::task_status::Reason::ContainerLaunchFailed);
     assert_eq!((status.state(), status.reason()), expected, "{id}: {}", status.message());
     status.message().to_owned()

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use prost::Message;
 use protocol::v1::executor::{Call, Event, event};
 
-use super::http::{Answer, read_chunk, read_head, request, send};
+use super::http::{HttpResponse, read_chunk, read_head, request, send};
 
 const PROTOBUF: &str = "application/x-protobuf";
 const LINE: &str = "POST /api/v1/executor HTTP/1.1";
@@ -15,7 +15,7 @@ fn headers() -> [String; 2] {
     [format!("Content-Type: {PROTOBUF}"), format!("Accept: {PROTOBUF}")]
 }
 
-pub(crate) fn post(port: u16, call: &Call) -> Answer {
+pub(crate) fn post(port: u16, call: &Call) -> HttpResponse {
     send(port, LINE, &headers(), &call.encode_to_vec())
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn post(port: u16, call: &Call) -> Answer {
 pub(crate) struct Events(BufReader<TcpStream>);
 
 impl Events {
-    /// Subscribes; nothing if that was refused.
+    /// Subscribes, or returns `None` if rejected.
     pub(crate) fn open(port: u16, call: &Call) -> Option<Self> {
         let mut reader = request(port, LINE, &headers(), &call.encode_to_vec());
         let (status, headers) = read_head(&mut reader);
@@ -34,7 +34,7 @@ impl Events {
         })
     }
 
-    /// The next event beside heartbeats, which must be of this type. Each chunk must be one record.
+    /// Returns the next event other than a heartbeat, which must be of this type. Each chunk must be one record.
     pub(crate) fn expect(&mut self, kind: event::Type) -> Event {
         loop {
             let chunk = read_chunk(&mut self.0).unwrap_or_else(|| panic!("no {kind:?}"));

@@ -9,54 +9,53 @@ use http::StatusCode;
 use http::header::{ACCEPT, AUTHORIZATION, LOCATION};
 use tokio::net::TcpListener;
 
-/// One request.
 #[derive(Debug, Clone)]
-pub(crate) struct Asked {
+pub(crate) struct RecordedRequest {
     pub(crate) method: String,
     pub(crate) range: Option<String>,
-    /// With its query.
+    /// Includes the query.
     pub(crate) path: String,
     pub(crate) accept: String,
     pub(crate) authorization: Option<String>,
 }
 
-/// It serves until its test ends.
+/// A server that runs until the test ends.
 #[derive(Debug)]
 pub(crate) struct Server {
     /// `host:port`
     pub(crate) address: String,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
 }
 
 impl Server {
     /// Serves on a free port of this address.
     pub(crate) async fn start(
         ip: &str,
-        answer: impl Fn(&Asked) -> Response + Send + Sync + 'static,
+        handler: impl Fn(&RecordedRequest) -> Response + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind((ip, 0)).await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
-        let asked = Arc::<Mutex<Vec<Asked>>>::default();
-        let (answer, notes) = (Arc::new(answer), Arc::clone(&asked));
+        let requests = Arc::<Mutex<Vec<RecordedRequest>>>::default();
+        let (handler, log) = (Arc::new(handler), Arc::clone(&requests));
         let serve = move |request: Request| {
             let header = |name| Some(request.headers().get(name)?.to_str().ok()?.to_owned());
-            let asked = Asked {
+            let received = RecordedRequest {
                 method: request.method().to_string(),
                 range: header(http::header::RANGE),
                 path: request.uri().to_string(),
                 accept: header(ACCEPT).unwrap_or_default(),
                 authorization: header(AUTHORIZATION),
             };
-            notes.lock().expect("notes").push(asked.clone());
-            std::future::ready(answer(&asked))
+            log.lock().expect("a lock").push(received.clone());
+            std::future::ready(handler(&received))
         };
         tokio::spawn(axum::serve(listener, Router::new().fallback(serve)).into_future());
-        Self { address, asked }
+        Self { address, requests }
     }
 
-    /// What it was asked since the last look.
-    pub(crate) fn take_asked(&self) -> Vec<Asked> {
-        std::mem::take(&mut self.asked.lock().expect("notes"))
+    /// Returns the requests received since the previous call.
+    pub(crate) fn take_requests(&self) -> Vec<RecordedRequest> {
+        std::mem::take(&mut self.requests.lock().expect("a lock"))
     }
 }
 

@@ -7,9 +7,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
-use super::http::{Answer, post, read_chunk, read_head, request};
+use super::http::{HttpResponse, post, read_chunk, read_head, request};
 
-/// The id of a container in others, the outermost first.
+/// Builds a nested container id from a path, outermost first.
 pub(crate) fn container(path: &[&str]) -> Value {
     let mut id = Value::Null;
     for name in path {
@@ -22,13 +22,13 @@ pub(crate) fn container(path: &[&str]) -> Value {
     id
 }
 
-/// Makes a call about one container: `LAUNCH_CONTAINER` with what is in `more`, and so on.
-pub(crate) fn call(port: u16, kind: &str, path: &[&str], mut more: Value) -> Answer {
+/// Sends a call of type `kind` for one container, with the additional fields in `more`.
+pub(crate) fn call(port: u16, kind: &str, path: &[&str], mut more: Value) -> HttpResponse {
     more["container_id"] = container(path);
     post(port, "/api/v1", &json!({ "type": kind, kind.to_lowercase(): more }))
 }
 
-/// What is in a `LAUNCH_CONTAINER` of one with limits of its own: two processors and 64 MB.
+/// Returns `LAUNCH_CONTAINER` fields for a container limited to two CPUs and 64 MB.
 pub(crate) fn with_limits(script: &str) -> Value {
     let scalar = |name: &str, value: u32| json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } });
     json!({
@@ -38,7 +38,7 @@ pub(crate) fn with_limits(script: &str) -> Value {
     })
 }
 
-/// The same to an agent that may die before it answers: the status, if there is one.
+/// Like [`call`], for an agent that may die first. Returns the status, if there is a response.
 pub(crate) fn try_call(port: u16, kind: &str, path: &[&str], mut more: Value) -> Option<u16> {
     more["container_id"] = container(path);
     let call = json!({ "type": kind, kind.to_lowercase(): more }).to_string();
@@ -46,30 +46,30 @@ pub(crate) fn try_call(port: u16, kind: &str, path: &[&str], mut more: Value) ->
     let head =
         "POST /api/v1 HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Type: application/json";
     write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{call}", call.len()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    answer.split(' ').nth(1)?.parse().ok()
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    response.split(' ').nth(1)?.parse().ok()
 }
 
-/// The raw wait status of a container, once it has ended.
+/// Waits for a container to exit and returns its raw wait status.
 pub(crate) fn wait(port: u16, path: &[&str]) -> Option<i64> {
-    let answer = call(port, "WAIT_CONTAINER", path, json!({}));
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    answer.json()["wait_container"]["exit_status"].as_i64()
+    let response = call(port, "WAIT_CONTAINER", path, json!({}));
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.json()["wait_container"]["exit_status"].as_i64()
 }
 
-/// What a container writes.
+/// The output stream of a container.
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) status: u16,
     reader: BufReader<TcpStream>,
-    /// What has come of each stream.
+    /// The output received so far.
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
 impl Output {
-    /// A session with a script, in a terminal or not.
+    /// Launches a session, optionally with a terminal.
     pub(crate) fn session(port: u16, path: &[&str], script: &str, has_terminal: bool) -> Self {
         let mut launch = json!({ "command": { "value": script } });
         if has_terminal {
@@ -79,7 +79,7 @@ impl Output {
         Self::launch(port, path, launch)
     }
 
-    /// What a session writes that has a script and a user.
+    /// Runs a session as `user` and returns its standard output.
     pub(crate) fn of_user(port: u16, path: &[&str], user: &str, script: &str) -> String {
         let launch = json!({ "command": { "value": script, "user": user } });
         let mut session = Self::launch(port, path, launch);
@@ -118,7 +118,7 @@ impl Output {
         Self { status, reader, stdout: String::new(), stderr: String::new() }
     }
 
-    /// Takes one record; false at the end.
+    /// Reads one record. Returns false at the end of the stream.
     fn read(&mut self) -> bool {
         let Some(chunk) = read_chunk(&mut self.reader) else { return false };
         let start = chunk.iter().position(|byte| *byte == b'\n').expect("a length") + 1;
@@ -133,7 +133,7 @@ impl Output {
         true
     }
 
-    /// Reads until there is such a text on stdout.
+    /// Reads until standard output contains `text`.
     pub(crate) fn expect(&mut self, text: &str) {
         while !self.stdout.contains(text) {
             assert!(self.read(), "no {text:?} in {:?}, {:?}", self.stdout, self.stderr);
@@ -145,7 +145,7 @@ impl Output {
     }
 }
 
-/// What a container is given to read: a request that does not end.
+/// The input stream of a container: a chunked request that stays open.
 #[derive(Debug)]
 pub(crate) struct Input(BufReader<TcpStream>);
 
@@ -156,17 +156,17 @@ impl Input {
                     Content-Type: application/recordio\r\nMessage-Content-Type: application/json\r\n\r\n";
         stream.write_all(head.as_bytes()).expect("sent");
         let mut input = Self(BufReader::new(stream));
-        input.say(&json!({ "type": "CONTAINER_ID", "container_id": container(path) }));
+        input.send_call(&json!({ "type": "CONTAINER_ID", "container_id": container(path) }));
         input
     }
 
-    fn say(&mut self, attach: &Value) {
+    fn send_call(&mut self, attach: &Value) {
         let call = json!({ "type": "ATTACH_CONTAINER_INPUT", "attach_container_input": attach });
         let call = call.to_string();
         self.send(format!("{}\n{call}", call.len()).as_bytes());
     }
 
-    /// Sends bytes, whatever they are.
+    /// Sends raw bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) {
         let stream = self.0.get_mut();
         write!(stream, "{:x}\r\n", bytes.len()).expect("sent");
@@ -175,18 +175,20 @@ impl Input {
 
     pub(crate) fn write(&mut self, text: &str) {
         let data = json!({ "type": "STDIN", "data": BASE64_STANDARD.encode(text) });
-        self.say(&json!({ "type": "PROCESS_IO", "process_io": { "type": "DATA", "data": data } }));
+        self.send_call(
+            &json!({ "type": "PROCESS_IO", "process_io": { "type": "DATA", "data": data } }),
+        );
     }
 
     pub(crate) fn resize(&mut self, rows: u32, columns: u32) {
         let size = json!({ "window_size": { "rows": rows, "columns": columns } });
         let control = json!({ "type": "TTY_INFO", "tty_info": size });
-        let said = json!({ "type": "CONTROL", "control": control });
-        self.say(&json!({ "type": "PROCESS_IO", "process_io": said }));
+        let process_io = json!({ "type": "CONTROL", "control": control });
+        self.send_call(&json!({ "type": "PROCESS_IO", "process_io": process_io }));
     }
 
-    /// The status of the answer, and its text.
-    pub(crate) fn answer(mut self) -> (u16, String) {
+    /// Reads the status and body of the response.
+    pub(crate) fn finish(mut self) -> (u16, String) {
         let (status, headers) = read_head(&mut self.0);
         let length = headers.get("content-length").and_then(|length| length.parse().ok());
         let mut text = vec![0; length.unwrap_or(0)];

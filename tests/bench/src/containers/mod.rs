@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use protocol::v1::TaskState::{self, TaskFinished, TaskKilled, TaskRunning};
 use support::http::get;
-use support::{AgentProcess, FakeMaster, Heard, connected, shim_of, task};
+use support::{AgentProcess, FakeMaster, Received, connected, shim_of, task};
 
 /// Tasks that are launched one after the other.
 const SINGLE: usize = 200;
@@ -80,8 +80,8 @@ async fn one_by_one(kind: &str, flags: &[&str]) {
         let started = Instant::now();
         master.launch(task(&id, "true")).await;
         master.wait_state(&id, TaskFinished).await;
-        let heard = master.heard.lock().expect("heard");
-        let ran = heard.updates.iter().zip(&heard.times).find(|(update, _)| {
+        let received = master.received.lock().expect("a lock");
+        let ran = received.updates.iter().zip(&received.times).find(|(update, _)| {
             let status = update.status.as_ref();
             status.is_some_and(|it| it.task_id.value == id && it.state() == TaskRunning)
         });
@@ -143,14 +143,14 @@ async fn launch(master: &FakeMaster, count: usize, program: &[&str]) {
 /// Waits until as many tasks were in this state. No update is looked at twice: that would take processor time from the agent.
 async fn wait_all(master: &FakeMaster, count: usize, state: TaskState) {
     let (mut seen, mut ids) = (0, BTreeSet::new());
-    let look = |heard: &Heard| {
-        let statuses = heard.updates[seen..].iter().filter_map(|update| update.status.as_ref());
-        let told = statuses.filter(|status| status.state() == state);
-        ids.extend(told.map(|status| status.task_id.value.clone()));
-        seen = heard.updates.len();
+    let probe = |received: &Received| {
+        let statuses = received.updates[seen..].iter().filter_map(|update| update.status.as_ref());
+        let reported = statuses.filter(|status| status.state() == state);
+        ids.extend(reported.map(|status| status.task_id.value.clone()));
+        seen = received.updates.len();
         (ids.len() == count).then_some(())
     };
-    master.wait_for("all tasks", look).await;
+    master.wait_for("all tasks", probe).await;
 }
 
 /// What containers cost that only run, and how soon the next agent knows them.

@@ -110,7 +110,7 @@ fn enter_namespace() {
 fn run_one(runtime: &str, bundle: &Path, number: usize) {
     let own = bundle.join(number.to_string());
     for directory in ["rootfs", "upper", "work"] {
-        std::fs::create_dir_all(own.join(directory)).expect("made");
+        std::fs::create_dir_all(own.join(directory)).expect("created");
     }
     std::os::unix::fs::symlink("../config.json", own.join("config.json")).expect("a link");
     let (lower, path) = (bundle.join("rootfs"), own.display());

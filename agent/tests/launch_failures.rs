@@ -7,26 +7,26 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskRunning};
 use protocol::v1::task_status::{Reason, Source};
 use serde_json::json;
 
-use crate::support::cgroups::{can_be_had, of_containers};
+use crate::support::cgroups::{is_available, of_containers};
 use crate::support::containers::in_container;
 use crate::support::executor::custom;
-use crate::support::outcome::end;
+use crate::support::outcome::wait_terminal;
 use crate::support::{FakeMaster, connected, poll, task};
 
 async fn run(master: &FakeMaster, task: v1::TaskInfo) -> v1::TaskStatus {
     let id = task.task_id.value.clone();
     master.launch(task).await;
-    end(master, &id).await
+    wait_terminal(master, &id).await
 }
 
-/// The task never runs, and its message has these words.
+/// Checks that the task fails without running and that its message contains `words`.
 async fn check_not_launched(master: &FakeMaster, task: v1::TaskInfo, words: &[&str]) {
     let status = run(master, task).await;
     let (id, message) = (&status.task_id.value, status.message());
-    let told = (status.state(), status.reason());
-    assert_eq!(told, (TaskFailed, Reason::ContainerLaunchFailed), "{id}: {message}");
+    let reported = (status.state(), status.reason());
+    assert_eq!(reported, (TaskFailed, Reason::ContainerLaunchFailed), "{id}: {message}");
     assert!(words.iter().all(|word| message.contains(word)), "{id}: {message}");
-    assert!(!master.heard.lock().expect("heard").states(id).contains(&TaskRunning), "{id}");
+    assert!(!master.received.lock().expect("a lock").states(id).contains(&TaskRunning), "{id}");
 }
 
 fn wait_gone(work: &Path) {
@@ -34,21 +34,20 @@ fn wait_gone(work: &Path) {
     poll("end of the containers", || (left() == 0).then_some(()));
 }
 
-/// semantics 252
 #[tokio::test(flavor = "multi_thread")]
-async fn an_executor_that_says_nothing_is_ended_with_its_task() {
+async fn an_executor_registration_timeout_fails_the_task() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--impatient", "--executor_registration_timeout=200ms"];
     let (master, _agent) = connected(work.path(), &flags).await;
     let status = run(&master, custom("t", "exec sleep 1000")).await;
-    let told = (status.state(), status.reason(), status.source());
-    assert_eq!(told, (TaskFailed, Reason::ExecutorRegistrationTimeout, Source::Agent));
+    let reported = (status.state(), status.reason(), status.source());
+    assert_eq!(reported, (TaskFailed, Reason::ExecutorRegistrationTimeout, Source::Agent));
     assert_eq!(status.message(), "Executor did not register within 200ms");
     wait_gone(work.path());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_may_not_be_run_fails_its_task_by_name() {
+async fn a_file_that_is_not_executable_is_named_in_the_error() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &[]).await;
     let file = work.path().join("script").display().to_string();
@@ -66,38 +65,38 @@ async fn a_file_that_may_not_be_run_fails_its_task_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resource_limits_that_cannot_be_fail_the_launch() {
+async fn invalid_rlimits_fail_the_launch() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) = connected(work.path(), &[]).await;
-    for (id, mut limit, why) in [
+    for (id, mut limit, cause) in [
         (
             "above",
             json!({ "soft": 200, "hard": 100 }),
             "RLMT_NOFILE: the soft limit exceeds the hard limit",
         ),
         ("half", json!({ "soft": 100 }), "RLMT_NOFILE: set both"),
-        // No kernel lets anybody have as many files open.
+        // No kernel allows an unlimited number of open files.
         ("endless", json!({}), "cannot set resource limit RLMT_NOFILE"),
     ] {
         limit["type"] = json!("RLMT_NOFILE");
         let task =
             in_container(task(id, "true"), &json!({ "rlimit_info": { "rlimits": [limit] } }));
-        check_not_launched(&master, task, &[why]).await;
+        check_not_launched(&master, task, &[cause]).await;
     }
     wait_gone(work.path());
 }
 
-/// The kernel refuses numbers that are too large or too small for it, or takes them for others.
+/// The kernel rejects or misinterprets values outside its range.
 #[tokio::test(flavor = "multi_thread")]
-async fn absurd_amounts_are_as_much_or_as_little_as_can_be_had() {
-    if !can_be_had() {
+async fn extreme_limits_are_clamped() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &["--cgroups_enable_cfs"]).await;
     let script = "exec dd if=/dev/zero of=/dev/null bs=100M count=1";
     for name in ["mem", "cpus"] {
-        // The first is 2 to the 64th in bytes, with what a command task has more.
+        // The first value is 2^64 bytes once the executor's memory is added.
         for (number, value) in [17_592_186_044_384.0, 1e9, 1e30].into_iter().enumerate() {
             let mut task = task(&format!("{name}-{number}"), script);
             task.limits.insert("mem".to_owned(), v1::value::Scalar { value: 256.0 });
@@ -110,5 +109,5 @@ async fn absurd_amounts_are_as_much_or_as_little_as_can_be_had() {
     little.resources = ["cpus", "mem"].map(|name| v1::Resource::scalar(name, 0.001)).to_vec();
     let status = run(&master, little).await;
     assert_eq!(status.state(), TaskFinished, "{}", status.message());
-    poll("end of the cgroups", || of_containers(&agent.cgroups_root).is_empty().then_some(()));
+    poll("removal of the cgroups", || of_containers(&agent.cgroups_root).is_empty().then_some(()));
 }

@@ -12,7 +12,7 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished};
 use protocol::v1::command_info::Uri;
 use serde_json::json;
 
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
+use crate::support::busybox::{BUSYBOX, image, is_available, save};
 use crate::support::containers::{in_container, output, sandbox};
 use crate::support::disk::{Disk, files};
 use crate::support::{connected, poll, task};
@@ -22,7 +22,7 @@ fn bind(source: &Path, target: &Path) {
     mount(Some(source), target, none, MsFlags::MS_BIND, none).expect("mounted");
 }
 
-/// Runs a task with a volume, and one with an image of which it changes more than a small disk holds.
+/// Runs a task with a volume, and a task that writes more to its image than a small disk holds.
 async fn check(work: &Path, more: &[&str]) {
     let images = tempfile::tempdir().expect("a temporary directory");
     save(&images.path().join("tiny:1.tar"), |_| ());
@@ -40,39 +40,39 @@ async fn check(work: &Path, more: &[&str]) {
         master.wait_state(id, TaskFinished).await;
         assert_eq!(output(work, id), expected);
     }
-    poll("the end of what was changed", || files(&work.join("run")).is_empty().then_some(()));
+    poll("removal of the writable layer", || files(&work.join("run")).is_empty().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_work_directory_may_be_a_disk_of_its_own() {
-    if can_be_had(&[BUSYBOX]) {
+async fn the_work_directory_can_be_a_mount_point() {
+    if is_available(&[BUSYBOX]) {
         check(Disk::mount("mode=755").0.path(), &[]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_runtime_directory_may_be_on_a_small_one() {
-    if can_be_had(&[BUSYBOX]) {
+async fn the_runtime_directory_can_be_on_a_small_disk() {
+    if is_available(&[BUSYBOX]) {
         let (work, run) = (tempfile::tempdir().expect("a directory"), Disk::mount("size=2m"));
         let left = work.path().join("run/of-an-earlier-agent");
-        fs::create_dir_all(left.join("root/upper")).expect("made");
+        fs::create_dir_all(left.join("root/upper")).expect("created");
         fs::write(left.join("mesolith-container"), "").expect("marked");
         check(work.path(), &[&format!("--runtime_dir={}", run.0.path().display())]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
+async fn stale_writable_layers_are_removed_without_filesystem_isolation() {
     let [work, run] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let launched = "run/0b0e7c36-5d0f-4f6b-9d0a-3c1f2e4a5b6c/root/upper";
     let others = ["d41d8cd98f00b204e9800998ecf8427e", "home", "link"];
     for left in
         [launched, "run/named/root/upper", "run/home/root/upper", "run/home/user/root/upper"]
     {
-        fs::create_dir_all(work.path().join(left)).expect("made");
+        fs::create_dir_all(work.path().join(left)).expect("created");
     }
     fs::write(work.path().join("run/named/mesolith-container"), "").expect("marked");
-    fs::create_dir(work.path().join("run").join(others[0])).expect("made");
+    fs::create_dir(work.path().join("run").join(others[0])).expect("created");
     symlink("home/user", work.path().join("run/link")).expect("a link");
     let _both = connected(work.path(), &[&format!("--runtime_dir={}", run.path().display())]).await;
     assert_eq!(files(&work.path().join("run")), others);
@@ -80,8 +80,8 @@ async fn changes_to_images_are_removed_by_an_agent_that_mounts_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_work_directory_may_lie_in_a_disk_for_volumes() {
-    if can_be_had(&[BUSYBOX]) {
+async fn the_work_directory_can_be_inside_a_path_disk() {
+    if is_available(&[BUSYBOX]) {
         let disk = Disk::mount("mode=755");
         let source = json!({ "type": "PATH", "path": { "root": disk.0.path() } });
         let resources = json!([{ "name": "disk", "type": "SCALAR", "scalar": { "value": 64 }, "disk": { "source": source } }]);
@@ -90,14 +90,14 @@ async fn the_work_directory_may_lie_in_a_disk_for_volumes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sandboxes_are_hidden_where_they_are_mounted_from() {
-    if !can_be_had(&[]) {
+async fn sandboxes_are_hidden_at_their_bind_mount_source() {
+    if !is_available(&[]) {
         return;
     }
     let (work, data) = (Disk::mount("mode=755"), Disk::mount("mode=755"));
     let [here, there] = [&work, &data].map(|disk| disk.0.path().join("slaves"));
     for directory in [&here, &there] {
-        fs::create_dir(directory).expect("made");
+        fs::create_dir(directory).expect("created");
     }
     bind(&there, &here);
     let (master, _agent) = connected(work.0.path(), &["--isolation=filesystem/linux"]).await;
@@ -107,19 +107,19 @@ async fn sandboxes_are_hidden_where_they_are_mounted_from() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_mounted_after_the_agents_start_is_hidden_too() {
-    if !can_be_had(&[]) {
+async fn bind_mounts_created_after_startup_are_hidden() {
+    if !is_available(&[]) {
         return;
     }
     let (work, backup) = (Disk::mount("mode=755"), Disk::mount("mode=755"));
     let (work, [all, file]) = (work.0.path(), ["all", "file"].map(|it| backup.0.path().join(it)));
     let (master, _agent) = connected(work, &["--isolation=filesystem/linux"]).await;
     fs::write(work.join("word"), "secret").expect("written");
-    fs::create_dir(&all).and_then(|()| fs::write(&file, "")).expect("made");
+    fs::create_dir(&all).and_then(|()| fs::write(&file, "")).expect("created");
     bind(work, &all);
     bind(&work.join("word"), &file);
     let latin = backup.0.path().join(OsStr::from_bytes(b"caf\xe9"));
-    fs::create_dir(&latin).expect("made");
+    fs::create_dir(&latin).expect("created");
     bind(work, &latin);
     let script =
         format!("cd {}; echo looked; ls all; ls caf*; cat file", backup.0.path().display());
@@ -137,7 +137,7 @@ async fn what_is_mounted_after_the_agents_start_is_hidden_too() {
         failed.message()
     );
     umount(&all).and_then(|()| umount(&file)).expect("unmounted");
-    // Neither is what is covered hidden, nor what somebody has given out of one sandbox.
+    // Covered mounts and bind mounts of single sandbox files are not hidden.
     bind(work, &all);
     mount(Some("tmpfs"), &all, Some("tmpfs"), MsFlags::empty(), None::<&str>).expect("mounted");
     bind(&sandbox(work, "looks").join("stdout"), &file);

@@ -11,12 +11,12 @@ use protocol::v1::task_status::Reason;
 use serde_json::{Value, json};
 
 use crate::support;
-use crate::support::busybox::{BUSYBOX, can_be_had, image, save};
-use crate::support::containers::{can_make_namespaces, in_container, output, sandbox};
+use crate::support::busybox::{BUSYBOX, image, is_available, save};
+use crate::support::containers::{can_create_namespaces, in_container, output, sandbox};
 use crate::support::session::call;
 use crate::support::{AgentProcess, FakeMaster, poll, task};
 
-/// A master and an agent that has registered with it, with isolators of the test's own.
+/// Starts a fake master and a registered agent with the given isolators.
 pub(crate) async fn connected(work: &Path, isolation: &str) -> (FakeMaster, AgentProcess) {
     connected_with(work, isolation, &[]).await
 }
@@ -36,8 +36,8 @@ fn host_path(path: &Path, inside: &str, mode: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_finds_nothing_of_its_neighbours_and_the_agent() {
-    if !can_make_namespaces() {
+async fn other_sandboxes_and_agent_files_are_hidden() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -53,14 +53,14 @@ async fn a_container_finds_nothing_of_its_neighbours_and_the_agent() {
     master.launch(task("thief", &script)).await;
     master.wait_state("thief", TaskFinished).await;
     assert_eq!(output(work.path(), "thief"), "mine\n");
-    assert!(sandbox(work.path(), "thief").join("file").exists(), "its own is the machine's");
+    assert!(sandbox(work.path(), "thief").join("file").exists(), "the sandbox is on the host");
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").expect("mounts");
-    assert!(!mounts.contains(&root.to_string()), "the machine sees no mounts of containers");
+    assert!(!mounts.contains(&root.to_string()), "container mounts are invisible on the host");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_the_machine_are_as_open_as_was_said() {
-    if !can_make_namespaces() {
+async fn host_path_volumes_honor_their_mode() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -80,31 +80,31 @@ async fn directories_of_the_machine_are_as_open_as_was_said() {
     assert_eq!(output(work.path(), "reads"), "hello\nhello\nnew\n", "{}", status.message());
     assert!(host.path().join("new").exists() && !Path::new("/mnt/new").exists());
     let runs = work.path().join("slaves");
-    for (path, why) in [
+    for (path, cause) in [
         (runs.as_path(), "is in a private directory of the agent"),
         (Path::new("/no/such"), "does not exist"),
     ] {
-        let id = why.replace(' ', "-");
+        let id = cause.replace(' ', "-");
         let container = json!({ "volumes": [host_path(path, "x", "RW")] });
         master.launch(in_container(task(&id, "true"), &container)).await;
         let status = master.wait_state(&id, TaskFailed).await;
         assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
-        assert!(status.message().contains(why), "{}", status.message());
+        assert!(status.message().contains(cause), "{}", status.message());
     }
     let over_all = json!({ "volumes": [host_path(Path::new("/usr"), "/usr/..", "RO")] });
-    let why =
-        support::outcome::refusal(&master, in_container(task("all", "true"), &over_all)).await;
-    assert!(why.contains("cannot mount a volume at '/'"), "{why}");
+    let cause =
+        support::outcome::launch_error(&master, in_container(task("all", "true"), &over_all)).await;
+    assert!(cause.contains("cannot mount a volume at '/'"), "{cause}");
 }
 
-/// The same for both: what either mounts in there the other finds, too.
+/// Builds a host path volume with bidirectional mount propagation.
 fn shared_path(path: &Path, inside: &str) -> Value {
     let mut volume = host_path(path, inside, "RW");
     volume["source"]["host_path"]["mount_propagation"] = json!({ "mode": "BIDIRECTIONAL" });
     volume
 }
 
-/// A file system that is gone with the test, and what is mounted in it.
+/// A mount that is detached, with its submounts, on drop.
 struct Mounted<'a>(&'a Path);
 
 impl<'a> Mounted<'a> {
@@ -117,7 +117,7 @@ impl<'a> Mounted<'a> {
         Self(path)
     }
 
-    fn spread(&self, how: MsFlags) {
+    fn set_propagation(&self, how: MsFlags) {
         mount(None::<&str>, self.0, None::<&str>, how, None::<&str>).expect("changed");
     }
 }
@@ -129,8 +129,8 @@ impl Drop for Mounted<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_mounted_in_a_shared_directory_is_there_for_both() {
-    if !can_make_namespaces() {
+async fn bidirectional_propagation_shares_mounts_with_the_host() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -139,11 +139,11 @@ async fn what_is_mounted_in_a_shared_directory_is_there_for_both() {
     let mounted = Mounted::new(host.path());
     let volume = shared_path(host.path(), "both");
     let container = json!({ "volumes": [volume] });
-    mounted.spread(MsFlags::MS_PRIVATE);
+    mounted.set_propagation(MsFlags::MS_PRIVATE);
     master.launch(in_container(task("alone", "true"), &container)).await;
     let status = master.wait_state("alone", TaskFailed).await;
     assert!(status.message().contains("not on a shared mount"), "{}", status.message());
-    mounted.spread(MsFlags::MS_SHARED);
+    mounted.set_propagation(MsFlags::MS_SHARED);
     let nested = json!({ "volumes": [host_path(host.path(), "both/own", "RW"), volume] });
     master.launch(in_container(task("nested", "true"), &nested)).await;
     let status = master.wait_state("nested", TaskFailed).await;
@@ -154,21 +154,19 @@ async fn what_is_mounted_in_a_shared_directory_is_there_for_both() {
     let script = "mkdir both/theirs && mount -t tmpfs none both/theirs && touch both/theirs/file; \
                   while [ ! -e both/ours/file ]; do sleep 0.01; done";
     master.launch(in_container(task("shares", script), &container)).await;
-    poll("what the container has mounted", || {
-        host.path().join("theirs/file").exists().then_some(())
-    });
+    poll("the container's mount", || host.path().join("theirs/file").exists().then_some(()));
     let ours = host.path().join("ours");
-    std::fs::create_dir(&ours).expect("made");
+    std::fs::create_dir(&ours).expect("created");
     let _ours = Mounted::new(&ours);
     std::fs::write(ours.join("file"), "").expect("written");
     master.wait_state("shares", TaskFinished).await;
-    assert!(host.path().join("theirs/file").exists(), "it stays the machine's");
+    assert!(host.path().join("theirs/file").exists(), "the mount stays on the host");
 }
 
-/// What we mount in a container is not mounted on the machine, whatever the container's links and volumes are.
+/// Mounts made for a container never propagate to the host, whatever its symlinks and volumes are.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_of_a_container_comes_out_by_its_volumes() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn container_mounts_do_not_leak_through_volumes() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images, host] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
@@ -177,29 +175,29 @@ async fn nothing_of_a_container_comes_out_by_its_volumes() {
     let isolation = "filesystem/linux,namespaces/pid,namespaces/ipc";
     let (master, _agent) = connected_with(work.path(), isolation, &[&registry]).await;
     let mounted = Mounted::new(host.path());
-    mounted.spread(MsFlags::MS_SHARED);
+    mounted.set_propagation(MsFlags::MS_SHARED);
     let having = |volumes: Value| {
         let mut container = image("tiny:1");
         container["volumes"] = volumes;
         container
     };
-    // its own `/etc/hosts` would be there
+    // The container's `/etc/hosts` would be mounted here.
     let shares = having(json!([shared_path(host.path(), "/etc")]));
     master.launch(in_container(task("shares", "echo hello > /etc/file"), &shares)).await;
     master.wait_state("shares", TaskFinished).await;
     assert!(host.path().join("file").exists());
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").expect("mounts");
     assert_eq!(mounts.matches(&*host.path().to_string_lossy()).count(), 1, "{mounts}");
-    // one of these is a link to the other
+    // One of these is a symlink to the other.
     let file = host.path().join("file");
     let twice = ["/bin/sh", "/bin/busybox"].map(|inside| shared_path(&file, inside));
     master.launch(in_container(task("twice", "true"), &having(json!(twice)))).await;
     let status = master.wait_state("twice", TaskFailed).await;
     assert!(status.message().contains("have the same mount point"), "{status:?}");
-    // its output goes to its sandbox, whatever it finds there
+    // Output goes to the sandbox, even if a volume covers its path.
     let (mesos, secret) = (host.path().join("mnt/mesos"), host.path().join("secret"));
-    std::fs::create_dir_all(&mesos).expect("made");
-    std::fs::create_dir(&secret).expect("made");
+    std::fs::create_dir_all(&mesos).expect("created");
+    std::fs::create_dir(&secret).expect("created");
     std::os::unix::fs::symlink("/secret", mesos.join("sandbox")).expect("a link");
     let covers = [(host.path().join("mnt"), "/mnt"), (secret.clone(), "/secret")];
     let covers = covers.map(|(path, inside)| host_path(&path, inside, "RW"));
@@ -209,10 +207,10 @@ async fn nothing_of_a_container_comes_out_by_its_volumes() {
     assert_eq!(secret.read_dir().expect("a directory").count(), 0);
 }
 
-/// By the machine's processes a task would find the files and secrets of its neighbours.
+/// The host's `/proc` would expose the files and secrets of other tasks.
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_show_no_processes_but_the_containers_own() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn volumes_do_not_expose_host_processes() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
@@ -220,7 +218,7 @@ async fn volumes_show_no_processes_but_the_containers_own() {
     let registry = format!("--docker_registry={}", images.path().display());
     let isolation = "filesystem/linux,namespaces/pid";
     let (master, _agent) = connected_with(work.path(), isolation, &[&registry]).await;
-    // as in a chroot
+    // A second procfs mount, as in a chroot.
     let jail = tempfile::Builder::new().permissions(Permissions::from_mode(0o755)).tempdir();
     let jail = Mounted::of("proc", jail.as_ref().expect("a directory").path());
     let script = "for it in processes machine/proc machine$JAIL; do
@@ -235,7 +233,7 @@ async fn volumes_show_no_processes_but_the_containers_own() {
         master.launch(in_container(task(id, &script), &container)).await;
         master.wait_state(id, TaskFinished).await;
     }
-    // Nor does it find others where it is to have its own.
+    // A volume cannot replace the container's own `/proc` either.
     let mut container = image("tiny:1");
     container["volumes"] = json!([host_path(Path::new("/proc"), "/proc", "RO")]);
     let script = "read pid rest < /proc/self/stat && [ $pid = $$ ]";
@@ -251,10 +249,10 @@ async fn volumes_show_no_processes_but_the_containers_own() {
     }
 }
 
-/// A fetched archive may hold links where volumes are to be.
+/// A fetched archive may contain symlinks at volume mount points.
 #[tokio::test(flavor = "multi_thread")]
-async fn links_in_place_of_volumes_are_not_followed() {
-    if !can_make_namespaces() {
+async fn symlinks_at_mount_points_are_not_followed() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -281,37 +279,42 @@ async fn links_in_place_of_volumes_are_not_followed() {
     );
 }
 
-/// Clients name standalone containers, and so choose the path at which one starts.
+/// Clients name standalone containers, and so choose their working directory.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_container_starts_in_what_covers_its_sandbox() {
-    if !can_make_namespaces() {
+async fn a_volume_over_the_sandbox_does_not_bypass_permissions() {
+    if !can_create_namespaces() {
         return;
     }
-    let [work, machine] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
-    std::fs::create_dir_all(machine.path().join("closed/open")).expect("made");
+    let [work, host] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    std::fs::create_dir_all(host.path().join("closed/open")).expect("created");
     for (path, mode) in [("", 0o755), ("closed", 0o700), ("closed/open", 0o755)] {
         let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
-        std::fs::set_permissions(machine.path().join(path), mode).expect("changed");
+        std::fs::set_permissions(host.path().join(path), mode).expect("changed");
     }
     let (_master, agent) = connected(work.path(), "filesystem/linux").await;
     let covered = work.path().canonicalize().expect("a path").join("containers");
     let covered = covered.to_str().expect("text");
     let launch = json!({
         "command": { "value": "ls", "user": "nobody" },
-        "container": { "type": "MESOS", "volumes": [host_path(machine.path(), covered, "RO")] },
+        "container": { "type": "MESOS", "volumes": [host_path(host.path(), covered, "RO")] },
     });
-    let answer = call(agent.port, "LAUNCH_CONTAINER", &["closed"], launch);
-    assert!(answer.text().contains("Permission denied"), "{} {}", answer.status, answer.text());
+    let response = call(agent.port, "LAUNCH_CONTAINER", &["closed"], launch);
+    assert!(
+        response.text().contains("Permission denied"),
+        "{} {}",
+        response.status,
+        response.text()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_come_by_their_names_and_stay_with_their_task() {
-    if !can_make_namespaces() {
+async fn secrets_are_resolved_by_name_and_removed_with_their_task() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let secrets = tempfile::tempdir().expect("a temporary directory");
-    std::fs::create_dir(secrets.path().join("db")).expect("made");
+    std::fs::create_dir(secrets.path().join("db")).expect("created");
     std::fs::write(secrets.path().join("db/password"), "hunter2").expect("written");
     let resolver = format!("--secret_resolver={}", secrets.path().display());
     let (master, _agent) = connected_with(work.path(), "filesystem/linux", &[&resolver]).await;
@@ -334,7 +337,7 @@ async fn secrets_come_by_their_names_and_stay_with_their_task() {
     assert_eq!(output(work.path(), "knows"), "hunter2 hunter2\n");
     let left = std::fs::metadata(sandbox(work.path(), "knows").join("deep/token"));
     assert_eq!(left.expect("a place for it").len(), 0);
-    poll("the end of what the agent had of it", || {
+    poll("removal of the runtime directory", || {
         let left = std::fs::read_dir(work.path().join("run")).expect("a directory").count();
         (left == 0).then_some(())
     });
@@ -344,8 +347,8 @@ async fn secrets_come_by_their_names_and_stay_with_their_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn persistent_volumes_may_be_for_reading_only() {
-    if !can_make_namespaces() {
+async fn persistent_volumes_can_be_read_only() {
+    if !can_create_namespaces() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use crate::support;
 use crate::support::busybox::{BUSYBOX, image, save};
-use crate::support::containers::{can_make_namespaces, in_container, sandbox};
-use crate::support::networks::{Bridge, can_be_had, network};
+use crate::support::containers::{can_create_namespaces, in_container, sandbox};
+use crate::support::networks::{Bridge, is_available, network};
 use crate::support::session::{Output, call, wait, with_limits};
 use crate::support::{AgentProcess, FakeMaster, executor, poll, task};
 
-/// A master, an agent with one task, and that one's container.
-async fn with_host(
+/// Starts a master and an agent with one task, and returns the task's container id.
+async fn with_parent(
     work: &Path,
     flags: &[&str],
     container: &Value,
@@ -25,34 +25,39 @@ async fn with_host(
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start_with(&master, work, flags);
     master.wait_connected(1).await;
-    let host = launch_host(&master, container).await;
-    (master, agent, host)
+    let parent = launch_parent(&master, container).await;
+    (master, agent, parent)
 }
 
-async fn launch_host(master: &FakeMaster, container: &Value) -> String {
-    let mut task = task("host", "sleep 1000 || exec busybox sleep 1000");
+async fn launch_parent(master: &FakeMaster, container: &Value) -> String {
+    let mut task = task("parent", "sleep 1000 || exec busybox sleep 1000");
     task.resources.push(protocol::v1::Resource::scalar("disk", 8.0));
     master.launch(in_container(task, container)).await;
-    let status = master.wait_state("host", TaskRunning).await;
+    let status = master.wait_state("parent", TaskRunning).await;
     let id = status.container_status.and_then(|status| status.container_id);
     id.expect("a container").value
 }
 
-fn launch(port: u16, path: &[&str], script: &str, container: &Value) -> support::http::Answer {
-    let mut whole = json!({ "type": "MESOS" });
+fn launch(
+    port: u16,
+    path: &[&str],
+    script: &str,
+    container: &Value,
+) -> support::http::HttpResponse {
+    let mut merged = json!({ "type": "MESOS" });
     for (name, value) in container.as_object().expect("an object") {
-        whole[name] = value.clone();
+        merged[name] = value.clone();
     }
-    let more = json!({ "command": { "value": script }, "container": whole });
+    let more = json!({ "command": { "value": script }, "container": merged });
     call(port, "LAUNCH_NESTED_CONTAINER", path, more)
 }
 
-/// Launches one that says something and ends well, and gives back what it said.
-fn said(agent: &AgentProcess, path: &[&str], script: &str, container: &Value) -> String {
+/// Runs a nested container that must succeed and returns its output.
+fn run_nested(agent: &AgentProcess, path: &[&str], script: &str, container: &Value) -> String {
     let launched = launch(agent.port, path, script, container);
     assert_eq!(launched.status, 200, "{}", launched.text());
-    let place = |above: PathBuf, own: &&str| above.join("containers").join(own);
-    let own = path.iter().skip(1).fold(sandbox(&agent.work_dir, "host"), place);
+    let descend = |base: PathBuf, own: &&str| base.join("containers").join(own);
+    let own = path.iter().skip(1).fold(sandbox(&agent.work_dir, "parent"), descend);
     let read = |name: &str| fs::read_to_string(own.join(name)).expect("its output");
     assert_eq!(wait(agent.port, path), Some(0), "{}", read("stderr"));
     read("stdout")
@@ -64,9 +69,9 @@ fn shared(path: &str, inside: &str) -> Value {
     json!({ "volumes": [{ "container_path": inside, "mode": "RW", "source": source }] })
 }
 
-/// Names of all sandboxes of the host and of what lives in it, and of what else the agent keeps of containers.
-fn kept(work: &Path) -> Vec<String> {
-    let runs = sandbox(work, "host").parent().map(Path::to_owned).expect("a directory");
+/// Lists the parent's sandboxes, including nested ones, and the runtime directories.
+fn leftovers(work: &Path) -> Vec<String> {
+    let runs = sandbox(work, "parent").parent().map(Path::to_owned).expect("a directory");
     let names = |directory: PathBuf| fs::read_dir(directory).expect("a directory").flatten();
     let mut all: Vec<_> = names(runs).chain(names(work.join("run"))).collect();
     all.retain(|entry| entry.file_name() != "latest");
@@ -74,10 +79,10 @@ fn kept(work: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_go_by_their_old_names_too() {
+async fn deprecated_nested_container_calls_work() {
     let work = tempfile::tempdir().expect("a temporary directory");
-    let (_master, agent, host) = with_host(work.path(), &[], &json!({})).await;
-    let path = [&*host, "a"];
+    let (_master, agent, parent) = with_parent(work.path(), &[], &json!({})).await;
+    let path = [&*parent, "a"];
     let call = |kind| call(agent.port, kind, &path, json!({}));
     assert_eq!(launch(agent.port, &path, "exec sleep 1000", &json!({})).status, 200);
     assert_eq!(call("KILL_NESTED_CONTAINER").status, 200);
@@ -89,79 +94,85 @@ async fn calls_go_by_their_old_names_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_others_have_files_and_volumes() {
+async fn nested_containers_have_uris_and_volumes() {
     let work = tempfile::tempdir().expect("a temporary directory");
-    let (master, mut agent, host) = with_host(work.path(), &[], &json!({})).await;
-    fs::write(sandbox(work.path(), "host").join("word"), "hello\n").expect("written");
-    let up = shared("", "host");
-    assert_eq!(said(&agent, &[&host, "a"], "cat host/word; echo new > host/a", &up), "hello\n");
-    assert!(sandbox(work.path(), "host").join("a").exists());
+    let (master, mut agent, parent) = with_parent(work.path(), &[], &json!({})).await;
+    fs::write(sandbox(work.path(), "parent").join("word"), "hello\n").expect("written");
+    let up = shared("", "parent");
+    assert_eq!(
+        run_nested(&agent, &[&parent, "a"], "cat parent/word; echo new > parent/a", &up),
+        "hello\n"
+    );
+    assert!(sandbox(work.path(), "parent").join("a").exists());
     let files = tempfile::tempdir().expect("a temporary directory");
     let file = files.path().join("to fetch");
     fs::write(&file, "fetched\n").expect("written");
-    // as Mesos's default executor does, with the resources of the task
+    // Passes the task's resources, as the Mesos default executor does.
     let resources = json!([{ "name": "cpus", "type": "SCALAR", "scalar": { "value": 0.1 } }]);
     let command = json!({ "value": "cat to*; exec sleep 1000", "uris": [{ "value": file }] });
     let more = json!({ "command": command, "resources": resources });
-    let launched = call(agent.port, "LAUNCH_CONTAINER", &[&host, "b"], more);
+    let launched = call(agent.port, "LAUNCH_CONTAINER", &[&parent, "b"], more);
     assert_eq!(launched.status, 200, "{}", launched.text());
     agent.restart();
     master.wait_connected(2).await;
-    let path = sandbox(work.path(), "host").join("containers/b/stdout");
+    let path = sandbox(work.path(), "parent").join("containers/b/stdout");
     let read = json!({ "type": "READ_FILE", "read_file": { "path": path, "offset": 0 } });
     poll("what it fetched", || {
-        let answer = support::http::post(agent.port, "/api/v1", &read).text();
-        answer.contains("ZmV0Y2hlZAo=").then_some(())
+        let response = support::http::post(agent.port, "/api/v1", &read).text();
+        response.contains("ZmV0Y2hlZAo=").then_some(())
     });
-    let mut session = Output::session(agent.port, &[&host, "b", "s"], "ls", false);
+    let mut session = Output::session(agent.port, &[&parent, "b", "s"], "ls", false);
     session.read_to_end();
     assert_eq!(session.stdout, "stderr\nstdout\nto fetch\n");
-    assert_eq!(said(&agent, &[&host, "b", "c"], "cat host/to*", &up), "fetched\n");
-    assert_eq!(call(agent.port, "KILL_CONTAINER", &[&host, "b"], json!({})).status, 200);
-    assert_eq!(wait(agent.port, &[&host, "b"]), Some(9));
+    assert_eq!(run_nested(&agent, &[&parent, "b", "c"], "cat parent/to*", &up), "fetched\n");
+    assert_eq!(call(agent.port, "KILL_CONTAINER", &[&parent, "b"], json!({})).status, 200);
+    assert_eq!(wait(agent.port, &[&parent, "b"]), Some(9));
     for own in ["a", "b"] {
-        assert_eq!(call(agent.port, "REMOVE_CONTAINER", &[&host, own], json!({})).status, 200);
+        assert_eq!(call(agent.port, "REMOVE_CONTAINER", &[&parent, own], json!({})).status, 200);
     }
-    poll("the end of all but the host", || (kept(work.path()) == [&*host, &*host]).then_some(()));
-    let links = fs::read_dir(sandbox(work.path(), "host").join("containers")).expect("a directory");
+    poll("removal of all but the parent", || {
+        (leftovers(work.path()) == [&*parent, &*parent]).then_some(())
+    });
+    let links =
+        fs::read_dir(sandbox(work.path(), "parent").join("containers")).expect("a directory");
     assert_eq!(links.count(), 0);
-    assert_eq!(launch(agent.port, &[&host, "d"], "exec sleep 1000", &up).status, 200);
-    master.kill("host", None).await;
-    master.wait_state("host", TaskKilled).await;
-    poll("the end of all", || {
+    assert_eq!(launch(agent.port, &[&parent, "d"], "exec sleep 1000", &up).status, 200);
+    master.kill("parent", None).await;
+    master.wait_state("parent", TaskKilled).await;
+    poll("cleanup", || {
         fs::read_dir(work.path().join("run")).expect("a directory").next().is_none().then_some(())
     });
 }
 
-/// Whoever lives in a sandbox may put links there.
+/// A task can plant symlinks in its sandbox.
 #[tokio::test(flavor = "multi_thread")]
-async fn links_in_a_sandbox_lead_no_container_elsewhere() {
+async fn symlinks_in_a_sandbox_do_not_redirect_nested_containers() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let outside = tempfile::tempdir().expect("a temporary directory");
-    let (_master, agent, host) = with_host(work.path(), &[], &json!({})).await;
-    let containers = sandbox(work.path(), "host").join("containers");
+    let (_master, agent, parent) = with_parent(work.path(), &[], &json!({})).await;
+    let containers = sandbox(work.path(), "parent").join("containers");
     let with_volume = shared("data", "data");
-    let refused = |path: &[&str], container: &Value| {
-        let answer = launch(agent.port, path, "exec sleep 1000", container);
-        assert_eq!(answer.status, 400, "{}", answer.text());
+    let rejected = |path: &[&str], container: &Value| {
+        let response = launch(agent.port, path, "exec sleep 1000", container);
+        assert_eq!(response.status, 400, "{}", response.text());
     };
-    assert_eq!(launch(agent.port, &[&host, "a"], "exec sleep 1000", &json!({})).status, 200);
+    assert_eq!(launch(agent.port, &[&parent, "a"], "exec sleep 1000", &json!({})).status, 200);
     for link in [containers.join("a"), containers.clone()] {
         fs::remove_dir_all(&link).expect("removed");
         symlink(outside.path(), &link).expect("a link");
-        refused(&[&host, "a", "b"], &json!({}));
-        refused(&[&host, "a", "b"], &with_volume);
+        rejected(&[&parent, "a", "b"], &json!({}));
+        rejected(&[&parent, "a", "b"], &with_volume);
     }
-    refused(&[&host, "c"], &with_volume);
+    rejected(&[&parent, "c"], &with_volume);
     fs::remove_file(&containers).expect("removed");
-    symlink(outside.path(), sandbox(work.path(), "host").join("data")).expect("a link");
-    refused(&[&host, "c"], &with_volume);
+    symlink(outside.path(), sandbox(work.path(), "parent").join("data")).expect("a link");
+    rejected(&[&parent, "c"], &with_volume);
     assert_eq!(fs::read_dir(outside.path()).expect("a directory").count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_others_have_images() {
-    if !can_make_namespaces() {
+async fn nested_containers_have_images() {
+    if !can_create_namespaces() {
         return;
     }
     if !Path::new(BUSYBOX).exists() {
@@ -175,36 +186,40 @@ async fn containers_in_others_have_images() {
         "--isolation=cgroups/all,filesystem/linux,namespaces/pid,namespaces/ipc,linux/seccomp";
     for container in [json!({}), image("tiny:1")] {
         let work = tempfile::tempdir().expect("a temporary directory");
-        let (master, mut agent, host) = with_host(work.path(), &[all, &registry], &container).await;
+        let (master, mut agent, parent) =
+            with_parent(work.path(), &[all, &registry], &container).await;
         let mut own = image("tiny:1");
         own["volumes"] = shared("data", "/data")["volumes"].clone();
         let script = "busybox cat word; busybox ls /; echo $MESOS_SANDBOX; echo x > /data/x; \
                       busybox ls /proc/*/exe | busybox wc -l";
         let expected = "hello\nbin\ndata\ndev\netc\nmnt\nproc\nsys\n/mnt/mesos/sandbox\n";
-        let alone = said(&agent, &[&host, "a"], script, &own);
-        let count = |said: &str| {
-            let count = said.strip_prefix(expected).expect("the image's files").trim();
+        let alone = run_nested(&agent, &[&parent, "a"], script, &own);
+        let count = |text: &str| {
+            let count = text.strip_prefix(expected).expect("the image's files").trim();
             count.parse::<u32>().expect("a number")
         };
-        assert!(sandbox(work.path(), "host").join("data/x").exists());
+        assert!(sandbox(work.path(), "parent").join("data/x").exists());
         let mut sharing = own.clone();
         sharing["linux_info"] = json!({ "share_pid_namespace": true });
-        let sharing = said(&agent, &[&host, "b"], script, &sharing);
-        assert!(count(&alone) < count(&sharing), "it sees its host's processes");
+        let sharing = run_nested(&agent, &[&parent, "b"], script, &sharing);
+        assert!(count(&alone) < count(&sharing), "it sees the parent's processes");
         let run = || fs::read_dir(work.path().join("run")).expect("a directory").count();
-        poll("the end of all but the host and sandboxes", || (run() == 1).then_some(()));
-        let path = [host.as_str(), "c"];
+        poll("removal of all but the parent and sandboxes", || (run() == 1).then_some(()));
+        let path = [parent.as_str(), "c"];
         assert_eq!(launch(agent.port, &path, "exec busybox sleep 1000", &own).status, 200);
         agent.restart();
         master.wait_connected(2).await;
         let mut session =
-            Output::session(agent.port, &[&host, "c", "s"], "busybox cat /etc/word", false);
+            Output::session(agent.port, &[&parent, "c", "s"], "busybox cat /etc/word", false);
         session.read_to_end();
         assert_eq!(session.stdout, "hello\n", "{}", session.stderr);
-        assert_eq!(said(&agent, &[&host, "c", "d"], "busybox cat /etc/word", &own), "hello\n");
-        master.kill("host", None).await;
-        master.wait_state("host", TaskKilled).await;
-        poll("the end of all", || {
+        assert_eq!(
+            run_nested(&agent, &[&parent, "c", "d"], "busybox cat /etc/word", &own),
+            "hello\n"
+        );
+        master.kill("parent", None).await;
+        master.wait_state("parent", TaskKilled).await;
+        poll("cleanup", || {
             fs::read_dir(work.path().join("run"))
                 .expect("a directory")
                 .next()
@@ -212,13 +227,13 @@ async fn containers_in_others_have_images() {
                 .then_some(())
         });
         let cgroups = || support::cgroups::of_containers(&agent.cgroups_root);
-        poll("the end of the cgroups", || cgroups().is_empty().then_some(()));
+        poll("removal of the cgroups", || cgroups().is_empty().then_some(()));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own() {
-    if !can_make_namespaces() || !Path::new(BUSYBOX).exists() {
+async fn nested_containers_share_ipc_by_default() {
+    if !can_create_namespaces() || !Path::new(BUSYBOX).exists() {
         return support::skip(format!("requires namespaces and {BUSYBOX}"));
     }
     let images = tempfile::tempdir().expect("a temporary directory");
@@ -234,61 +249,70 @@ async fn containers_in_others_share_memory_and_queues_unless_they_want_their_own
     let ours = fs::read_link("/proc/self/ns/ipc").expect("a namespace").display().to_string();
     let file = tempfile::NamedTempFile::new_in("/dev/shm").expect("a temporary file");
     let file = file.path().display();
-    let look = format!("busybox readlink /proc/self/ns/ipc; busybox cat {file}; exit 0");
-    let hosts = [(json!({}), true), (tiny.clone(), true), (with(&tiny, parents.clone()), false)];
-    for (container, has_own) in hosts {
+    let probe = format!("busybox readlink /proc/self/ns/ipc; busybox cat {file}; exit 0");
+    let parent_containers =
+        [(json!({}), true), (tiny.clone(), true), (with(&tiny, parents.clone()), false)];
+    for (container, has_own) in parent_containers {
         let work = tempfile::tempdir().expect("a temporary directory");
-        let (_master, agent, host) = with_host(work.path(), &flags, &container).await;
-        let joined = said(&agent, &[&host, "a"], &format!("echo hi > {file}; {look}"), &json!({}));
-        let on_machine = fs::read_to_string(file.to_string()).expect("read") + &ours;
-        assert_eq!(on_machine == format!("hi\n{ours}"), !has_own);
+        let (_master, agent, parent) = with_parent(work.path(), &flags, &container).await;
+        let joined =
+            run_nested(&agent, &[&parent, "a"], &format!("echo hi > {file}; {probe}"), &json!({}));
+        let on_host = fs::read_to_string(file.to_string()).expect("read") + &ours;
+        assert_eq!(on_host == format!("hi\n{ours}"), !has_own);
         assert_eq!(joined.starts_with(&ours), !has_own);
-        let guests = [
+        let children = [
             tiny.clone(),
             with(&shared("data", "data"), parents.clone()),
             with(&tiny, json!({ "ipc_mode": "SHARE_PARENT", "share_pid_namespace": true })),
         ];
-        for (number, guest) in guests.iter().enumerate() {
-            assert_eq!(said(&agent, &[&host, &number.to_string()], &look, guest), joined);
+        for (number, child) in children.iter().enumerate() {
+            assert_eq!(run_nested(&agent, &[&parent, &number.to_string()], &probe, child), joined);
         }
-        assert_eq!(launch(agent.port, &[&host, "b"], "exec busybox sleep 1000", &tiny).status, 200);
-        assert_eq!(said(&agent, &[&host, "b", "further"], &look, &tiny), joined);
-        assert_eq!(said(&agent, &[&host, "b", "joined"], &look, &json!({})), joined);
-        let own =
-            said(&agent, &[&host, "c"], &look, &with(&tiny, json!({ "ipc_mode": "PRIVATE" })));
+        assert_eq!(
+            launch(agent.port, &[&parent, "b"], "exec busybox sleep 1000", &tiny).status,
+            200
+        );
+        assert_eq!(run_nested(&agent, &[&parent, "b", "further"], &probe, &tiny), joined);
+        assert_eq!(run_nested(&agent, &[&parent, "b", "joined"], &probe, &json!({})), joined);
+        let own = run_nested(
+            &agent,
+            &[&parent, "c"],
+            &probe,
+            &with(&tiny, json!({ "ipc_mode": "PRIVATE" })),
+        );
         assert!(!own.contains("hi") && !joined.starts_with(&own), "{own}");
-        // Its host could lead the volume elsewhere.
+        // The parent could redirect the mount point through the shared `/dev/shm`.
         let mut mounts = tiny.clone();
         mounts["volumes"] = shared("data", "/dev/shm/data")["volumes"].clone();
-        assert!(!said(&agent, &[&host, "d"], &look, &mounts).contains("hi"));
-        let refused = launch(agent.port, &[&host, "e"], &look, &with(&mounts, parents.clone()));
-        assert!(refused.text().contains("require a private /dev/shm"), "{}", refused.text());
+        assert!(!run_nested(&agent, &[&parent, "d"], &probe, &mounts).contains("hi"));
+        let rejected = launch(agent.port, &[&parent, "e"], &probe, &with(&mounts, parents.clone()));
+        assert!(rejected.text().contains("require a private /dev/shm"), "{}", rejected.text());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_others_keep_to_the_limits_of_those() {
-    if !support::cgroups::can_be_had() {
+async fn nested_containers_are_bound_by_the_parent_limits() {
+    if !support::cgroups::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--isolation=cgroups/all"];
-    let (master, agent, host) = with_host(work.path(), &flags, &json!({})).await;
+    let (master, agent, parent) = with_parent(work.path(), &flags, &json!({})).await;
     let limits = json!({ "rlimits": [{ "type": "RLMT_NOFILE", "soft": 77, "hard": 77 }] });
     let own = json!({ "rlimit_info": limits });
-    assert_eq!(said(&agent, &[&host, "a"], "ulimit -n", &own), "77\n");
+    assert_eq!(run_nested(&agent, &[&parent, "a"], "ulimit -n", &own), "77\n");
     let hog = "head -c 200000000 /dev/zero | tail";
-    assert_eq!(launch(agent.port, &[&host, "b"], hog, &own).status, 200);
-    let status = master.wait_state("host", TaskFailed).await;
+    assert_eq!(launch(agent.port, &[&parent, "b"], hog, &own).status, 200);
+    let status = master.wait_state("parent", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ContainerLimitationMemory, "{}", status.message());
 }
 
-fn launch_apart(agent: &AgentProcess, path: &[&str], script: &str) {
+fn launch_with_limits(agent: &AgentProcess, path: &[&str], script: &str) {
     let launched = call(agent.port, "LAUNCH_CONTAINER", path, with_limits(script));
     assert_eq!(launched.status, 200, "{}", launched.text());
 }
 
-/// What the agent says of the use of a container in another one.
+/// Returns the resource statistics of a nested container.
 fn used(agent: &AgentProcess, own: &str) -> Value {
     let which = json!({ "show_nested": true });
     let all = json!({ "type": "GET_CONTAINERS", "get_containers": which });
@@ -298,17 +322,17 @@ fn used(agent: &AgentProcess, own: &str) -> Value {
     found.expect("the container is listed")["resource_statistics"].clone()
 }
 
-/// semantics 281. A check of the host goes on in there, whatever else is.
+/// The parent's check keeps running throughout.
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_others_may_have_limits_of_their_own() {
-    if !support::cgroups::can_be_had() {
+async fn nested_containers_can_have_their_own_limits() {
+    if !support::cgroups::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let mut isolation =
         "--isolation=cgroups/all,cgroups/devices,cgroups/cpuset,cgroups/blkio".to_owned();
-    // Few machines with v1 have a hierarchy for it.
+    // Few v1 hosts mount a `perf_event` hierarchy.
     if ["perf_event", "cgroup.controllers"]
         .iter()
         .any(|it| Path::new("/sys/fs/cgroup").join(it).exists())
@@ -320,7 +344,7 @@ async fn containers_in_others_may_have_limits_of_their_own() {
     master.wait_connected(1).await;
     let status = work.path().join("status");
     fs::write(&status, "3").expect("written");
-    let mut task = task("host", "exec sleep 1000");
+    let mut task = task("parent", "exec sleep 1000");
     task.resources = vec![Resource::scalar("cpus", 1.0), Resource::scalar("mem", 256.0)];
     let command = CommandInfo {
         value: Some(format!("exit $(cat {})", status.display())),
@@ -333,111 +357,117 @@ async fn containers_in_others_may_have_limits_of_their_own() {
         ..CheckInfo::default()
     });
     master.launch(task).await;
-    let host = master.wait_state("host", TaskRunning).await.container_status;
-    let host = host.and_then(|status| status.container_id).expect("a container").value;
+    let parent = master.wait_state("parent", TaskRunning).await.container_status;
+    let parent = parent.and_then(|status| status.container_id).expect("a container").value;
     let go = work.path().join("go");
     let hog = format!(
         "while [ ! -e {} ]; do sleep 0.01; done; (dd if=/dev/zero of=/dev/null bs=200M count=1); exec sleep 1000",
         go.display()
     );
-    launch_apart(&agent, &[&host, "apart"], "exec sleep 1000");
-    assert_eq!(launch(agent.port, &[&host, "shares"], "exec sleep 1000", &json!({})).status, 200);
-    launch_apart(&agent, &[&host, "hog"], &hog);
+    launch_with_limits(&agent, &[&parent, "apart"], "exec sleep 1000");
+    assert_eq!(launch(agent.port, &[&parent, "shares"], "exec sleep 1000", &json!({})).status, 200);
+    launch_with_limits(&agent, &[&parent, "hog"], &hog);
     agent.restart();
     master.wait_connected(2).await;
-    let told = used(&agent, "apart");
+    let reported = used(&agent, "apart");
     let limit_bytes = 64 << 20;
-    assert_eq!((&told["mem_limit_bytes"], &told["processes"]), (&json!(limit_bytes), &json!(1)));
-    // v1 says that it has no more than its host.
-    assert!([1.1, 2.0].map(Value::from).contains(&told["cpus_limit"]), "{told}");
+    assert_eq!(
+        (&reported["mem_limit_bytes"], &reported["processes"]),
+        (&json!(limit_bytes), &json!(1))
+    );
+    // v1 reports the parent's limit as the cap.
+    assert!([1.1, 2.0].map(Value::from).contains(&reported["cpus_limit"]), "{reported}");
     fs::write(&go, "").expect("written");
-    let end = call(agent.port, "WAIT_CONTAINER", &[&host, "hog"], json!({})).json();
+    let end = call(agent.port, "WAIT_CONTAINER", &[&parent, "hog"], json!({})).json();
     let end = &end["wait_container"];
     assert_eq!(end["reason"], "REASON_CONTAINER_LIMITATION_MEMORY", "{end}");
     let numbers = "Memory limit exceeded: Requested: 64MB Maximum Used: 64MB";
     assert_eq!((&end["state"], &end["message"]), (&json!("TASK_FAILED"), &json!(numbers)));
-    assert_eq!(call(agent.port, "REMOVE_CONTAINER", &[&host, "hog"], json!({})).status, 200);
+    assert_eq!(call(agent.port, "REMOVE_CONTAINER", &[&parent, "hog"], json!({})).status, 200);
     let cgroups = || support::cgroups::of_containers(&agent.cgroups_root);
     assert!(!cgroups().iter().any(|group| group.ends_with("hog")), "{:?}", cgroups());
-    // All others go on.
+    // The other containers keep running.
     fs::write(&status, "7").expect("written");
     let exit = |status: &TaskStatus| status.check_status.as_ref()?.command.as_ref()?.exit_code;
-    let checked = |heard: &support::Heard| {
-        heard.statuses("host").iter().any(|status| exit(status) == Some(7)).then_some(())
+    let checked = |received: &support::Received| {
+        received.statuses("parent").iter().any(|status| exit(status) == Some(7)).then_some(())
     };
-    master.wait_for("check of the host", checked).await;
+    master.wait_for("check of the parent", checked).await;
     for own in ["apart", "shares"] {
         assert_eq!(used(&agent, own)["processes"], 1);
-        assert_eq!(said(&agent, &[&host, own, "in-it"], "echo hello", &json!({})), "hello\n");
+        assert_eq!(
+            run_nested(&agent, &[&parent, own, "in-it"], "echo hello", &json!({})),
+            "hello\n"
+        );
     }
-    master.kill("host", None).await;
-    master.wait_state("host", TaskKilled).await;
-    poll("the end of the cgroups", || cgroups().is_empty().then_some(()));
+    master.kill("parent", None).await;
+    master.wait_state("parent", TaskKilled).await;
+    poll("removal of the cgroups", || cgroups().is_empty().then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_containers_in_others_write_counts_for_those() {
+async fn nested_disk_usage_counts_against_the_parent() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let isolation = "--isolation=posix/cpu,posix/mem,disk/du";
     let flags = ["--container_disk_watch_interval=20ms", "--enforce_container_disk_quota"];
     let flags = [&[isolation], &flags[..]].concat();
-    let (master, agent, host) = with_host(work.path(), &flags, &json!({})).await;
+    let (master, agent, parent) = with_parent(work.path(), &flags, &json!({})).await;
     let fill = "dd if=/dev/zero of=file bs=1M count=16; exec sleep 1000";
-    assert_eq!(launch(agent.port, &[&host, "a"], fill, &shared("", "host")).status, 200);
-    let status = master.wait_state("host", TaskFailed).await;
+    assert_eq!(launch(agent.port, &[&parent, "a"], fill, &shared("", "parent")).status, 200);
+    let status = master.wait_state("parent", TaskFailed).await;
     assert_eq!(status.reason(), Reason::ContainerLimitationDisk, "{}", status.message());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_in_others_have_the_network_of_those_or_name_their_own() {
-    if !can_be_had() {
+async fn nested_containers_share_the_parent_network_unless_they_name_one() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let bridge = Bridge::new();
     let (master, agent) = bridge.connected(work.path()).await;
-    let host = launch_host(&master, &network(&json!({}))).await;
-    let look = "hostname; hostname -i; echo $MESOS_CONTAINER_IP";
-    let mut of_host = Output::session(agent.port, &[&host, "s"], look, false);
-    of_host.read_to_end();
-    assert!(of_host.stdout.contains(&bridge.subnet), "{}", of_host.stdout);
-    assert_eq!(said(&agent, &[&host, "a"], look, &shared("", "host")), of_host.stdout);
-    let own = said(&agent, &[&host, "b"], look, &network(&json!({})));
-    let [name, address, told] = own.lines().collect::<Vec<_>>()[..] else { panic!("{own}") };
-    assert!(name == "b" && address == told && address.starts_with(&bridge.subnet), "{own}");
-    assert!(!of_host.stdout.contains(address), "{own}");
-    assert_eq!(call(agent.port, "REMOVE_CONTAINER", &[&host, "b"], json!({})).status, 200);
+    let parent = launch_parent(&master, &network(&json!({}))).await;
+    let probe = "hostname; hostname -i; echo $MESOS_CONTAINER_IP";
+    let mut of_parent = Output::session(agent.port, &[&parent, "s"], probe, false);
+    of_parent.read_to_end();
+    assert!(of_parent.stdout.contains(&bridge.subnet), "{}", of_parent.stdout);
+    assert_eq!(run_nested(&agent, &[&parent, "a"], probe, &shared("", "parent")), of_parent.stdout);
+    let own = run_nested(&agent, &[&parent, "b"], probe, &network(&json!({})));
+    let [name, address, reported] = own.lines().collect::<Vec<_>>()[..] else { panic!("{own}") };
+    assert!(name == "b" && address == reported && address.starts_with(&bridge.subnet), "{own}");
+    assert!(!of_parent.stdout.contains(address), "{own}");
+    assert_eq!(call(agent.port, "REMOVE_CONTAINER", &[&parent, "b"], json!({})).status, 200);
     assert_eq!(bridge.taken(), 1, "its address is free again");
 }
 
-/// The agent plays their executor: there is no process between theirs and its sandbox.
+/// The agent emulates the default executor, so its container has a sandbox but no process.
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_live_in_tasks_of_groups() {
+async fn containers_can_be_nested_in_tasks_of_a_group() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;
     let agent = AgentProcess::start(&master, work.path());
     master.wait_connected(1).await;
-    master.launch_group("host", vec![task("t", "echo hello > word; exec sleep 1000")]).await;
+    master.launch_group("parent", vec![task("t", "echo hello > word; exec sleep 1000")]).await;
     let status = master.wait_state("t", TaskRunning).await;
     let id = status.container_status.and_then(|status| status.container_id).expect("a container");
     let executor = id.parent.as_ref().expect("an executor").value.as_str();
     let path = [executor, &id.value, "a"];
-    let script = "while ! cat host/word; do sleep 0.01; done";
-    assert_eq!(said(&agent, &path, script, &shared("", "host")), "hello\n");
+    let script = "while ! cat parent/word; do sleep 0.01; done";
+    assert_eq!(run_nested(&agent, &path, script, &shared("", "parent")), "hello\n");
     assert_eq!(call(agent.port, "REMOVE_CONTAINER", &path, json!({})).status, 200);
-    let tasks = fs::read_dir(sandbox(work.path(), "host").join("containers"));
+    let tasks = fs::read_dir(sandbox(work.path(), "parent").join("containers"));
     assert_eq!(tasks.expect("sandboxes").count(), 1, "nothing is left of it");
-    assert_eq!(launch(agent.port, &path, "exec sleep 1000", &shared("", "host")).status, 200);
+    assert_eq!(launch(agent.port, &path, "exec sleep 1000", &shared("", "parent")).status, 200);
     master.kill("t", None).await;
     master.wait_state("t", TaskKilled).await;
-    poll("the end of all", || {
+    poll("cleanup", || {
         fs::read_dir(work.path().join("run")).expect("a directory").next().is_none().then_some(())
     });
 }
 
-/// With a volume comes its directory, which the agent gives to the container's user.
+/// The agent would hand the volume's directory to the container's user.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_have_no_volumes_made_of_what_they_name() {
+async fn launch_container_rejects_persistent_volumes() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (_master, agent) = support::connected(work.path(), &[]).await;
     let disk = json!({
@@ -449,17 +479,16 @@ async fn clients_have_no_volumes_made_of_what_they_name() {
             "source": { "type": "MOUNT", "mount": { "root": "/etc" } },
         },
     });
-    for path in [&["alone"][..], &["host", "guest"]] {
+    for path in [&["alone"][..], &["parent", "nested"]] {
         let launch = json!({ "command": { "value": "true" }, "resources": [disk] });
-        let answer = call(agent.port, "LAUNCH_CONTAINER", path, launch);
-        assert!(answer.text().contains("or persistent volumes"), "{}", answer.text());
+        let response = call(agent.port, "LAUNCH_CONTAINER", path, launch);
+        assert!(response.text().contains("or persistent volumes"), "{}", response.text());
     }
 }
 
-/// semantics 199
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_in_a_container_of_its_executors_is_told_to_be_where_that_is() {
-    if !can_be_had() {
+async fn a_status_update_reports_the_network_of_its_nested_container() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -467,23 +496,23 @@ async fn a_task_in_a_container_of_its_executors_is_told_to_be_where_that_is() {
     let (master, agent) = bridge.connected(work.path()).await;
     master.launch(executor::custom("t", "exec sleep 1000")).await;
     let _stream = executor::connect(&agent, &json!({}));
-    let host = poll("its sandbox", || fs::read_link(sandbox(work.path(), "e")).ok());
-    let path = [host.to_str().expect("text"), "own"];
+    let parent = poll("its sandbox", || fs::read_link(sandbox(work.path(), "e")).ok());
+    let path = [parent.to_str().expect("text"), "own"];
     let launched = || launch(agent.port, &path, "exec sleep 1000", &network(&json!({}))).status;
     poll("an executor that runs", || (launched() == 200).then_some(()));
     let (mut status, _) = executor::update("t", "TASK_RUNNING");
     status["container_status"] = json!({ "container_id": support::session::container(&path) });
     let update = executor::call("UPDATE", &json!({ "update": { "status": status } }));
     support::http::post(agent.port, "/api/v1/executor", &update);
-    let told = master.wait_state("t", TaskRunning).await.container_status.expect("a container");
+    let reported = master.wait_state("t", TaskRunning).await.container_status.expect("a container");
     assert!(
-        told.network_infos[0].ip_addresses[0].ip_address().starts_with(&bridge.subnet),
-        "{told:?}"
+        reported.network_infos[0].ip_addresses[0].ip_address().starts_with(&bridge.subnet),
+        "{reported:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standalone_container_that_has_ended_is_launched_again() {
+async fn a_terminated_standalone_container_can_be_launched_again() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (_master, agent) = support::connected(work.path(), &[]).await;
     for code in [1, 2] {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::support::containers::output;
 use crate::support::{AgentProcess, FakeMaster, poll, task};
 
-/// Notes what it is told, gives each container a tape, and refuses those that want two.
+/// An isolator that records its input, gives each container a tape, and rejects those that request two.
 const TAPES: &str = r#"#!/bin/sh
 read -r told
 printf '%s' "$told" > "$0.draft.$$" && mv "$0.draft.$$" "${0%/*}/$1.$$"
@@ -20,22 +20,22 @@ case "$1 $told" in
 esac
 "#;
 
-/// What the program was told so far with a word.
-fn told(place: &Path, word: &str) -> Vec<Value> {
-    let files = std::fs::read_dir(place).expect("a directory").map(|file| file.expect("a file"));
-    let of_word = files.filter(|file| file.file_name().to_string_lossy().starts_with(word));
-    let texts = of_word.map(|file| std::fs::read(file.path()).expect("read"));
-    // an agent that is killed meanwhile says no more
-    let whole = texts.filter(|text| !text.is_empty());
-    whole.map(|text| serde_json::from_slice(&text).expect("JSON")).collect()
+/// Returns the inputs that the isolator has recorded for a command.
+fn recorded(directory: &Path, command: &str) -> Vec<Value> {
+    let files =
+        std::fs::read_dir(directory).expect("a directory").map(|file| file.expect("a file"));
+    let matching = files.filter(|file| file.file_name().to_string_lossy().starts_with(command));
+    let texts = matching.map(|file| std::fs::read(file.path()).expect("read"));
+    // An agent that is killed during a call leaves an empty file.
+    let complete = texts.filter(|text| !text.is_empty());
+    complete.map(|text| serde_json::from_slice(&text).expect("JSON")).collect()
 }
 
-/// gaps 72
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_isolates() {
+async fn an_external_isolator_receives_every_lifecycle_call() {
     let work = tempfile::tempdir().expect("a temporary directory");
-    let place = tempfile::tempdir().expect("a temporary directory");
-    let program = place.path().join("tapes");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let program = directory.path().join("tapes");
     std::fs::write(&program, TAPES).expect("written");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("changed");
     let master = FakeMaster::start().await;
@@ -50,12 +50,12 @@ async fn a_program_isolates() {
     let status = master.wait_state("two", TaskFailed).await;
     assert!(status.message().contains("failed with exit status: 1: no more tapes"), "{status:?}");
 
-    let told = |word| told(place.path(), word);
-    let isolated = told("isolate");
+    let recorded = |command| recorded(directory.path(), command);
+    let isolated = recorded("isolate");
     assert_eq!(isolated.len(), 1, "{isolated:?}");
     let id = &isolated[0]["container_id"];
     assert!(Path::new(&format!("/proc/{}", isolated[0]["pid"])).exists());
-    let prepared = told("prepare").into_iter().find(|it| it["container_id"] == *id);
+    let prepared = recorded("prepare").into_iter().find(|it| it["container_id"] == *id);
     let prepared = prepared.expect("it was prepared, too");
     assert_eq!(prepared["command"]["value"], "echo $TAPE; exec sleep 1000");
     let sandbox = prepared["sandbox"].as_str().expect("a path");
@@ -63,11 +63,11 @@ async fn a_program_isolates() {
 
     agent.restart();
     master.wait_connected(2).await;
-    assert!(told("recover").contains(&json!({ "containers": [id] })));
-    assert_eq!(told("isolate").len(), 2, "the last agent may have had no time for it");
+    assert!(recorded("recover").contains(&json!({ "containers": [id] })));
+    assert_eq!(recorded("isolate").len(), 2, "isolate is repeated after a restart");
     master.kill("one", Some(Duration::ZERO)).await;
     master.wait_state("one", TaskKilled).await;
-    poll("the end", || told("cleanup").contains(&json!({ "container_id": id })).then_some(()));
+    poll("the end", || recorded("cleanup").contains(&json!({ "container_id": id })).then_some(()));
     master.launch(task("three", "test $TAPE = /dev/tape0")).await;
     master.wait_state("three", TaskFinished).await;
 }

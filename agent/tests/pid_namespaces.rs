@@ -7,11 +7,11 @@ use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning}
 use protocol::v1::task_status::Reason;
 
 use crate::support;
-use crate::support::cgroups::can_be_had;
+use crate::support::cgroups::is_available;
 use crate::support::{connected, default_executor, poll, task};
 
-/// A task that sees the machine's processes.
-fn seeing_all(mut task: v1::TaskInfo) -> v1::TaskInfo {
+/// Makes a task share the host's PID namespace.
+fn with_host_pids(mut task: v1::TaskInfo) -> v1::TaskInfo {
     let linux = v1::LinuxInfo { share_pid_namespace: Some(true), ..Default::default() };
     task.container = Some(v1::ContainerInfo {
         r#type: v1::container_info::Type::Mesos.into(),
@@ -21,23 +21,23 @@ fn seeing_all(mut task: v1::TaskInfo) -> v1::TaskInfo {
     task
 }
 
-/// What a task has said, once it has said anything.
+/// Waits for a task's first complete line of output.
 fn output(work: &Path, id: &str) -> String {
     let executors = work.join("slaves/cluster-S0/frameworks/F-0001/executors");
     let file = executors.join(id).join("runs/latest/stdout");
     poll("output", || std::fs::read_to_string(&file).ok().filter(|text| text.ends_with('\n')))
 }
 
-/// How many processes of the machine name this time in their command.
-fn waiting(seconds: &str) -> usize {
+/// Counts the host processes whose command line contains `seconds`.
+fn count_sleeping(seconds: &str) -> usize {
     let entries = std::fs::read_dir("/proc").expect("processes").flatten();
     let lines = entries.map(|it| std::fs::read(it.path().join("cmdline")).unwrap_or_default());
     lines.filter(|line| String::from_utf8_lossy(line).contains(seconds)).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_sees_and_reaches_no_processes_but_its_own() {
-    if !can_be_had() {
+async fn a_container_sees_and_signals_only_its_own_processes() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -50,28 +50,31 @@ async fn a_container_sees_and_reaches_no_processes_but_its_own() {
     assert_eq!(status.message(), "Command exited with status 7", "as the program ended");
     let seen = output(work.path(), "sees");
     assert_eq!(seen, "/proc/1 /proc/2\n2\n", "its first process and its program");
-    assert!(neighbour.try_wait().expect("asked").is_none());
-    master.launch(seeing_all(task("sees-all", &kill))).await;
+    assert!(neighbour.try_wait().expect("a wait status").is_none());
+    master.launch(with_host_pids(task("sees-all", &kill))).await;
     master.wait_state("sees-all", TaskFinished).await;
-    assert!(!neighbour.wait().expect("ended").success(), "who sees it can kill it");
+    assert!(
+        !neighbour.wait().expect("ended").success(),
+        "a task in the host's PID namespace can kill it"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tasks_of_a_group_see_the_machines_processes_if_their_executor_does() {
-    if !can_be_had() {
+async fn group_tasks_can_share_the_host_pid_namespace_only_if_their_executor_does() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent) = connected(work.path(), &["--isolation=namespaces/pid"]).await;
     let sees = format!("[ -e /proc/{} ]", agent.pid());
     let mut executor = default_executor("sees");
-    executor.container = seeing_all(task("", "")).container;
-    let tasks = vec![seeing_all(task("shares", &sees)), task("own", &format!("! {sees}"))];
+    executor.container = with_host_pids(task("", "")).container;
+    let tasks = vec![with_host_pids(task("shares", &sees)), task("own", &format!("! {sees}"))];
     master.launch_group_on(executor, tasks).await;
     for id in ["shares", "own"] {
         master.wait_state(id, TaskFinished).await;
     }
-    master.launch_group("alone", vec![seeing_all(task("asks", "true"))]).await;
+    master.launch_group("alone", vec![with_host_pids(task("asks", "true"))]).await;
     let status = master.wait_state("asks", TaskFailed).await;
     assert!(
         status.message().contains("only if the executor shares the host's"),
@@ -81,15 +84,15 @@ async fn tasks_of_a_group_see_the_machines_processes_if_their_executor_does() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--isolation=namespaces/pid", "--disallow_sharing_agent_pid_namespace"];
     let (master, _agent) = connected(work.path(), &flags).await;
-    master.launch(seeing_all(task("sees-all", "true"))).await;
+    master.launch(with_host_pids(task("sees-all", "true"))).await;
     let status = master.wait_state("sees-all", TaskFailed).await;
     assert!(status.message().contains("does not share"), "{}", status.message());
 }
 
-/// By the namespace alone, without the help of cgroups.
+/// Relies on the PID namespace alone, without cgroups.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_with_process_ids_of_its_own_ends_as_any_other() {
-    if !can_be_had() {
+async fn exits_and_kills_work_in_a_pid_namespace() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -109,10 +112,10 @@ async fn a_container_with_process_ids_of_its_own_ends_as_any_other() {
     assert_eq!(output(work.path(), "asked"), "ready\n");
     master.kill("asked", Some(support::DEADLINE)).await;
     let status = master.wait_state("asked", TaskKilled).await;
-    assert_eq!(status.message(), "Command exited with status 3", "it had its time");
-    // a daemon of a session of its own, found on the machine by what it waits for
+    assert_eq!(status.message(), "Command exited with status 3", "the grace period was honored");
+    // A daemon in its own session, identified on the host by its `sleep` argument.
     let seconds = format!("4815{}", std::process::id());
-    let daemons = || waiting(&seconds);
+    let daemons = || count_sleeping(&seconds);
     master.launch(task("daemon", &format!("setsid sleep {seconds} & exec sleep 1000"))).await;
     let status = master.wait_state("daemon", TaskRunning).await;
     let first = status.container_status.and_then(|it| it.executor_pid).expect("a process");
@@ -127,8 +130,8 @@ async fn a_container_with_process_ids_of_its_own_ends_as_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_a_check_that_ended_well() {
-    if !can_be_had() {
+async fn a_finished_check_leaves_no_processes() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -147,9 +150,9 @@ async fn nothing_is_left_of_a_check_that_ended_well() {
     });
     master.launch(checked).await;
     let code = |status: &v1::TaskStatus| status.check_status.as_ref()?.command.as_ref()?.exit_code;
-    let has_ended = |heard: &support::Heard| {
-        heard.statuses("checked").iter().any(|status| code(status) == Some(7)).then_some(())
+    let has_ended = |received: &support::Received| {
+        received.statuses("checked").iter().any(|status| code(status) == Some(7)).then_some(())
     };
     master.wait_for("end of the check", has_ended).await;
-    assert_eq!(waiting(&seconds), 0);
+    assert_eq!(count_sleeping(&seconds), 0);
 }

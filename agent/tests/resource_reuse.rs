@@ -9,13 +9,14 @@ use protocol::v1::TaskState::{TaskFinished, TaskRunning, TaskStarting};
 use serde_json::json;
 
 use crate::gpus::{Fakes, with_gpus};
-use crate::support::cgroups::can_be_had;
+use crate::support::cgroups::is_available;
 use crate::support::containers::in_container;
 use crate::support::networks::{self, Bridge, network};
-use crate::support::outcome::end;
+use crate::support::outcome::wait_terminal;
 use crate::support::{FakeMaster, connected, free_port, poll, task};
 
-/// An isolator with one tape, which it takes back only when the test lets it. It looks seldom: dozens wait at once.
+/// An isolator with one tape, whose cleanup blocks until the test allows it. It polls slowly because dozens wait at
+/// once.
 const SLOW: &str = r#"#!/bin/sh
 read -r told
 cd "${0%/*}"
@@ -24,43 +25,43 @@ case "$1 $told" in
 "cleanup "*) touch waits.$$; until [ -e go ] || [ ! -e "$0" ]; do sleep 2; done; rm -rf tape ;;
 esac
 "#;
-/// As many containers as an agent removes at a time.
+/// The number of containers that the agent removes concurrently.
 const REMOVALS: usize = 32;
 
-/// The flag for these isolators and that one.
-fn with_slow(place: &Path, isolators: &str) -> String {
-    let program = place.join("slow");
+/// Returns an `--isolation` flag with `isolators` and the slow isolator.
+fn with_slow(directory: &Path, isolators: &str) -> String {
+    let program = directory.join("slow");
     fs::write(&program, SLOW).expect("written");
     fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("changed");
     format!("--isolation={isolators}{}", program.display())
 }
 
-/// Launches a task in a group before anything is cleaned up. It has to end well.
-async fn check(master: &FakeMaster, place: &Path, next: v1::TaskInfo) {
+/// Launches a task in a group while cleanup is blocked, and checks that it finishes.
+async fn check(master: &FakeMaster, directory: &Path, next: v1::TaskInfo) {
     master.launch_group("pod", vec![next]).await;
     master.wait_state("next", TaskStarting).await;
-    fs::write(place.join("go"), "").expect("written");
-    let status = end(master, "next").await;
+    fs::write(directory.join("go"), "").expect("written");
+    let status = wait_terminal(master, "next").await;
     assert_eq!(status.state(), TaskFinished, "{}", status.message());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_has_taken_back_what_it_is_asked_for_again() {
-    let [work, place] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let (master, _agent) = connected(work.path(), &[&with_slow(place.path(), "")]).await;
+async fn a_launch_waits_for_the_cleanup_of_an_external_isolator() {
+    let [work, directory] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let (master, _agent) = connected(work.path(), &[&with_slow(directory.path(), "")]).await;
     master.launch(task("first", ": wants the tape")).await;
     master.wait_state("first", TaskFinished).await;
-    check(&master, place.path(), task("next", ": wants the tape")).await;
+    check(&master, directory.path(), task("next", ": wants the tape")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gpu_is_free_when_the_end_of_its_task_is_told() {
-    if !can_be_had() {
+async fn a_gpu_is_free_once_its_task_is_reported_terminal() {
+    if !is_available() {
         return;
     }
     let _fakes = Fakes::make([94, 95]);
-    let [work, place] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let isolation = with_slow(place.path(), "cgroups/devices,gpu/nvidia,");
+    let [work, directory] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let isolation = with_slow(directory.path(), "cgroups/devices,gpu/nvidia,");
     let (master, _agent) =
         connected(work.path(), &[&isolation, "--nvidia_gpu_devices=94,95"]).await;
     master.launch(with_gpus(task("first", "exec sleep 1000"), 2.0)).await;
@@ -71,19 +72,21 @@ async fn a_gpu_is_free_when_the_end_of_its_task_is_told() {
     for id in others.iter().map(String::as_str).chain(["first"]) {
         master.wait_state(id, TaskRunning).await;
     }
-    // They keep the agent from removing any more.
+    // Their cleanups occupy all removal slots.
     for id in &others {
         master.kill(id, None).await;
     }
-    poll("removals that wait", || (fs::read_dir(&place).ok()?.count() > REMOVALS).then_some(()));
+    poll("removals that wait", || {
+        (fs::read_dir(&directory).ok()?.count() > REMOVALS).then_some(())
+    });
     master.kill("first", None).await;
-    end(&master, "first").await;
-    check(&master, place.path(), with_gpus(task("next", ": < /dev/nvidia94"), 2.0)).await;
+    wait_terminal(&master, "first").await;
+    check(&master, directory.path(), with_gpus(task("next", ": < /dev/nvidia94"), 2.0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_is_mapped_again_when_the_plugins_have_taken_it_back() {
-    if !networks::can_be_had() {
+async fn a_port_is_mapped_again_after_the_plugins_release_it() {
+    if !networks::is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -99,7 +102,7 @@ async fn a_port_is_mapped_again_when_the_plugins_have_taken_it_back() {
     };
     master.launch(with_port("first")).await;
     master.wait_state("first", TaskRunning).await;
-    // Where the port leads the next agent has to find out.
+    // The restarted agent must recover the mapping.
     agent.restart();
     master.wait_connected(2).await;
     for (before, id) in [("first", "second"), ("second", "third")] {

@@ -13,16 +13,16 @@ use protocol::v1::task_status::Reason;
 use rand::RngExt;
 use serde_json::{Value, json};
 
-use crate::support::busybox::{BUSYBOX, can_be_had};
-use crate::support::cgroups::{self, holding, read};
+use crate::support::busybox::{BUSYBOX, is_available};
+use crate::support::cgroups::{self, cgroup_with_file, read};
 use crate::support::containers::{in_container, sandbox, statistics};
-use crate::support::outcome::{end, said};
+use crate::support::outcome::{output_of, wait_terminal};
 use crate::support::{DEADLINE, FakeMaster, connected, poll, task};
 
 const MEBIBYTE: u64 = 1 << 20;
 const PERL: &str = "/usr/bin/perl";
 
-/// Runs a task that waits, and says the id that its program has on the machine.
+/// Launches a sleeping task and returns its host pid.
 async fn neighbour(master: &FakeMaster) -> u32 {
     let seconds = rand::rng().random_range(1_000_000..1_000_000_000);
     master.launch(task("neighbour", &format!("exec sleep {seconds}"))).await;
@@ -37,8 +37,8 @@ async fn neighbour(master: &FakeMaster) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_signal_reaches_a_neighbour_and_its_memory_is_closed() {
-    if !can_be_had(&[]) {
+async fn a_pid_namespace_blocks_signals_and_memory_access_to_other_tasks() {
+    if !is_available(&[]) {
         return;
     }
     for (isolation, expected, state, signal) in [
@@ -48,22 +48,22 @@ async fn no_signal_reaches_a_neighbour_and_its_memory_is_closed() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let (master, _agent) = connected(work.path(), &[isolation]).await;
         let pid = neighbour(&master).await;
-        // Only who may trace a process can open this file.
+        // Opening this file requires ptrace access.
         let script =
             format!("(: < /proc/{pid}/mem) && echo opened; kill -9 {pid} && echo killed; true");
-        assert_eq!(said(&master, work.path(), task("tries", &script)).await, expected);
+        assert_eq!(output_of(&master, work.path(), task("tries", &script)).await, expected);
         if state == TaskKilled {
             master.kill("neighbour", Some(DEADLINE)).await;
         }
-        let status = end(&master, "neighbour").await;
+        let status = wait_terminal(&master, "neighbour").await;
         let message = format!("Command terminated with signal {signal}");
         assert_eq!((status.state(), status.message()), (state, &*message), "{isolation}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_neighbour_can_be_traced() {
-    if !can_be_had(&[PERL]) {
+async fn a_pid_namespace_blocks_ptrace_of_other_tasks() {
+    if !is_available(&[PERL]) {
         return;
     }
     for (isolation, error) in
@@ -74,12 +74,12 @@ async fn no_neighbour_can_be_traced() {
         let pid = neighbour(&master).await;
         let call = format!("syscall({}, {}, {pid}, 0, 0)", libc::SYS_ptrace, libc::PTRACE_SEIZE);
         let script = format!("{PERL} -e 'print {call} ? $! + 0 : 0'");
-        let told = said(&master, work.path(), task("traces", &script)).await;
-        assert_eq!(told, error.to_string(), "{isolation}");
+        let reported = output_of(&master, work.path(), task("traces", &script)).await;
+        assert_eq!(reported, error.to_string(), "{isolation}");
     }
 }
 
-/// A task of nobody's with one limit, soft and hard. It leaves no core behind.
+/// Builds a task of user `nobody` with one soft and hard rlimit. Core dumps are disabled.
 fn limited(id: &str, script: &str, (kind, soft, hard): (&str, u64, u64)) -> v1::TaskInfo {
     let limits = json!([
         { "type": kind, "soft": soft, "hard": hard },
@@ -91,8 +91,8 @@ fn limited(id: &str, script: &str, (kind, soft, hard): (&str, u64, u64)) -> v1::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_gets_past_a_resource_limit() {
-    if !can_be_had(&[]) {
+async fn rlimits_are_enforced() {
+    if !is_available(&[]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -101,7 +101,7 @@ async fn nobody_gets_past_a_resource_limit() {
     master.launch(limited("writes", writes, ("RLMT_FSIZE", MEBIBYTE, MEBIBYTE))).await;
     master.launch(limited("burns", "while :; do :; done", ("RLMT_CPU", 1, 100))).await;
     for (id, limit) in [("writes", "File size"), ("burns", "CPU time")] {
-        let status = end(&master, id).await;
+        let status = wait_terminal(&master, id).await;
         let message = format!("Command terminated with signal {limit} limit exceeded");
         assert_eq!((status.state(), status.message()), (TaskFailed, &*message));
     }
@@ -109,12 +109,12 @@ async fn nobody_gets_past_a_resource_limit() {
     assert_eq!(file.metadata().expect("a file").len(), MEBIBYTE);
     let raises = "ulimit -Sn; ulimit -Sn 60; ulimit -Sn; ulimit -n 61; ulimit -Hn";
     let raises = limited("raises", raises, ("RLMT_NOFILE", 50, 60));
-    assert_eq!(said(&master, work.path(), raises).await, "50\n60\n60\n", "up to the hard one");
+    assert_eq!(output_of(&master, work.path(), raises).await, "50\n60\n60\n", "up to the hard one");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn root_mounts_nothing_without_the_capability_or_the_system_call() {
-    if !can_be_had(&[BUSYBOX]) {
+async fn capabilities_and_seccomp_block_mount() {
+    if !is_available(&[BUSYBOX]) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -123,11 +123,11 @@ async fn root_mounts_nothing_without_the_capability_or_the_system_call() {
     let profile = json!({ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": forbidden });
     fs::write(profiles.path().join("no-mount"), profile.to_string()).expect("written");
     let directory = format!("--seccomp_config_dir={}", profiles.path().display());
-    // What is mounted goes with the container.
+    // The mount namespace discards the mounts with the container.
     let isolation = "--isolation=filesystem/linux,linux/capabilities,linux/seccomp";
     let (master, _agent) = connected(work.path(), &[isolation, &directory]).await;
     let mount = format!("{BUSYBOX} mount -t tmpfs none place");
-    // In a user namespace of his own everybody has all capabilities.
+    // A process has all capabilities in a user namespace that it creates.
     let script = format!(
         "mkdir place; {mount} && echo mounted; {BUSYBOX} unshare -r -m {mount} && echo aside; true"
     );
@@ -139,46 +139,47 @@ async fn root_mounts_nothing_without_the_capability_or_the_system_call() {
         ("default-profile", json!({ "effective_capabilities": few }), ""),
     ] {
         let task = in_container(task(id, &script), &json!({ "linux_info": linux }));
-        assert_eq!(said(&master, work.path(), task).await, expected, "{id}");
+        assert_eq!(output_of(&master, work.path(), task).await, expected, "{id}");
     }
 }
 
-/// A disk in a file, which nobody else writes to.
-struct Disk {
+/// A loop device with no other I/O.
+struct LoopDevice {
     device: String,
     _file: tempfile::NamedTempFile,
 }
 
-impl Disk {
+impl LoopDevice {
     fn new() -> Self {
         let file = tempfile::NamedTempFile::new().expect("a file");
         file.as_file().set_len(16 * MEBIBYTE).expect("room");
-        // Somebody else may take the free one first.
+        // Another process may claim the free device first.
         let device = poll("a free device", || {
             let free = Command::new(BUSYBOX).args(["losetup", "-f"]).output().expect("losetup");
             let device = String::from_utf8_lossy(&free.stdout).trim().to_owned();
-            let taken = Command::new(BUSYBOX).args(["losetup", &device]).arg(file.path()).status();
-            taken.expect("losetup").success().then_some(device)
+            let attached =
+                Command::new(BUSYBOX).args(["losetup", &device]).arg(file.path()).status();
+            attached.expect("losetup").success().then_some(device)
         });
         Self { device, _file: file }
     }
 }
 
-impl Drop for Disk {
+impl Drop for LoopDevice {
     fn drop(&mut self) {
         let _ = Command::new(BUSYBOX).args(["losetup", "-d", &self.device]).status();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_container_reads_and_writes_is_told_for_each_disk() {
-    if !cgroups::can_be_had() || !can_be_had(&[BUSYBOX, "/dev/loop-control"]) {
+async fn blkio_statistics_are_reported_per_device() {
+    if !cgroups::is_available() || !is_available(&[BUSYBOX, "/dev/loop-control"]) {
         return;
     }
-    let (work, disk) = (tempfile::tempdir().expect("a temporary directory"), Disk::new());
+    let (work, disk) = (tempfile::tempdir().expect("a temporary directory"), LoopDevice::new());
     let number = fs::metadata(&disk.device).expect("a device").rdev();
     let device = json!({ "major_number": major(number), "minor_number": minor(number) });
-    // In v1 newer kernels count nothing for a disk until it has had a rule, if only one that limits nothing.
+    // With cgroups v1, newer kernels account I/O for a device only once it has had a rule, even an unlimited one.
     let rules = Path::new("/sys/fs/cgroup/blkio/blkio.throttle.read_bps_device");
     if rules.exists() {
         fs::write(rules, format!("{}:{} 0", major(number), minor(number))).expect("written");
@@ -197,34 +198,39 @@ async fn what_a_container_reads_and_writes_is_told_for_each_disk() {
     poll("its work", || sandbox(work.path(), "busy").join("done").exists().then_some(()));
     let all = |list: &Value| list.as_array().cloned().unwrap_or_default().into_iter();
     for (id, megabytes) in [("busy", [2, 3, 5]), ("idle", [0; 3])] {
-        let told = statistics(&agent, id)["blkio_statistics"].take();
-        let own = all(&told["throttling"]).find(|it| it["device"] == device).unwrap_or_default();
+        let reported = statistics(&agent, id)["blkio_statistics"].take();
+        let own =
+            all(&reported["throttling"]).find(|it| it["device"] == device).unwrap_or_default();
         let of = |list: &str| {
             ["READ", "WRITE", "TOTAL"].map(|operation| {
                 let found = all(&own[list]).find(|it| it["op"] == operation);
                 found.and_then(|it| it["value"].as_u64()).unwrap_or(0)
             })
         };
-        assert_eq!(of("io_service_bytes"), megabytes.map(|it| it * MEBIBYTE), "{id}: {told}");
-        assert_eq!(of("io_serviced").map(|it| it > 0), megabytes.map(|it| it > 0), "{id}: {told}");
+        assert_eq!(of("io_service_bytes"), megabytes.map(|it| it * MEBIBYTE), "{id}: {reported}");
+        assert_eq!(
+            of("io_serviced").map(|it| it > 0),
+            megabytes.map(|it| it > 0),
+            "{id}: {reported}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn swap_is_no_way_past_the_limit_of_memory() {
+async fn swap_counts_against_the_memory_limit() {
     let is_unified = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
     let counted = ["/sys/fs/cgroup/memory/memory.memsw.limit_in_bytes"];
-    if !cgroups::can_be_had() || !is_unified && !can_be_had(&counted) {
+    if !cgroups::is_available() || !is_unified && !is_available(&counted) {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let flags = ["--isolation=cgroups/mem", "--cgroups_limit_swap"];
     let (master, mut agent) = connected(work.path(), &flags).await;
     let root = agent.cgroups_root.clone();
-    // v1 has a limit for memory and swap together, v2 one for swap alone
+    // v1 limits memory and swap together; v2 limits swap alone.
     let file = if is_unified { "memory.swap.max" } else { "memory.memsw.limit_in_bytes" };
     let check = |container: &str, megabytes: u64| {
-        let limit = read(&holding(&root, container, file), file);
+        let limit = read(&cgroup_with_file(&root, container, file), file);
         assert_eq!(limit, if is_unified { 0 } else { megabytes * MEBIBYTE }.to_string());
     };
     let container = |status: v1::TaskStatus| status.container_status?.container_id;
@@ -233,10 +239,10 @@ async fn swap_is_no_way_past_the_limit_of_memory() {
     master.launch(task("hog", hog)).await;
     check(&container(master.wait_state("hog", TaskRunning).await).expect("an id").value, 64);
     fs::write(sandbox(work.path(), "hog").join("go"), "").expect("written");
-    let status = end(&master, "hog").await;
-    let told = (status.state(), status.reason());
-    assert_eq!(told, (TaskFailed, Reason::ContainerLimitationMemory), "{}", status.message());
-    // An executor has more with each task, also under an agent that would not have limited its swap.
+    let status = wait_terminal(&master, "hog").await;
+    let reported = (status.state(), status.reason());
+    assert_eq!(reported, (TaskFailed, Reason::ContainerLimitationMemory), "{}", status.message());
+    // An executor's limit grows with each task, even after a restart without `--cgroups_limit_swap`.
     for (id, megabytes) in [("first", 64), ("second", 96), ("third", 128)] {
         if id == "third" {
             agent.flags.pop();

@@ -10,13 +10,13 @@ use protocol::v1::TaskState::TaskRunning;
 use serde_json::{Value, json};
 
 use crate::support::containers::{in_container, sandbox};
-use crate::support::networks::{Bridge, ISOLATION, can_be_had, network};
-use crate::support::outcome::{end, refusal, said};
+use crate::support::networks::{Bridge, ISOLATION, is_available, network};
+use crate::support::outcome::{launch_error, output_of, wait_terminal};
 use crate::support::{
     AgentProcess, FakeMaster, connected, default_executor, free_port, poll, task,
 };
 
-/// A pod to which two ports lead. The task `stays` answers on both, and has the first; `goes` has the second.
+/// A pod with two mapped ports. The task `stays` serves both and owns the first; `goes` owns the second.
 struct Pod {
     agent: AgentProcess,
     master: FakeMaster,
@@ -26,7 +26,7 @@ struct Pod {
     work: tempfile::TempDir,
 }
 
-/// Listens, does `then` with the socket `s`, and tells each caller its `name`.
+/// Returns a script that listens, runs `then` with the socket `s`, and sends `name` to each client.
 fn server(name: &str, port: u16, then: &str) -> String {
     let script = format!("import socket\ns = socket.create_server((\"\", {port}))\n{then}");
     format!("exec python3 -c '{script}\nwhile True: s.accept()[0].send(b\"{name}\")'")
@@ -49,12 +49,12 @@ fn executor_in(container: &Value) -> v1::ExecutorInfo {
     v1::ExecutorInfo { container, ..default_executor("pod") }
 }
 
-/// A task in the machine's network calls itself once, at once: who is started is not left to wait for its port.
+/// Checks that a host-network task can connect to its own port at the first attempt, so no stale mapping remains.
 async fn check_reached(master: &FakeMaster, work: &Path, bridge: &Bridge, port: u16) {
     let call = format!("socket.create_connection((\"{}.1\", {port}))", bridge.subnet);
     let calls_itself = format!("c = {call}\ns.settimeout(30)\ns.accept()\nprint(\"me\")\nexit()");
     let next = with_port("next", &server("next", port, &calls_itself), port);
-    assert_eq!(said(master, work, next).await, "me\n");
+    assert_eq!(output_of(master, work, next).await, "me\n");
 }
 
 impl Pod {
@@ -77,41 +77,41 @@ impl Pod {
         pod
     }
 
-    /// Has `goes` finish, which leaves its group alone.
-    fn let_go(&self) {
+    /// Lets `goes` finish, which does not affect its group.
+    fn finish_task(&self) {
         let sandbox = sandbox(self.work.path(), "pod");
         std::fs::write(sandbox.join("tasks/goes/end"), "").expect("written");
     }
 
-    /// Ends the pod and another task, so that the machine keeps no rules for them.
-    async fn end(self, other: &str) {
+    /// Kills the pod and another task, so that no rules remain on the host.
+    async fn wait_terminal(self, other: &str) {
         for id in ["stays", other] {
             self.master.kill(id, None).await;
         }
         poll("the last address", || (self.bridge.taken() == 0).then_some(()));
     }
 
-    /// Who comes to answer at a port of the machine.
+    /// Waits until the expected server, or none, responds on a host port.
     fn check(&self, port: u16, expected: Option<&str>) {
         let address = format!("{}.1:{port}", self.bridge.subnet).parse().expect("an address");
         poll(&format!("{expected:?} at {address}"), || {
             let stream = TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok();
             let mut name = String::new();
-            let answer = stream.and_then(|mut stream| stream.read_to_string(&mut name).ok());
-            (answer.map(|_| name.as_str()) == expected).then_some(())
+            let response = stream.and_then(|mut stream| stream.read_to_string(&mut name).ok());
+            (response.map(|_| name.as_str()) == expected).then_some(())
         });
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_leaves_a_pod_with_its_task_and_comes_back_with_another() {
-    if !can_be_had() {
+async fn a_port_mapping_follows_the_task_that_owns_the_port() {
+    if !is_available() {
         return;
     }
     let pod = Pod::start().await;
     let [kept, port] = pod.ports;
-    pod.let_go();
-    end(&pod.master, "goes").await;
+    pod.finish_task();
+    wait_terminal(&pod.master, "goes").await;
     check_reached(&pod.master, pod.work.path(), &pod.bridge, port).await;
     pod.check(kept, Some("pod"));
     let again = with_port("again", "exec sleep 1000", port);
@@ -122,19 +122,19 @@ async fn a_port_leaves_a_pod_with_its_task_and_comes_back_with_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_that_has_left_while_no_agent_ran_is_taken_back_by_the_next() {
-    if !can_be_had() {
+async fn a_port_released_while_the_agent_was_down_is_unmapped() {
+    if !is_available() {
         return;
     }
     let mut pod = Pod::start().await;
     let [kept, port] = pod.ports;
     pod.agent.kill();
-    pod.let_go();
+    pod.finish_task();
     pod.agent.restart();
     pod.master.wait_connected(2).await;
     pod.check(port, None);
     pod.check(kept, Some("pod"));
-    // This one may be killed before it has written down what it did.
+    // This agent may be killed before it has checkpointed the change.
     pod.agent.restart();
     pod.master.wait_connected(3).await;
     let next = with_port("next", &server("next", 80, ""), port);
@@ -145,8 +145,8 @@ async fn a_port_that_has_left_while_no_agent_ran_is_taken_back_by_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_agent_has_left_half_done_the_next_one_finishes() {
-    if !can_be_had() {
+async fn an_interrupted_mapping_update_is_completed_after_a_restart() {
+    if !is_available() {
         return;
     }
     let mut pod = Pod::start().await;
@@ -154,12 +154,12 @@ async fn what_an_agent_has_left_half_done_the_next_one_finishes() {
     pod.agent.flags.push(pod.bridge.before_portmap("[ $CNI_COMMAND = DEL ] || exit 1"));
     pod.agent.restart();
     pod.master.wait_connected(2).await;
-    pod.let_go();
+    pod.finish_task();
     pod.check(kept, None);
-    // What was undone is free, though the rest is not done.
+    // The unmapped port is usable although the update is incomplete.
     check_reached(&pod.master, pod.work.path(), &pod.bridge, port).await;
-    // The next agent finds that the pod has all that it asked for at first.
-    let before = pod.master.heard.lock().expect("heard").confirmed;
+    // After the restart, the pod again has all the ports that it first requested.
+    let before = pod.master.received.lock().expect("a lock").confirmed;
     let again = with_port("again", "exec sleep 1000", port);
     pod.master.launch_group_on(pod.executor.clone(), vec![again]).await;
     pod.master.wait_for("a confirmation", |it| (it.confirmed > before).then_some(())).await;
@@ -172,7 +172,7 @@ async fn what_an_agent_has_left_half_done_the_next_one_finishes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_keeps_its_socket_reaches_the_next_task() {
-    if !can_be_had() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -180,8 +180,8 @@ async fn a_client_that_keeps_its_socket_reaches_the_next_task() {
     let (master, _agent) = bridge.connected(work.path()).await;
     let serve = |id: &str, inside: u16| {
         let bind = format!("s = socket.socket(type=socket.SOCK_DGRAM); s.bind((\"\", {inside}))");
-        let answer = format!("while True: s.sendto(b\"{id}\", s.recvfrom(1)[1])");
-        with_port(id, &format!("exec python3 -c 'import socket; {bind}\n{answer}'"), port)
+        let response = format!("while True: s.sendto(b\"{id}\", s.recvfrom(1)[1])");
+        with_port(id, &format!("exec python3 -c 'import socket; {bind}\n{response}'"), port)
     };
     let client = UdpSocket::bind("0.0.0.0:0").expect("a socket");
     client.set_read_timeout(Some(Duration::from_millis(100))).expect("set");
@@ -199,7 +199,7 @@ async fn a_client_that_keeps_its_socket_reaches_the_next_task() {
     master.wait_state("first", TaskRunning).await;
     check("first");
     master.kill("first", None).await;
-    end(&master, "first").await;
+    wait_terminal(&master, "first").await;
     master.launch(serve("next", port)).await;
     check("next");
     master.kill("stays", None).await;
@@ -208,7 +208,7 @@ async fn a_client_that_keeps_its_socket_reaches_the_next_task() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pod_that_cannot_join_all_its_networks_keeps_no_port() {
-    if !can_be_had() {
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -221,28 +221,28 @@ async fn a_pod_that_cannot_join_all_its_networks_keeps_no_port() {
     for task in [stays, with_port("fails", "true", port)] {
         master.launch_group_on(executor_in(&container), vec![task]).await;
     }
-    assert!(end(&master, "fails").await.message().contains("cannot find network 'moon'"));
+    assert!(wait_terminal(&master, "fails").await.message().contains("cannot find network 'moon'"));
     assert_eq!(bridge.taken(), 0);
     check_reached(&master, work.path(), &bridge, port).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_stays_taken_for_as_long_as_a_port_leads_to_it() {
-    if !can_be_had() {
+async fn an_address_stays_allocated_while_a_port_is_mapped_to_it() {
+    if !is_available() {
         return;
     }
-    let [work, place] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let (bridge, port, mended) = (Bridge::new(), free_port(), place.path().join("mended"));
-    let script = format!("[ $CNI_COMMAND = ADD ] || [ -e {} ] || exit 1", mended.display());
+    let [work, directory] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let (bridge, port, repaired) = (Bridge::new(), free_port(), directory.path().join("mended"));
+    let script = format!("[ $CNI_COMMAND = ADD ] || [ -e {} ] || exit 1", repaired.display());
     let flags = [ISOLATION, &bridge.flag(), &bridge.before_portmap(&script)];
     let (master, _agent) = connected(work.path(), &flags).await;
     let first = in_container(with_port("first", "true", port), &mapping(port, "tcp"));
-    said(&master, work.path(), first).await;
+    output_of(&master, work.path(), first).await;
     let address = format!("{}.2", bridge.subnet);
-    let there = network(&json!({ "ip_addresses": [{ "ip_address": address }] }));
-    let why = refusal(&master, in_container(task("thief", "true"), &there)).await;
-    assert!(why.contains(&address), "{why}");
-    std::fs::write(mended, "").expect("written");
+    let same_address = network(&json!({ "ip_addresses": [{ "ip_address": address }] }));
+    let cause = launch_error(&master, in_container(task("thief", "true"), &same_address)).await;
+    assert!(cause.contains(&address), "{cause}");
+    std::fs::write(repaired, "").expect("written");
     check_reached(&master, work.path(), &bridge, port).await;
     poll("the last address", || (bridge.taken() == 0).then_some(()));
 }

@@ -11,34 +11,34 @@ use nix::unistd::Pid;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskRunning};
 
-use crate::support::cgroups::can_be_had;
+use crate::support::cgroups::is_available;
 use crate::support::containers::sandbox;
 use crate::support::{FakeMaster, connected, poll, skip, task};
 
 const CGROUPS: &str = "/sys/fs/cgroup";
-/// How many huge pages the machine may make when somebody wants one.
-const SPARE: &str = "/proc/sys/vm/nr_overcommit_hugepages";
+/// The number of huge pages that the kernel may allocate on demand.
+const OVERCOMMIT: &str = "/proc/sys/vm/nr_overcommit_hugepages";
 
-/// The cgroup of a running task in a subsystem, whose hierarchy is at `mount` if it has one.
+/// Returns a running task's cgroup for a subsystem. A v1 hierarchy is looked up under `mount`.
 async fn group_of(master: &FakeMaster, id: &str, mount: &Path, subsystem: &str) -> PathBuf {
     let status = master.wait_state(id, TaskRunning).await;
     let pid = status.container_status.and_then(|it| it.executor_pid).expect("a process");
     let entered = fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("a process");
-    let place = |name: &str| {
+    let path_of = |name: &str| {
         let mut lines = entered.lines().filter_map(|line| Some(line.split_once(':')?.1));
         lines.find_map(|line| line.strip_prefix(&format!("{name}:/")))
     };
-    let own = place(subsystem).map(|place| mount.join(subsystem).join(place));
-    own.unwrap_or_else(|| Path::new(CGROUPS).join(place("").expect("a cgroup")))
+    let own = path_of(subsystem).map(|path_of| mount.join(subsystem).join(path_of));
+    own.unwrap_or_else(|| Path::new(CGROUPS).join(path_of("").expect("a cgroup")))
 }
 
-/// A task that succeeds in something, and tries again once `go` is there.
+/// Builds a task that runs `script` successfully, then runs it again once `go` exists.
 fn trying_twice(script: &str, go: &Path) -> v1::TaskInfo {
     let wait = format!("while [ ! -e {} ]; do sleep 0.01; done", go.display());
     task("tries", &format!("{script} || exit 9; touch done; {wait}; {script}"))
 }
 
-/// Has the task try again under this limit, and gives back what it says.
+/// Sets a limit, triggers the second run and returns its standard error.
 async fn try_within(limit: (PathBuf, &str), master: &FakeMaster, work: &Path, go: &Path) -> String {
     let sandbox = sandbox(work, "tries");
     poll("the first try", || sandbox.join("done").exists().then_some(()));
@@ -46,43 +46,44 @@ async fn try_within(limit: (PathBuf, &str), master: &FakeMaster, work: &Path, go
     fs::write(go, "").expect("written");
     let status = master.wait_state("tries", TaskFailed).await;
     assert_eq!(status.message(), "Command exited with status 1");
-    fs::read_to_string(sandbox.join("stderr")).expect("what it says")
+    fs::read_to_string(sandbox.join("stderr")).expect("stderr")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_has_no_processors_but_those_that_an_operator_leaves_it() {
+async fn an_operator_can_restrict_the_cpuset_of_a_task() {
     let all = sched_getaffinity(Pid::from_raw(0)).expect("processors");
     let all: Vec<usize> = (0..CpuSet::count()).filter(|it| all.is_set(*it) == Ok(true)).collect();
-    let [left, .., taken] = all[..] else { return skip("requires two CPUs") };
-    if !can_be_had() {
+    let [allowed, .., excluded] = all[..] else { return skip("requires two CPUs") };
+    if !is_available() {
         return;
     }
     let work = tempfile::tempdir().expect("a temporary directory");
     let go = work.path().join("go");
     let (master, _agent) =
         connected(work.path(), &["--isolation=cgroups/all,cgroups/cpuset"]).await;
-    master.launch(trying_twice(&format!("taskset -c {taken} true"), &go)).await;
+    master.launch(trying_twice(&format!("taskset -c {excluded} true"), &go)).await;
     let group = group_of(&master, "tries", Path::new(CGROUPS), "cpuset").await;
-    let limit = (group.join("cpuset.cpus"), &*left.to_string());
-    let said = try_within(limit, &master, work.path(), &go).await;
-    assert!(said.contains("Invalid argument"), "{said}");
+    let limit = (group.join("cpuset.cpus"), &*allowed.to_string());
+    let text = try_within(limit, &master, work.path(), &go).await;
+    assert!(text.contains("Invalid argument"), "{text}");
 }
 
-/// What a machine needs for huge pages, until the test ends.
+/// Host setup for huge pages, undone on drop.
 struct HugePages {
     directory: tempfile::TempDir,
-    spare: String,
+    overcommit: String,
 }
 
 impl HugePages {
-    /// Errors say what is missing.
+    /// Sets up huge pages, or returns the missing requirement.
     fn new() -> Result<Self, String> {
-        let spare = fs::read_to_string(SPARE).map_err(|error| format!("{SPARE}: {error}"))?;
-        fs::write(SPARE, "8").map_err(|error| format!("{SPARE}: {error}"))?;
+        let overcommit =
+            fs::read_to_string(OVERCOMMIT).map_err(|error| format!("{OVERCOMMIT}: {error}"))?;
+        fs::write(OVERCOMMIT, "8").map_err(|error| format!("{OVERCOMMIT}: {error}"))?;
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let this = Self { directory, spare };
+        let this = Self { directory, overcommit };
         for path in [this.pages(), this.cgroups().join("hugetlb")] {
-            fs::create_dir_all(path).expect("made");
+            fs::create_dir_all(path).expect("created");
         }
         let mount = |path: &Path, kind: &str, options| {
             let mounted = mount(Some(kind), path, Some(kind), MsFlags::empty(), options);
@@ -90,10 +91,10 @@ impl HugePages {
         };
         mount(&this.pages(), "hugetlbfs", None)?;
         if !Path::new(CGROUPS).join("cgroup.controllers").exists() {
-            // few machines have it among the others
+            // Few hosts mount this hierarchy by default.
             mount(&this.cgroups().join("hugetlb"), "cgroup", Some("hugetlb"))?;
             for hierarchy in fs::read_dir(CGROUPS).expect("cgroups").flatten() {
-                // its own is there already
+                // The `hugetlb` entry already exists.
                 let _ = symlink(hierarchy.path(), this.cgroups().join(hierarchy.file_name()));
             }
         }
@@ -101,7 +102,7 @@ impl HugePages {
         let made = Command::new("fallocate").args(["-l", "2M"]).arg(&page).status();
         let is_made = made.is_ok_and(|status| status.success());
         let _ = fs::remove_file(page);
-        if is_made { Ok(this) } else { Err("the machine has no huge page left".to_owned()) }
+        if is_made { Ok(this) } else { Err("the host has no free huge page".to_owned()) }
     }
 
     fn pages(&self) -> PathBuf {
@@ -116,23 +117,23 @@ impl HugePages {
 impl Drop for HugePages {
     fn drop(&mut self) {
         let hierarchy = self.cgroups().join("hugetlb");
-        let left = ["-mindepth", "1", "-depth", "-type", "d", "-delete"];
-        let _ = Command::new("find").arg(&hierarchy).args(left).status();
+        let allowed = ["-mindepth", "1", "-depth", "-type", "d", "-delete"];
+        let _ = Command::new("find").arg(&hierarchy).args(allowed).status();
         for mounted in [hierarchy, self.pages()] {
             let _ = umount2(&mounted, MntFlags::MNT_DETACH);
         }
-        let _ = fs::write(SPARE, &self.spare);
+        let _ = fs::write(OVERCOMMIT, &self.overcommit);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_has_no_more_huge_pages_than_an_operator_leaves_it() {
-    if !can_be_had() {
+async fn an_operator_can_limit_the_huge_pages_of_a_task() {
+    if !is_available() {
         return;
     }
     let huge = match HugePages::new() {
         Ok(huge) => huge,
-        Err(why) => return skip(&why),
+        Err(cause) => return skip(&cause),
     };
     let work = tempfile::tempdir().expect("a temporary directory");
     let go = work.path().join("go");
@@ -148,6 +149,6 @@ async fn a_task_has_no_more_huge_pages_than_an_operator_leaves_it() {
     let group = group_of(&master, "tries", &huge.cgroups(), "hugetlb").await;
     let files = ["hugetlb.2MB.limit_in_bytes", "hugetlb.2MB.max"].map(|file| group.join(file));
     let file = files.into_iter().find(|file| file.exists()).expect("a limit of huge pages");
-    let said = try_within((file, "0"), &master, work.path(), &go).await;
-    assert!(said.contains("No space left on device"), "{said}");
+    let text = try_within((file, "0"), &master, work.path(), &go).await;
+    assert!(text.contains("No space left on device"), "{text}");
 }
