@@ -145,7 +145,7 @@ async fn browsing_respects_directory_permissions() {
 async fn an_executor_token_authorizes_only_its_nested_containers() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, agent, files) = start(work.path()).await;
-    let token_directory = files.path().join("told");
+    let token_directory = files.path().join("token");
     fs::create_dir(&token_directory).expect("created");
     fs::set_permissions(&token_directory, Permissions::from_mode(0o777)).expect("chmod");
     fs::set_permissions(files.path(), Permissions::from_mode(0o711)).expect("chmod");

@@ -12,9 +12,9 @@ use crate::support::{AgentProcess, FakeMaster, poll, task};
 
 /// An isolator that records its input, gives each container a tape, and rejects those that request two.
 const TAPES: &str = r#"#!/bin/sh
-read -r told
-printf '%s' "$told" > "$0.draft.$$" && mv "$0.draft.$$" "${0%/*}/$1.$$"
-case "$1 $told" in
+read -r input
+printf '%s' "$input" > "$0.draft.$$" && mv "$0.draft.$$" "${0%/*}/$1.$$"
+case "$1 $input" in
 "prepare "*two*) echo no more tapes >&2; exit 1 ;;
 "prepare "*) echo '{"environment":{"TAPE":"/dev/tape0"}}' ;;
 esac

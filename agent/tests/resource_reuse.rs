@@ -18,9 +18,9 @@ use crate::support::{FakeMaster, connected, free_port, poll, task};
 /// An isolator with one tape, whose cleanup blocks until the test allows it. It polls slowly because dozens wait at
 /// once.
 const SLOW: &str = r#"#!/bin/sh
-read -r told
+read -r input
 cd "${0%/*}"
-case "$1 $told" in
+case "$1 $input" in
 "prepare "*'wants the tape'*) mkdir tape ;;
 "cleanup "*) touch waits.$$; until [ -e go ] || [ ! -e "$0" ]; do sleep 2; done; rm -rf tape ;;
 esac

@@ -3,9 +3,9 @@
 use crate::schema::{Field, Kind, Message, Schema, Shape};
 use std::fmt::Write;
 
-/// Fields of one message that a bit set in `JsonMessage` can tell apart.
+/// Maximum number of fields per message, given the bit set in `JsonMessage`.
 const MAX_FIELDS: usize = 128;
-/// The one message of protobuf's own that calls use.
+/// The only well-known protobuf type that calls use.
 const DURATION: &str = ".google.protobuf.Duration";
 
 pub(crate) fn generate(schema: &Schema) -> String {
@@ -44,7 +44,7 @@ fn message(message: &Message) -> String {
         }
     }
     if message.proto == DURATION {
-        // answers show the same lengths as DurationInfo: what was copied from one must not count as 0
+        // Responses show durations as `DurationInfo`. A value copied from one must not be read as 0.
         names.push_str("\"nanoseconds\"");
         indexes.push_str("\"nanoseconds\" => Some(2),");
         reads.push_str("2 => input.nanoseconds(&mut self.seconds, &mut self.nanos),");
@@ -87,7 +87,7 @@ fn write_field(field: &Field) -> String {
         Shape::Optional => {
             format!("output.optional::<{codec}, _>({name:?}, self.{ident}.as_ref())")
         }
-        // prost's getter answers with the default of an unset field.
+        // prost's getter returns the default of an unset field.
         Shape::Defaulted => match field.kind {
             Kind::Enumeration(_) => {
                 format!("output.value::<{codec}, _>({name:?}, &(self.{ident}() as i32))")

@@ -45,7 +45,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(["."])
         .bytes([".mesolith", ".mesos.v1.TaskInfo.data"])
         .compile_well_known_types()
-        // what agents are told most often is small, and need not take the room that these do
+        // Box the large variants, because the most frequent messages to agents are small.
         .boxed(".mesolith.agents.ToAgent.message.launch")
         .boxed(".mesolith.agents.ToAgent.message.launch_group")
         .boxed(".mesolith.agents.ToAgent.message.framework_info_changed")

@@ -2,18 +2,16 @@
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 
-/// Keywords of Rust among the field names of the v1 protos; one that is missing here fails to
-/// compile.
+/// Rust keywords among the v1 field names. A missing one causes a compile error.
 const KEYWORDS: [&str; 3] = ["type", "ref", "use"];
 
-/// Path of the type for a full proto name: `.mesos.v1.TaskInfo` is
-/// `crate::generated::mesos::v1::TaskInfo`.
+/// Returns the Rust path of a type: `.mesos.v1.TaskInfo` is `crate::generated::mesos::v1::TaskInfo`.
 pub(crate) fn type_path(proto: &str) -> String {
     let (parent, name) = proto.rsplit_once('.').unwrap_or(("", proto));
     format!("{}::{}", module_path(parent), variant(name))
 }
 
-/// Path of the module that holds the types nested in a message or package.
+/// Returns the module that holds the types nested in a message or package.
 pub(crate) fn module_path(proto: &str) -> String {
     proto
         .split('.')
@@ -23,13 +21,13 @@ pub(crate) fn module_path(proto: &str) -> String {
         })
 }
 
-/// Name of a struct field.
+/// Returns the name of a struct field.
 pub(crate) fn field(proto: &str) -> String {
     let name = proto.to_snake_case();
     if KEYWORDS.contains(&name.as_str()) { format!("r#{name}") } else { name }
 }
 
-/// Name of a type, or of a variant of a oneof.
+/// Returns the name of a type or of a oneof variant.
 pub(crate) fn variant(proto: &str) -> String {
     proto.to_upper_camel_case()
 }

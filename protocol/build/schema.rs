@@ -7,7 +7,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 /// Packages whose messages clients see.
 const PUBLIC: [&str; 2] = ["mesos.v1", "google.protobuf"];
 
-/// Messages of which Mesos writes even empty lists, but for deprecated ones.
+/// Messages in which Mesos also writes empty lists, except deprecated ones.
 const WITH_EMPTY_LISTS: [&str; 7] = [
     ".mesos.v1.master.Response.GetAgents",
     ".mesos.v1.master.Response.GetExecutors",
@@ -43,7 +43,7 @@ pub(crate) struct Field {
     pub(crate) kind: Kind,
 }
 
-/// How often a field can be there, and what stands for it in Rust.
+/// The cardinality of a field and its Rust representation.
 pub(crate) enum Shape {
     /// proto2 `required`: a plain value.
     Required,
@@ -51,9 +51,9 @@ pub(crate) enum Shape {
     Implicit,
     /// An `Option`.
     Optional,
-    /// An `Option` of which JSON shows the default when it is unset.
+    /// An `Option` whose default appears in JSON when it is unset.
     Defaulted,
-    /// A `Vec`; some of them JSON shows even when they are empty.
+    /// A `Vec`. Some appear in JSON even when empty.
     Repeated { always_shown: bool },
     /// A `BTreeMap`; the kind is that of its values.
     Map,
@@ -61,7 +61,7 @@ pub(crate) enum Shape {
     OneOf { variant: String },
 }
 
-/// What a field holds.
+/// The type of a field.
 pub(crate) enum Kind {
     /// Anything that is neither an enum nor a message.
     Plain,
@@ -103,7 +103,7 @@ impl Schema {
     }
 }
 
-/// The message around a field.
+/// The message that contains a field.
 struct Context<'a> {
     proto: &'a str,
     descriptor: &'a DescriptorProto,
@@ -138,7 +138,7 @@ impl Context<'_> {
         Field { name: field.name().to_owned(), ident, tag: field.number() as u32, shape, kind }
     }
 
-    /// The value field of the map that this field is, if it is one.
+    /// Returns the value field of the map entry, if this field is a map.
     fn map_value(&self, field: &FieldDescriptorProto) -> Option<&FieldDescriptorProto> {
         let entry = self.descriptor.nested_type.iter().find(|nested| {
             is_map_entry(nested) && field.type_name() == format!("{}.{}", self.proto, nested.name())

@@ -5,21 +5,21 @@ use crate::v1::Attribute;
 use crate::v1::value::Type;
 use crate::value_text::{self, ValueError};
 
-/// Why a text is not a list of attributes.
+/// An error from parsing attributes.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeError {
-    /// An entry has no colon, or nothing before it.
+    /// An entry has no colon or no name.
     #[error("attribute '{0}' is not of the form name:value")]
     Form(String),
-    /// A value cannot be read.
+    /// A value is invalid.
     #[error("attribute '{name}' has an invalid value")]
     Value {
         /// Name of the attribute.
         name: String,
-        /// What is wrong with its value.
+        /// The cause.
         source: ValueError,
     },
-    /// An attribute is a number, ranges or text.
+    /// The value is a set, which attributes do not support.
     #[error("attribute '{0}' must not be a set")]
     Set(String),
 }
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn errors_name_the_invalid_attribute() {
         for (text, expected) in [
             ("rack", "attribute 'rack' is not of the form name:value"),
             (":abc", "attribute ':abc' is not of the form name:value"),

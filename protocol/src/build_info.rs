@@ -5,51 +5,50 @@ use std::sync::OnceLock;
 
 use crate::{API_VERSION, v1};
 
-/// What the binary knows of its commit.
+/// The commit that the binary has announced.
 static COMMIT: OnceLock<Commit> = OnceLock::new();
 
 /// The commit that a binary was built from.
 #[derive(Clone, Copy, Debug)]
 pub struct Commit {
-    /// Its name.
+    /// The commit hash.
     pub git_sha: &'static str,
-    /// When it was made, in seconds since the epoch.
+    /// The commit time, in seconds since the epoch.
     pub time: u32,
 }
 
-/// Tells which commit this is; the first word counts. To be called before anything is answered: this
-/// crate is not built anew for each commit, the binary is.
+/// Records the commit. Only the first call counts, and it must precede the first request. The binary supplies the
+/// commit so that this crate is not rebuilt for each one.
 pub fn announce(commit: Commit) {
-    // a second word says the same
+    // A repeated call passes the same value.
     let _ = COMMIT.set(commit);
 }
 
-/// Commit that was built (`MESOLITH_GIT_SHA`, else what the binary announced).
+/// Returns the commit hash: `MESOLITH_GIT_SHA`, or else the announced one.
 pub fn git_sha() -> &'static str {
     let announced = || COMMIT.get().map(|commit| commit.git_sha);
     option_env!("MESOLITH_GIT_SHA").or_else(announced).unwrap_or("unknown")
 }
 
-/// Who built it (`MESOLITH_BUILD_USER`).
+/// The user that built the binary (`MESOLITH_BUILD_USER`).
 pub const BUILD_USER: &str = match option_env!("MESOLITH_BUILD_USER") {
     Some(user) => user,
     None => "unknown",
 };
 
-/// When it was built, in seconds since the epoch (`SOURCE_DATE_EPOCH`, as reproducible builds have it,
-/// else the time of the commit); 0 if nobody said so.
+/// Returns the build time in seconds since the epoch: `SOURCE_DATE_EPOCH`, else the commit time, else 0.
 pub fn build_time() -> u32 {
     let announced = || COMMIT.get().map(|commit| commit.time);
     let given = option_env!("SOURCE_DATE_EPOCH").and_then(|text| text.parse().ok());
     given.or_else(announced).unwrap_or(0)
 }
 
-/// [`build_time`] in words, as `2024-01-01 00:00:00 UTC`.
+/// Formats [`build_time`] as `2024-01-01 00:00:00 UTC`.
 pub fn build_date() -> String {
     date(build_time())
 }
 
-/// The answer to `GET_VERSION`.
+/// Returns the response to `GET_VERSION`.
 pub fn version() -> v1::VersionInfo {
     v1::VersionInfo {
         version: API_VERSION.to_owned(),
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_those_of_the_calendar() {
+    fn dates_handle_leap_years() {
         check(0, "1970-01-01 00:00:00 UTC");
         check(1_704_067_200, "2024-01-01 00:00:00 UTC");
         check(1_709_251_199, "2024-02-29 23:59:59 UTC");

@@ -12,10 +12,10 @@ pub use crate::compat::Lean;
 /// Initial buffer size per direction. Most agent messages are small, and connections are many.
 const BUFFER_BYTES: usize = 512;
 
-/// Up to so many bytes of messages go out together, which is tonic's own default.
-const TOGETHER_BYTES: usize = 32 << 10;
+/// Messages are batched up to this size, which is tonic's default.
+const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 
-/// Protobuf, as the generated clients and servers ask for it.
+/// The protobuf codec of the generated clients and servers.
 #[derive(Debug)]
 pub struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
 
@@ -36,10 +36,10 @@ where
     type Decoder = ProstDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_BYTES, TOGETHER_BYTES))
+        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_BYTES, YIELD_THRESHOLD_BYTES))
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, TOGETHER_BYTES))
+        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, YIELD_THRESHOLD_BYTES))
     }
 }

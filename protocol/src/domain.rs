@@ -3,13 +3,13 @@
 use crate::json;
 use crate::v1::DomainInfo;
 
-/// Why a text is no domain.
+/// An error from parsing a fault domain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DomainError {
-    /// It is no `DomainInfo`.
+    /// The text is not a `DomainInfo`.
     #[error("cannot parse the domain: {0}")]
     Json(String),
-    /// Region or zone are missing.
+    /// The region or zone is missing.
     #[error("the domain requires a region and a zone")]
     Incomplete,
 }
@@ -29,11 +29,11 @@ pub fn parse(text: &str) -> Result<DomainInfo, DomainError> {
 mod tests {
     use super::*;
 
-    fn check(text: &str, fault: &str) {
+    fn check(text: &str, expected: &str) {
         match parse(text) {
-            Ok(_) => assert_eq!(fault, "", "{text}"),
+            Ok(_) => assert_eq!(expected, "", "{text}"),
             Err(error) => {
-                assert!(!fault.is_empty() && error.to_string().contains(fault), "{error}");
+                assert!(!expected.is_empty() && error.to_string().contains(expected), "{error}");
             }
         }
     }

@@ -14,7 +14,7 @@ const UNITS: [(&str, u64); 8] = [
     ("ns", 1),
 ];
 
-/// A text that is no duration.
+/// An invalid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("duration '{text}' {problem}")]
 pub struct DurationError {
@@ -76,7 +76,7 @@ fn unit_nanoseconds(unit: &str) -> Option<u64> {
     UNITS.iter().find(|(name, _)| *name == canonical).map(|(_, length)| *length)
 }
 
-/// Writes a duration in the largest unit that holds it whole, as Mesos does (`60 s` is `1mins`).
+/// Formats a duration in the largest unit that divides it, as Mesos does (60 seconds is `1mins`).
 pub fn format(duration: Duration) -> String {
     let nanoseconds = duration.as_nanos();
     let whole = UNITS.iter().find(|(_, length)| {
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_durations_are_rejected() {
         for text in [
             "",
             "5",
@@ -149,7 +149,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(nanoseconds in 0..1_u64 << 52) {
+        fn formatting_round_trips(nanoseconds in 0..1_u64 << 52) {
             let duration = Duration::from_nanos(nanoseconds);
             prop_assert_eq!(parse(&format(duration)), Ok(duration));
         }

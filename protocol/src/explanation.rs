@@ -2,49 +2,49 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Where the question is asked, of the leading master.
+/// The path of the endpoint, which the leader serves.
 pub const EXPLAIN_PATH: &str = "/explain";
 
-/// The answer to `GET /explain?framework_id=…`.
+/// The response to `GET /explain?framework_id=…`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// Whom it is about.
+    /// The framework that is explained.
     pub framework_id: String,
-    /// Why it is offered nothing whatever its roles, in words.
+    /// Why the framework receives no offers in any role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
-    /// Each of its roles that was asked for.
+    /// One entry per requested role.
     pub roles: Vec<RoleExplanation>,
 }
 
-/// How a framework stands in one of its roles.
+/// The explanation for one of a framework's roles.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoleExplanation {
     /// The role.
     pub role: String,
-    /// Why no offers are made for it at all, in words.
+    /// Why this role receives no offers at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
-    /// The role's dominant share, from 0 to 1, before its weight; none while nobody takes offers for it.
+    /// The role's unweighted dominant share, from 0 to 1. Absent while no framework accepts offers for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share: Option<f64>,
-    /// What the role weighs.
+    /// The role's weight.
     pub weight: f64,
-    /// What stands between the framework and each agent.
+    /// One entry per agent.
     pub agents: Vec<AgentExplanation>,
 }
 
-/// What stands between a framework and one agent.
+/// Why a framework does or does not receive offers from one agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AgentExplanation {
-    /// The agent.
+    /// The agent's id.
     pub agent_id: String,
-    /// Its name.
+    /// The agent's hostname.
     pub hostname: String,
-    /// One word for programs: `OFFERED`, `NEXT`, `DRAWN`, `OTHERS_FIRST`, `UNREACHABLE`, `DISCONNECTED`,
-    /// `DRAINING`, `DRAINED`, `DEACTIVATED`, `GPUS`, `REGION`, `CONSTRAINTS`, `TOO_SMALL`, `TAKEN`,
-    /// `REFUSED`, `LIMIT` or `GUARANTEES`.
+    /// A machine-readable code: `OFFERED`, `NEXT`, `DRAWN`, `OTHERS_FIRST`, `UNREACHABLE`, `DISCONNECTED`, `DRAINING`,
+    /// `DRAINED`, `DEACTIVATED`, `GPUS`, `REGION`, `CONSTRAINTS`, `TOO_SMALL`, `TAKEN`, `REFUSED`, `LIMIT` or
+    /// `GUARANTEES`.
     pub verdict: String,
-    /// The same for people.
+    /// A human-readable description of the verdict.
     pub message: String,
 }

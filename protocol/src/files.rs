@@ -11,32 +11,32 @@ use serde_json::{Value, json};
 
 use crate::v1;
 
-/// Longest part of a file that one call reads, in bytes: 16 pages.
+/// Maximum bytes that one call reads: 16 pages.
 pub const PART_BYTES: u64 = 16 * 4096;
-/// The bits of a mode that say what a file is (inode(7)).
+/// The file type bits of a mode (inode(7)).
 const S_IFMT: u32 = 0o170_000;
-/// Entries of a directory that are listed.
+/// Maximum number of entries in a listing.
 const LIST_LIMIT: usize = 100_000;
-/// What their paths may have together, in bytes.
+/// Maximum total size of the paths in a listing.
 const LIST_BYTES_MAX: usize = 16 << 20;
 
-/// The header in which `READ_FILE` of an agent says which file it has read: another one has another text there, also
-/// once it has the same name.
+/// The response header in which an agent's `READ_FILE` identifies the file. It changes when another file takes the same
+/// name.
 pub const FILE: &str = "mesolith-file";
 
-/// Why a file cannot be shown.
+/// An error from listing or reading a file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// Who asks may not see it.
+    /// The client is not authorized.
     #[error("{0}")]
     Forbidden(String),
-    /// It is not there, or not to be shown.
+    /// The file does not exist or is not exposed.
     #[error("no such file")]
     NotFound,
-    /// A directory has nothing to read.
+    /// The path is a directory.
     #[error("Cannot read a directory.")]
     Directory,
-    /// The disk says no.
+    /// An I/O error.
     #[error("cannot read the file: {0}")]
     Io(io::Error),
 }
@@ -50,19 +50,18 @@ impl From<io::Error> for FileError {
     }
 }
 
-/// A part of a file.
+/// A chunk of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Of the whole file, in bytes.
+    /// The size of the whole file, in bytes.
     pub size: u64,
-    /// As much as was asked for and is there.
+    /// The requested bytes, up to the end of the file.
     pub data: Vec<u8>,
     /// See [`FILE`].
     pub file: String,
 }
 
-/// What is in the directory `real`, by name; the paths shown are below `shown`. `owner` names the user and the group of
-/// a file.
+/// Lists the directory `real`, sorted by name, with paths under `shown`. `owner` returns a file's user and group.
 pub fn list(
     real: &Path,
     shown: &str,
@@ -74,7 +73,7 @@ pub fn list(
         let path = format!("{shown}/{}", entry.file_name().to_string_lossy());
         let Some(rest) = left.checked_sub(path.len()) else { break };
         left = rest;
-        // A file that went meanwhile is not there.
+        // Skip files that were deleted meanwhile.
         if let Ok(metadata) = fs::symlink_metadata(entry.path()) {
             files.push(describe(path, &metadata, owner(&metadata)));
         }
@@ -83,12 +82,12 @@ pub fn list(
     Ok(files)
 }
 
-/// The owners of a file by their numbers.
+/// Returns a file's numeric user and group.
 pub fn numbers(metadata: &Metadata) -> (String, String) {
     (metadata.uid().to_string(), metadata.gid().to_string())
 }
 
-/// One file as it is listed.
+/// Builds the listing entry of a file.
 pub fn describe(
     path: String,
     metadata: &Metadata,
@@ -106,8 +105,7 @@ pub fn describe(
     }
 }
 
-/// Reads at most `length` bytes from `offset`, and never more than one part; beyond the end there
-/// is nothing.
+/// Reads at most `length` bytes, capped at [`PART_BYTES`], from `offset`. An offset beyond the end yields no data.
 pub fn read(path: &Path, offset: u64, length: Option<u64>) -> Result<Part, FileError> {
     let (mut file, size) = open(path)?;
     let identity = identity(&file.metadata()?);
@@ -119,13 +117,13 @@ pub fn read(path: &Path, offset: u64, length: Option<u64>) -> Result<Part, FileE
     Ok(Part { size, data, file: identity })
 }
 
-/// A number is given again once its file is gone, but not at the same time.
+/// Combines inode number and creation time, because inode numbers are reused.
 fn identity(metadata: &Metadata) -> String {
-    let made = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    format!("{:x}-{:x}", metadata.ino(), made.unwrap_or_default().as_nanos())
+    let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    format!("{:x}-{:x}", metadata.ino(), created.unwrap_or_default().as_nanos())
 }
 
-/// Opens a plain file; it and its size. Others are not read: a fifo would wait for ever for its writer.
+/// Opens a regular file and returns its size. Other types are rejected, because a FIFO would block.
 pub fn open(path: &Path) -> Result<(File, u64), FileError> {
     let metadata = fs::metadata(path)?;
     if metadata.is_dir() {
@@ -137,12 +135,12 @@ pub fn open(path: &Path) -> Result<(File, u64), FileError> {
             "not a regular file",
         )));
     }
-    // Who owns it may have put a fifo there by now, or have the kernel ask him first (F_SETLEASE).
+    // The owner may have replaced the file with a FIFO by now, or hold a lease (`F_SETLEASE`) that blocks `open`.
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     Ok((file, metadata.size()))
 }
 
-/// A file as `/files/browse` shows it.
+/// Formats a file as `/files/browse` does.
 pub fn classic(file: &v1::FileInfo) -> Value {
     json!({
         "path": file.path,
@@ -155,7 +153,7 @@ pub fn classic(file: &v1::FileInfo) -> Value {
     })
 }
 
-/// A mode as `ls` shows it.
+/// Formats a mode as `ls` does.
 fn mode_text(mode: u32) -> String {
     let kind = match mode & S_IFMT {
         0o040_000 => 'd',
@@ -166,9 +164,9 @@ fn mode_text(mode: u32) -> String {
         0o060_000 => 'b',
         _ => '-',
     };
-    let bit = |place: u32| {
-        let letter = ['r', 'w', 'x'][(8 - place) as usize % 3];
-        if mode & (1 << place) == 0 { '-' } else { letter }
+    let bit = |position: u32| {
+        let letter = ['r', 'w', 'x'][(8 - position) as usize % 3];
+        if mode & (1 << position) == 0 { '-' } else { letter }
     };
     std::iter::once(kind).chain((0..9).rev().map(bit)).collect()
 }
@@ -182,7 +180,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// The errors are what clients of Mesos know.
+    /// Parses the query parameters. The error messages are those of Mesos.
     pub fn parse(
         path: Option<&str>,
         offset: Option<&str>,
@@ -202,12 +200,12 @@ impl Wanted {
         })
     }
 
-    /// As the client names it.
+    /// Returns the path as the client sent it.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// What `/files/read` answers with, of the file at `real`. Without an offset, only the file's size is told, as
+    /// Builds the `/files/read` response for the file at `real`. Without an offset, it reports only the file's size, as
     /// `offset`.
     pub fn read(&self, real: &Path) -> Result<Value, FileError> {
         let limit = if self.offset.is_none() { Some(0) } else { self.length };
@@ -217,13 +215,13 @@ impl Wanted {
     }
 }
 
-/// The path that a query must name.
+/// Returns the required `path` parameter.
 pub fn path_of(query: Option<&str>) -> Result<&str, String> {
     let path = query.filter(|path| !path.is_empty());
     path.ok_or_else(|| "Expecting 'path=value' in query.".to_owned())
 }
 
-/// The header with which a file of this name is saved.
+/// Returns the `Content-Disposition` header for a download.
 pub fn disposition(path: &str) -> String {
     let name = path.rsplit('/').next().unwrap_or_default().replace('"', "'");
     format!("attachment; filename=\"{name}\"")
@@ -234,15 +232,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modes_look_as_in_a_listing() {
+    fn modes_are_formatted_like_ls() {
         assert_eq!(mode_text(0o100_644), "-rw-r--r--");
         assert_eq!(mode_text(0o040_755), "drwxr-xr-x");
         assert_eq!(mode_text(0o120_777), "lrwxrwxrwx");
     }
 
-    /// semantics 285
     #[test]
-    fn parts_are_read_within_the_file() {
+    fn reads_are_clamped_to_the_file() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("f");
         fs::write(&file, "0123456789").expect("written");
@@ -250,12 +247,12 @@ mod tests {
             let part = read(&file, offset, Some(length)).expect("read");
             assert_eq!((part.size, part.data.as_slice()), (10, expected.as_bytes()));
         }
-        let known = read(&file, 0, None).expect("read").file;
+        let original = read(&file, 0, None).expect("read").file;
         let older = directory.path().join("f.1");
         fs::rename(&file, &older).expect("renamed");
         fs::write(&file, "0123456789").expect("written");
-        assert_eq!(read(&older, 0, None).expect("read").file, known);
-        assert_ne!(read(&file, 0, None).expect("read").file, known);
+        assert_eq!(read(&older, 0, None).expect("read").file, original);
+        assert_ne!(read(&file, 0, None).expect("read").file, original);
         fs::write(&file, vec![b'x'; PART_BYTES as usize + 2]).expect("written");
         let part = read(&file, 1, None).expect("read");
         assert_eq!((part.size, part.data.len() as u64), (PART_BYTES + 2, 65_536));
@@ -263,14 +260,13 @@ mod tests {
         assert!(matches!(read(&file.join("x"), 0, None), Err(FileError::NotFound)));
     }
 
-    /// semantics 285
     #[test]
-    fn without_an_offset_the_size_is_told() {
+    fn a_read_without_an_offset_returns_the_size() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(file.path(), "0123456789").expect("written");
         let check = |offset, length, expected| {
-            let wanted = Wanted::parse(Some("/log"), offset, length).expect("a query");
-            assert_eq!(wanted.read(file.path()).expect("read"), expected);
+            let query = Wanted::parse(Some("/log"), offset, length).expect("a query");
+            assert_eq!(query.read(file.path()).expect("read"), expected);
         };
         check(None, None, json!({ "offset": 10, "data": "" }));
         check(Some("-1"), Some("5"), json!({ "offset": 10, "data": "" }));

@@ -2,27 +2,27 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Where they are listed (GET), and given up (POST).
+/// GET lists the held agents, and POST marks them unreachable.
 pub const HELD_PATH: &str = "/held-agents";
 
-/// Those that are held back, or were until they were given up.
+/// The agents that are held, or that a POST has just marked unreachable.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct HeldAgents {
-    /// By their ids.
+    /// Sorted by id.
     pub agents: Vec<HeldAgent>,
 }
 
-/// An agent that is away for too long, and that a limit keeps from being called unreachable.
+/// A timed-out agent that a removal limit keeps from being marked unreachable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HeldAgent {
-    /// Its id.
+    /// The agent's id.
     pub agent_id: String,
-    /// Its name.
+    /// The agent's hostname.
     pub hostname: String,
-    /// The master's flag that holds it back.
+    /// The master flag that defers the removal.
     pub limit: String,
-    /// When that is looked at again, in seconds since 1970.
+    /// When the limit is checked again, in seconds since the epoch.
     pub until: f64,
-    /// How many tasks run there, as far as is known.
+    /// The last known number of tasks on the agent.
     pub tasks: usize,
 }

@@ -6,34 +6,34 @@ use std::fmt;
 /// Longest id, in bytes.
 pub const MAX_ID_BYTES: usize = 255;
 
-/// Longest id of a container, in bytes; it is part of the names of files.
+/// Longest container id, in bytes. It becomes part of file names.
 pub const MAX_CONTAINER_ID_BYTES: usize = 242;
 
-/// Why a text is not an id.
+/// An invalid id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// There is nothing.
+    /// The id is empty.
     #[error("an id must not be empty")]
     Empty,
-    /// It is too long to be the name of a file.
+    /// The id is too long for a file name.
     #[error("an id must not be longer than {0} bytes")]
     TooLong(usize),
-    /// It means a directory that is not its own.
+    /// The id is `.` or `..`.
     #[error("'{0}' is not a valid id")]
     Directory(String),
-    /// It holds a character that an id cannot have.
+    /// The id contains a forbidden character.
     #[error("'{}' contains invalid characters", .0.escape_debug())]
     InvalidCharacters(String),
 }
 
-/// Checks the id of a task, executor, framework, agent or persistent volume (semantics 138).
+/// Validates the id of a task, executor, framework, agent or persistent volume. It must be usable as a file name.
 pub fn validate(id: &str) -> Result<(), IdError> {
     check(id, MAX_ID_BYTES, |character| {
         character.is_ascii_control() || matches!(character, '/' | '\\')
     })
 }
 
-/// Checks the id of a container, and those of its parents (semantics 139).
+/// Validates a container id and its parents. They must also not contain dots or spaces.
 pub fn validate_container(id: &v1::ContainerId) -> Result<(), IdError> {
     let mut next = Some(id);
     while let Some(id) = next {
@@ -85,14 +85,14 @@ macro_rules! text_id {
 
 text_id!(FrameworkId, OfferId, AgentId, TaskId, ExecutorId, ResourceProviderId, OperationId);
 
-/// A container that is nobody's child.
+/// Creates a top-level container id.
 impl From<String> for v1::ContainerId {
     fn from(value: String) -> Self {
         Self { value, parent: None }
     }
 }
 
-/// A container that is nobody's child.
+/// Creates a top-level container id.
 impl From<&str> for v1::ContainerId {
     fn from(value: &str) -> Self {
         value.to_owned().into()
@@ -102,7 +102,7 @@ impl From<&str> for v1::ContainerId {
 /// Parents first: `parent.child`.
 impl fmt::Display for v1::ContainerId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Ids that come off the wire nest no deeper than the decoders allow.
+        // The decoders bound the nesting depth, and so this recursion.
         if let Some(parent) = &self.parent {
             write!(formatter, "{parent}.")?;
         }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_their_text() {
+    fn ids_convert_to_and_from_strings() {
         assert_eq!(v1::FrameworkId::from("f-1").to_string(), "f-1");
         assert_eq!(v1::TaskId::from("t".to_owned()).value, "t");
     }
@@ -127,9 +127,8 @@ mod tests {
         assert_eq!(container.to_string(), "parent.child");
     }
 
-    /// semantics 138
     #[test]
-    fn ids_can_be_names_of_files() {
+    fn ids_must_be_valid_file_names() {
         for id in ["a", "a.b", "a b", "...", "-", "ü", &"x".repeat(MAX_ID_BYTES)] {
             assert_eq!(validate(id), Ok(()), "{id}");
         }
@@ -140,9 +139,8 @@ mod tests {
         assert_eq!(error, "'a/b' contains invalid characters");
     }
 
-    /// semantics 139
     #[test]
-    fn ids_of_containers_have_stricter_rules_and_parents() {
+    fn container_ids_and_their_parents_have_stricter_rules() {
         let check = |id: &str| validate_container(&id.into());
         assert_eq!(check("a-b_c"), Ok(()));
         for id in ["", "a.b", "a b", "a/b", &"x".repeat(MAX_CONTAINER_ID_BYTES + 1)] {

@@ -3,24 +3,21 @@
 /// Query parameter that names the function.
 pub const PARAMETER: &str = "jsonp";
 
-/// Media type of such an answer.
+/// Media type of a JSONP response.
 pub const MEDIA_TYPE: &str = "text/javascript";
 
-/// Longest name of a function.
+/// Maximum length of a callback name.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A text that cannot be the name of a function. Mesos writes whatever it is given into a script.
+/// An invalid callback name. Mesos copies any name into the script, which allows script injection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Expecting 'jsonp' to be the name of a function")]
 pub struct NameError;
 
-/// A JSON text as the only argument of a call of `function`.
-///
-/// # Errors
-/// `function` is not a chain of names such as `angular.callbacks._0`.
+/// Wraps JSON in a call of `function`, which must be a dotted name such as `angular.callbacks._0`.
 pub fn wrap(function: &str, json: &[u8]) -> Result<Vec<u8>, NameError> {
-    let is_fit = |byte: u8| byte.is_ascii_alphanumeric() || b"_$.".contains(&byte);
-    if function.is_empty() || function.len() > NAME_BYTES_MAX || !function.bytes().all(is_fit) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_$.".contains(&byte);
+    if function.is_empty() || function.len() > NAME_BYTES_MAX || !function.bytes().all(is_allowed) {
         return Err(NameError);
     }
     Ok([function.as_bytes(), b"(", json, b")"].concat())
@@ -43,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_are_written_into_a_script() {
+    fn invalid_callback_names_are_rejected() {
         for function in ["", "alert(1);cb", "a b", "<script>", "f\n", "\u{e9}"] {
             check(function, None);
         }

@@ -52,14 +52,14 @@ pub use generated::mesos::v1;
 /// The messages of `google.protobuf` that v1 uses.
 pub use generated::google::protobuf as google;
 
-/// What an agent and the leading master say to one another.
+/// The RPC between an agent and the leading master.
 pub use generated::mesolith::agents;
 
-/// What the masters say to one another.
+/// The RPC between masters.
 pub use generated::mesolith::quorum;
 
-/// The Mesos version whose API both daemons speak, and say they do: clients compare it, and expect
-/// agents and masters to agree.
+/// The Mesos version whose API both daemons implement and report. Clients compare it, and expect agents and masters to
+/// agree.
 pub const API_VERSION: &str = "1.11.0";
 
 /// The verbosity that `GET_LOGGING_LEVEL` reports by default.

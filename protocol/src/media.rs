@@ -3,7 +3,7 @@
 use crate::json::{self, JsonError, JsonMessage};
 use crate::pb::{self, Checked, ProtobufError};
 
-/// How a message is written in a body or a record.
+/// The encoding of a message in a body or record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ContentType {
     /// `application/json`
@@ -16,24 +16,24 @@ pub enum ContentType {
 /// its own.
 pub const RECORDIO: &str = "application/recordio";
 
-/// Why a body is not the message that was asked for.
+/// An error from decoding a body.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// It is not a fitting JSON text.
+    /// The body is invalid JSON for the message.
     #[error(transparent)]
     Json(#[from] JsonError),
-    /// It is not a fitting protobuf message.
+    /// The body is invalid protobuf for the message.
     #[error(transparent)]
     Protobuf(#[from] ProtobufError),
 }
 
 impl ContentType {
-    /// The type that a Content-Type header names, exactly and case-sensitively.
+    /// Parses a `Content-Type` header. The match is exact and case-sensitive.
     pub fn from_header(header: &str) -> Option<Self> {
         [Self::Json, Self::Protobuf].into_iter().find(|known| known.as_str() == header)
     }
 
-    /// The media type.
+    /// Returns the media type.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Json => "application/json",
@@ -41,8 +41,8 @@ impl ContentType {
         }
     }
 
-    /// The type of an answer: JSON whenever the client takes it, else protobuf, else none.
-    /// Without an Accept header a client takes everything.
+    /// Chooses the response type: JSON if the client accepts it, else protobuf. A missing `Accept` header accepts
+    /// everything.
     pub fn accepted_by(accept: Option<&str>) -> Option<Self> {
         [Self::Json, Self::Protobuf].into_iter().find(|known| accepts(accept, known.as_str()))
     }
@@ -70,14 +70,14 @@ impl ContentType {
     }
 }
 
-/// Whether an Accept header allows a media type such as `application/json`: by name, `type/*` or
-/// `*/*`, where `q=0` excludes and upper case does not matter. An absent header allows everything.
+/// Returns whether an `Accept` header allows a media type by name, `type/*` or `*/*`. Matching ignores case, `q=0`
+/// excludes, and a missing header allows everything.
 pub fn accepts(accept: Option<&str>, media_type: &str) -> bool {
     let Some(accept) = accept else { return true };
     let family = media_type.split('/').next().unwrap_or_default();
     let candidates = [media_type.to_owned(), format!("{family}/*"), "*/*".to_owned()];
     let ranges: Vec<(&str, bool)> = accept.split(',').map(range).collect();
-    // The closest range decides: `text/html, */*;q=0` allows HTML, `*/*, text/html;q=0` does not.
+    // The most specific range decides: `text/html, */*;q=0` allows HTML, `*/*, text/html;q=0` does not.
     let matching = |candidate: &String| {
         ranges
             .iter()
@@ -87,7 +87,7 @@ pub fn accepts(accept: Option<&str>, media_type: &str) -> bool {
     candidates.iter().find_map(matching).unwrap_or(false)
 }
 
-/// One media range of an Accept header, and whether it allows or excludes.
+/// Parses one media range into its name and whether it is allowed.
 fn range(text: &str) -> (&str, bool) {
     let mut parts = text.split(';').map(str::trim);
     let name = parts.next().unwrap_or_default();

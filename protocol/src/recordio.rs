@@ -2,31 +2,30 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// Digits of a length; one with more is refused before it is read on.
+/// Maximum digits of a length. A longer one is rejected without reading further.
 const MAX_LENGTH_DIGITS: usize = 19;
 
-/// Largest record that a [`Decoder`] takes unless it is told otherwise.
+/// The default record size limit of a [`Decoder`].
 pub const DEFAULT_MAX_RECORD_BYTES: usize = 64 << 20;
 
-/// Why a stream is not RecordIO, or not one that this decoder will take. Nothing can be read after
-/// it.
+/// An invalid RecordIO stream. The decoder cannot continue after it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// A length is made of something else than digits and a newline.
+    /// A length is not digits followed by a newline.
     #[error("the length of a record is not a decimal number: {0:?}")]
     BadLength(String),
     /// A record is larger than the decoder's limit.
     #[error("a record of {length} bytes is larger than the limit of {limit} bytes")]
     TooLarge {
-        /// Bytes of the record.
+        /// The record's size, in bytes.
         length: u64,
-        /// Bytes that the decoder takes.
+        /// The decoder's limit, in bytes.
         limit: usize,
     },
     /// The stream ended inside a record or its length.
     #[error("the stream ended inside a record, {received} bytes after the last one")]
     Truncated {
-        /// Bytes since the last whole record.
+        /// Bytes received since the last complete record.
         received: usize,
     },
 }
@@ -40,7 +39,7 @@ pub fn encode(record: &[u8]) -> Bytes {
     framed.freeze()
 }
 
-/// Takes a stream in pieces of any size, and gives back whole records.
+/// Splits a stream that arrives in chunks of any size into records.
 #[derive(Debug)]
 pub struct Decoder {
     buffer: BytesMut,
@@ -57,20 +56,20 @@ impl Default for Decoder {
 }
 
 impl Decoder {
-    /// A decoder that refuses records of more than `max_record_bytes`.
+    /// Creates a decoder that rejects records larger than `max_record_bytes`.
     pub fn with_limit(max_record_bytes: usize) -> Self {
         Self { buffer: BytesMut::new(), length: None, max_record_bytes, failed: None }
     }
 
-    /// Adds the next piece of the stream. Draw the records with `next_record` before adding
-    /// another: the buffer then never holds more than one record and one piece.
-    pub fn feed(&mut self, piece: &[u8]) {
+    /// Appends a chunk. Drain the records with `next_record` before the next call, so that the buffer holds at most one
+    /// record and one chunk.
+    pub fn feed(&mut self, chunk: &[u8]) {
         if self.failed.is_none() {
-            self.buffer.extend_from_slice(piece);
+            self.buffer.extend_from_slice(chunk);
         }
     }
 
-    /// The next whole record; `None` when more of the stream is needed.
+    /// Returns the next complete record, or `None` if more input is needed.
     pub fn next_record(&mut self) -> Result<Option<Bytes>, RecordError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
@@ -81,7 +80,7 @@ impl Decoder {
         })
     }
 
-    /// To be called at the end of the stream, after the last record was drawn.
+    /// Checks that the stream ended on a record boundary. Call it after draining the last record.
     pub fn finish(self) -> Result<(), RecordError> {
         match self.failed {
             Some(error) => Err(error),
@@ -129,11 +128,11 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn records(pieces: &[&[u8]]) -> Result<Vec<Vec<u8>>, RecordError> {
+    fn records(chunks: &[&[u8]]) -> Result<Vec<Vec<u8>>, RecordError> {
         let mut decoder = Decoder::with_limit(1000);
         let mut records = Vec::new();
-        for piece in pieces {
-            decoder.feed(piece);
+        for chunk in chunks {
+            decoder.feed(chunk);
             while let Some(record) = decoder.next_record()? {
                 records.push(record.to_vec());
             }
@@ -141,8 +140,8 @@ mod tests {
         decoder.finish().map(|()| records)
     }
 
-    fn refused(stream: &[u8]) -> String {
-        records(&[stream]).expect_err("this stream is refused").to_string()
+    fn error_of(stream: &[u8]) -> String {
+        records(&[stream]).expect_err("an invalid stream").to_string()
     }
 
     #[test]
@@ -152,24 +151,24 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_are_not_numbers_are_refused() {
+    fn non_numeric_lengths_are_rejected() {
         for stream in
             [&b"\nabc"[..], b"x", b"-1\n", b"+5\nhello", b" 5\nhello", b"5 \nhello", b"5\r\nhello"]
         {
-            assert!(refused(stream).contains("not a decimal number"), "{stream:?}");
+            assert!(error_of(stream).contains("not a decimal number"), "{stream:?}");
         }
     }
 
     #[test]
-    fn endless_lengths_are_refused_without_waiting_for_their_end() {
-        assert!(refused(b"00000000000000000000").contains("not a decimal number"));
-        assert!(refused(b"9999999999999999999\n").contains("larger than the limit"));
+    fn overlong_lengths_are_rejected_early() {
+        assert!(error_of(b"00000000000000000000").contains("not a decimal number"));
+        assert!(error_of(b"9999999999999999999\n").contains("larger than the limit"));
     }
 
     #[test]
-    fn records_over_the_limit_are_refused_before_they_arrive() {
+    fn oversized_records_are_rejected_before_they_arrive() {
         assert_eq!(
-            refused(b"1001\n"),
+            error_of(b"1001\n"),
             "a record of 1001 bytes is larger than the limit of 1000 bytes"
         );
     }
@@ -177,7 +176,7 @@ mod tests {
     #[test]
     fn a_stream_that_ends_inside_a_record_is_an_error() {
         for stream in [&b"5\nhell"[..], b"5\n", b"5", b"1\na2\n"] {
-            assert!(refused(stream).contains("ended inside a record"), "{stream:?}");
+            assert!(error_of(stream).contains("ended inside a record"), "{stream:?}");
         }
     }
 
@@ -202,8 +201,8 @@ mod tests {
             cuts.push(0);
             cuts.push(stream.len());
             cuts.sort_unstable();
-            let pieces: Vec<&[u8]> = cuts.windows(2).map(|cut| &stream[cut[0]..cut[1]]).collect();
-            prop_assert_eq!(records(&pieces)?, sent);
+            let chunks: Vec<&[u8]> = cuts.windows(2).map(|cut| &stream[cut[0]..cut[1]]).collect();
+            prop_assert_eq!(records(&chunks)?, sent);
         }
 
         #[test]

@@ -3,23 +3,22 @@
 use std::any::type_name;
 use std::fmt::{Display, Write};
 
-/// Missing fields that are named; there may be as many as the input has objects.
+/// Maximum number of missing fields that an error names. The input could produce one per object.
 const MAX_MISSING: usize = 32;
-/// Memory that the messages of one input may take, in bytes: so much whatever its size, and no more than this. A few bytes
-/// can stand for a message of kilobytes.
+/// The base and the maximum of the memory budget for one input, in bytes. A few input bytes can decode to kilobytes.
 const MEMORY: (usize, usize) = (32 << 20, 512 << 20);
 /// Scheduler calls get a larger budget: an ACCEPT may hold 10,000 operations, and even a minimal
 /// operation decodes to several kilobytes.
 const SCHEDULER_CALL_FACTOR: usize = 8;
 
-/// Paths are gathered from the inside out, so that reading without errors costs nothing.
+/// Paths are built from the inside out, so that decoding valid input costs nothing extra.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Path to the value that did not fit, such as `.accept.operations[1].type`.
+    /// Path to the invalid value, such as `.accept.operations[1].type`.
     path: String,
-    /// Paths of required fields that were not there.
+    /// Paths of the missing required fields.
     missing: Vec<String>,
-    /// Bytes of memory that messages may still take; as much as they like when unset.
+    /// The remaining memory budget in bytes, or `None` if unlimited.
     left: Option<usize>,
 }
 
@@ -29,12 +28,12 @@ impl Report {
     pub(crate) fn of_input<M>(bytes: usize, times: usize) -> Self {
         let is_scheduler_call = type_name::<M>() == type_name::<crate::v1::scheduler::Call>();
         let times = if is_scheduler_call { times * SCHEDULER_CALL_FACTOR } else { times };
-        let (least, most) = MEMORY;
-        let left = least.saturating_add(bytes.saturating_mul(times)).min(most);
+        let (base, maximum) = MEMORY;
+        let left = base.saturating_add(bytes.saturating_mul(times)).min(maximum);
         Self { left: Some(left), ..Self::default() }
     }
 
-    /// Takes room for a message; false if there is none left.
+    /// Charges a message to the budget. Returns false if the budget is exhausted.
     pub(crate) fn take(&mut self, bytes: usize) -> bool {
         match &mut self.left {
             None => true,
@@ -42,8 +41,7 @@ impl Report {
         }
     }
 
-    /// Runs a reader for the value at `segment` (`.name` or `[3]`), and puts the segment before
-    /// what it reports.
+    /// Runs `read` for the value at `segment` (`.name` or `[3]`), and prefixes the paths that it reports.
     pub(crate) fn within<T, E>(
         &mut self,
         segment: impl Display,
@@ -58,27 +56,26 @@ impl Report {
         result
     }
 
-    /// A point in time, for `prefix`.
+    /// Returns a position for `prefix`.
     pub(crate) fn mark(&self) -> usize {
         self.missing.len()
     }
 
-    /// Puts a segment before all that was missed since the mark.
+    /// Prefixes the paths of all fields reported missing since `mark`.
     pub(crate) fn prefix(&mut self, mark: usize, segment: impl Display) {
         for path in self.missing.iter_mut().skip(mark) {
             path.insert_str(0, &segment.to_string());
         }
     }
 
-    /// Notes that a required field of the current message was not there.
+    /// Records a missing required field of the current message.
     pub(crate) fn miss(&mut self, name: &str) {
         if self.missing.len() < MAX_MISSING {
             self.missing.push(format!(".{name}"));
         }
     }
 
-    /// The text for a message that lacks required fields; `None` if nothing is
-    /// missing.
+    /// Returns the error message for missing required fields, if there are any.
     pub(crate) fn into_missing(self) -> Option<String> {
         if self.missing.is_empty() {
             return None;
@@ -87,12 +84,12 @@ impl Report {
         Some(format!("Missing required fields: {}", paths.join(", ")))
     }
 
-    /// Whether what did not fit is the whole text, not something in it.
+    /// Returns whether the error concerns the top-level value.
     pub(crate) fn is_at_top(&self) -> bool {
         self.path.is_empty()
     }
 
-    /// The text for a value that does not fit.
+    /// Formats an error with the path of the invalid value.
     pub(crate) fn locate(&self, error: &impl Display) -> String {
         let mut text = String::new();
         if !self.path.is_empty() {

@@ -1,13 +1,13 @@
 //! Validates role names.
 
-/// The role of resources that are reserved for nobody.
+/// The role of unreserved resources.
 pub const DEFAULT: &str = "*";
 
-/// Why a text is not the name of a role.
+/// An invalid role name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("role '{role}' is invalid: {problem}")]
 pub struct RoleError {
-    /// The text.
+    /// The rejected name.
     pub role: String,
     problem: &'static str,
 }
@@ -18,7 +18,7 @@ pub fn validate(role: &str) -> Result<(), RoleError> {
     problem.map_or(Ok(()), |problem| Err(RoleError { role: role.to_owned(), problem }))
 }
 
-/// Whether `child` lies below `parent`: `a/b` below `a`, but not `ab`, and not `a` itself.
+/// Returns whether `child` is a descendant of `parent`: `a/b` is one of `a`, but `ab` and `a` are not.
 pub fn is_strict_subrole(child: &str, parent: &str) -> bool {
     child.strip_prefix(parent).is_some_and(|rest| rest.starts_with('/'))
 }
@@ -44,7 +44,6 @@ fn problem(role: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    /// semantics 135
     #[test]
     fn names_are_checked_component_by_component() {
         for role in ["*", "a", "a/b", "a/b-c/d", "...", "a*", "ä", "a.b"] {
@@ -66,9 +65,8 @@ mod tests {
         );
     }
 
-    /// semantics 136
     #[test]
-    fn sub_roles_lie_below_a_slash() {
+    fn subroles_are_separated_by_a_slash() {
         assert!(is_strict_subrole("a/b", "a"));
         assert!(is_strict_subrole("a/b/c", "a"));
         for (child, parent) in [("a", "a"), ("ab", "a"), ("a", "a/b"), ("b/a", "a")] {

@@ -20,19 +20,19 @@ use tonic::{Request, Status, transport};
 #[expect(deprecated, reason = "keeps the released paths")]
 pub use crate::compat::{Signature, Way};
 
-/// Version of the agent RPC. It rises when a side may no longer ignore what the other sends.
+/// Version of the agent RPC. It increases when a peer can no longer ignore what the other side sends.
 pub const VERSION: u32 = 1;
 
 /// Largest message between agent and master. A `Hello` with 100,000 tasks has 10 MiB.
 pub const MAX_AGENT_MESSAGE_BYTES: usize = 64 << 20;
 
-/// Largest frame between masters; snapshots come in chunks that are smaller.
+/// Largest frame between masters. Snapshots are sent in smaller chunks.
 pub const MAX_FRAME_BYTES: usize = 64 << 20;
 
-/// How long a connection may take to come up.
+/// Timeout for establishing a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often an idle connection is tried, and how long the other side may take to answer.
+/// Interval and timeout of keepalive pings on an idle connection.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Longer than the default agent ping interval, so that a healthy session sends no HTTP/2 pings.
@@ -41,11 +41,11 @@ const SESSION_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(16);
 /// In a session request, asks for an empty message every [`KEEPALIVE_INTERVAL`]. In the response, promises it.
 pub const HEARTBEAT_HEADER: &str = "mesolith-heartbeat";
 
-/// Why an address cannot be connected to.
+/// An invalid address.
 #[derive(Debug, thiserror::Error)]
 #[error("'{address}' is not an address of the form host:port")]
 pub struct AddressError {
-    /// What was given.
+    /// The rejected address.
     pub address: String,
     source: tonic::transport::Error,
 }
@@ -141,28 +141,28 @@ fn connect(
     Ok(InterceptedService::new(channel, AuthInterceptor::of(options.credential.as_ref())))
 }
 
-/// The agent's side of a session.
+/// Creates the agent's client for sessions.
 pub fn agents_client(channel: Channel) -> AgentsClient<Channel> {
     AgentsClient::new(channel)
         .max_decoding_message_size(MAX_AGENT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_AGENT_MESSAGE_BYTES)
 }
 
-/// The master's side of agent sessions.
+/// Creates the master's server for agent sessions.
 pub fn agents_server<S: Agents>(service: S) -> AgentsServer<S> {
     AgentsServer::new(service)
         .max_decoding_message_size(MAX_AGENT_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_AGENT_MESSAGE_BYTES)
 }
 
-/// A master's way to another one.
+/// Creates a client for another master.
 pub fn quorum_client(channel: Channel) -> QuorumClient<Channel> {
     QuorumClient::new(channel)
         .max_decoding_message_size(MAX_FRAME_BYTES)
         .max_encoding_message_size(MAX_FRAME_BYTES)
 }
 
-/// What a master offers to the others.
+/// Creates the server for other masters.
 pub fn quorum_server<S: Quorum>(service: S) -> QuorumServer<S> {
     QuorumServer::new(service)
         .max_decoding_message_size(MAX_FRAME_BYTES)

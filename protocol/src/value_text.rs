@@ -4,13 +4,13 @@ use crate::v1::Value;
 use crate::v1::value::{Range, Ranges, Scalar, Set, Text, Type};
 use std::fmt;
 
-/// Why a text is not a value.
+/// An error from parsing a value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// There is nothing.
+    /// The value is empty.
     #[error("the value is empty")]
     Empty,
-    /// A bracket has no counterpart, or something follows it.
+    /// A bracket is unmatched or followed by more text.
     #[error("the brackets of '{0}' do not match")]
     Brackets(String),
     /// A part of `[…]` is not of the form `begin-end`.
@@ -18,8 +18,7 @@ pub enum ValueError {
     Range(String),
 }
 
-/// Reads a value: what starts with a bracket is ranges or a set, what looks like a number is a
-/// scalar, and all else is text.
+/// Parses a value: brackets enclose ranges, braces a set, a number is a scalar, and anything else is text.
 pub fn parse(text: &str) -> Result<Value, ValueError> {
     let text = text.trim();
     let mut value = Value { r#type: Type::Text as i32, ..Value::default() };
@@ -50,7 +49,7 @@ pub fn parse(text: &str) -> Result<Value, ValueError> {
     Ok(value)
 }
 
-/// What stands between the brackets of `text`, cut at commas.
+/// Splits the text between the brackets at commas.
 fn parts(text: &str, close: char) -> Result<impl Iterator<Item = &str>, ValueError> {
     let inner = text.get(1..).and_then(|rest| rest.strip_suffix(close));
     match inner {
@@ -66,14 +65,14 @@ fn range(text: &str) -> Result<Range, ValueError> {
     parsed.ok_or_else(|| ValueError::Range(text.to_owned()))
 }
 
-/// `inf` and `nan` are text: nobody means a number by them.
+/// Parses a finite number. `inf` and `nan` count as text.
 fn scalar(text: &str) -> Option<f64> {
     let numeric = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'+' | b'-' | b'.');
     let number: f64 = text.parse().ok()?;
     (numeric(*text.as_bytes().first()?) && number.is_finite()).then_some(number)
 }
 
-/// `[31000-32000, 33000-33000]`, as the classic endpoints show it (semantics 288).
+/// Formats as `[31000-32000, 33000-33000]`, like the v0 endpoints.
 impl fmt::Display for Ranges {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ranges: Vec<String> =
@@ -82,7 +81,7 @@ impl fmt::Display for Ranges {
     }
 }
 
-/// `{a, b}`, as the classic endpoints show it (semantics 288).
+/// Formats as `{a, b}`, like the v0 endpoints.
 impl fmt::Display for Set {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{{{}}}", self.item.join(", "))
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_and_sets_have_a_text() {
+    fn ranges_and_sets_are_formatted() {
         let shown = |text: &str| {
             let value = parse(text).unwrap();
             value.ranges.map(|ranges| ranges.to_string()).or(value.set.map(|set| set.to_string()))

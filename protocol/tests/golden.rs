@@ -19,7 +19,7 @@ struct Recorded {
     json: Value,
 }
 
-/// A request to `/api/v1`, and how Mesos answered.
+/// A request to `/api/v1` and the response of Mesos.
 #[derive(Deserialize)]
 struct Exchange {
     name: String,
@@ -42,7 +42,7 @@ fn decode_base64(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn messages_of_mesos_are_read_and_written_alike() {
+fn recorded_messages_round_trip() {
     assert!(MESSAGES.lines().count() > 200);
     for line in MESSAGES.lines() {
         let recorded: Recorded = serde_json::from_str(line).unwrap();
@@ -74,7 +74,7 @@ where
     if recorded.direction == "out" {
         assert_eq!(written, *text, "byte for byte: {source}");
     } else {
-        // Clients leave out what has a default, and write 5 for 5.0.
+        // Clients omit fields with defaults, and write 5 for 5.0.
         let written = serde_json::from_str(&written).unwrap();
         assert!(contains(&written, &recorded.json), "{source}: {written} lacks of {text}");
     }
@@ -82,8 +82,7 @@ where
     assert!(again == message, "{source} changed on its way through protobuf");
 }
 
-/// Whether all of `part` is in `whole`; numbers are equal when their values are, and empty lists
-/// are nothing.
+/// Returns whether `whole` contains all of `part`. Numbers compare by value, and empty lists count as absent.
 fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (Value::Object(whole), Value::Object(part)) => part.iter().all(|(key, part)| {
@@ -100,7 +99,7 @@ fn contains(whole: &Value, part: &Value) -> bool {
 }
 
 #[test]
-fn requests_are_refused_and_answered_as_mesos_does() {
+fn content_negotiation_matches_mesos() {
     let exchanges: Vec<Exchange> = lines(NEGOTIATION);
     let posts = exchanges.iter().filter(|exchange| exchange.method == "POST");
     let mut checked = 0;
@@ -115,7 +114,7 @@ fn requests_are_refused_and_answered_as_mesos_does() {
     assert!(checked > 80, "{checked}");
 }
 
-/// As far as this crate goes: media types, the body, and whether there is a type.
+/// Checks the steps that this crate implements: media types, body decoding and the presence of `type`.
 fn negotiate<C, R>(exchange: &Exchange, has_type: impl Fn(&C) -> bool)
 where
     C: JsonMessage + Checked + prost::Message,
@@ -129,7 +128,7 @@ where
         return;
     };
     let Some(content_type) = ContentType::from_header(content_type) else {
-        // The agent takes RecordIO too, and asks for its messages' type (400).
+        // The agent also accepts RecordIO, and returns 400 without a message content type.
         assert!(*status == 415 || content_type == RECORDIO, "{name}");
         return;
     };

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 type Replies<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Welcomes each agent under the id it brings, then answers every message with a ping.
+/// Welcomes each agent under the id that it sends, then responds to every message with a ping.
 struct Greeter;
 
 #[tonic::async_trait]
@@ -122,7 +122,7 @@ async fn an_agent_holds_a_session() {
 }
 
 #[tokio::test]
-async fn masters_talk_in_frames_larger_than_tonic_would_take() {
+async fn quorum_frames_can_exceed_the_default_tonic_limit() {
     let mut client =
         rpc::quorum_client(rpc::channel(&serve().await, &rpc::ConnectOptions::default()).unwrap());
     let large = frame(10 << 20);
@@ -138,9 +138,9 @@ async fn masters_talk_in_frames_larger_than_tonic_would_take() {
 }
 
 #[tokio::test]
-async fn a_frame_over_the_limit_is_refused_and_the_connection_lives() {
+async fn an_oversized_frame_is_rejected_and_the_connection_survives() {
     let channel = rpc::channel(&serve().await, &rpc::ConnectOptions::default()).unwrap();
-    // A client that knows no limit, as a hostile one would not.
+    // A client without a size limit.
     let mut client = QuorumClient::new(channel);
     let error = client.ask(frame(rpc::MAX_FRAME_BYTES + 1)).await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::OutOfRange);
@@ -157,7 +157,7 @@ async fn errors_arrive_with_their_code() {
 }
 
 #[test]
-fn an_address_that_is_none_is_named() {
+fn an_invalid_address_is_named_in_the_error() {
     let error = rpc::channel("no host", &rpc::ConnectOptions::default()).unwrap_err();
     assert_eq!(error.to_string(), "'no host' is not an address of the form host:port");
 }

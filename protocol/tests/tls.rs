@@ -7,21 +7,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::rustls::pki_types::ServerName;
 
-/// A certificate for `name`, signed by itself, and its key, as files.
+/// Writes a self-signed certificate for `name` and its key.
 fn certificate(dir: &Path, name: &str) -> (PathBuf, PathBuf) {
-    let made = rcgen::generate_simple_self_signed([name.to_owned()]).expect("a certificate");
+    let generated = rcgen::generate_simple_self_signed([name.to_owned()]).expect("a certificate");
     let (certificate, key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
-    std::fs::write(&certificate, made.cert.pem()).expect("written");
-    std::fs::write(&key, made.signing_key.serialize_pem()).expect("written");
+    std::fs::write(&certificate, generated.cert.pem()).expect("written");
+    std::fs::write(&key, generated.signing_key.serialize_pem()).expect("written");
     (certificate, key)
 }
 
-fn flags(certificate: &Path, key: &Path, takes_plain: bool) -> TlsFlags {
+fn flags(certificate: &Path, key: &Path, allows_plaintext: bool) -> TlsFlags {
     TlsFlags {
         ssl_cert_file: Some(certificate.to_owned()),
         ssl_key_file: Some(key.to_owned()),
         ssl_ca_file: Some(certificate.to_owned()),
-        ssl_support_downgrade: takes_plain,
+        ssl_support_downgrade: allows_plaintext,
         ..TlsFlags::default()
     }
 }
@@ -45,13 +45,13 @@ async fn serve(tls: Tls) -> String {
     address
 }
 
-async fn say_plainly(address: &str) -> Option<u8> {
+async fn echo_plaintext(address: &str) -> Option<u8> {
     let mut stream = TcpStream::connect(address).await.expect("connected");
     stream.write_u8(b'x').await.expect("written");
     stream.read_u8().await.ok()
 }
 
-async fn say_securely(address: &str, trust: &Trust) -> Option<u8> {
+async fn echo_tls(address: &str, trust: &Trust) -> Option<u8> {
     let stream = TcpStream::connect(address).await.expect("connected");
     let name = ServerName::try_from("127.0.0.1").expect("a name");
     let mut stream = trust.connector.connect(name, stream).await.ok()?;
@@ -64,11 +64,11 @@ async fn plaintext_is_accepted_only_with_downgrade() {
     let dir = tempfile::tempdir().expect("a directory");
     let (certificate, key) = certificate(dir.path(), "127.0.0.1");
     let trust = Trust::load(Some(&certificate), None).expect("trusted");
-    for takes_plain in [false, true] {
-        let tls = Tls::load(&flags(&certificate, &key, takes_plain));
-        let address = serve(tls.expect("loaded").expect("asked for")).await;
-        assert_eq!(say_securely(&address, &trust).await, Some(b'x'));
-        assert_eq!(say_plainly(&address).await, takes_plain.then_some(b'x'));
+    for allows_plaintext in [false, true] {
+        let tls = Tls::load(&flags(&certificate, &key, allows_plaintext));
+        let address = serve(tls.expect("loaded").expect("enabled")).await;
+        assert_eq!(echo_tls(&address, &trust).await, Some(b'x'));
+        assert_eq!(echo_plaintext(&address).await, allows_plaintext.then_some(b'x'));
     }
 }
 
@@ -77,15 +77,15 @@ async fn unknown_issuers_and_wrong_names_are_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     let (ours, key) = certificate(dir.path(), "127.0.0.1");
     let (theirs, their_key) = certificate(dir.path(), "elsewhere.example");
-    let tls = Tls::load(&flags(&ours, &key, false)).expect("loaded").expect("asked for");
+    let tls = Tls::load(&flags(&ours, &key, false)).expect("loaded").expect("enabled");
     let address = serve(tls).await;
     for trusted in [Some(theirs.as_path()), None] {
         let trust = Trust::load(trusted, None).expect("trusted");
-        assert_eq!(say_securely(&address, &trust).await, None);
+        assert_eq!(echo_tls(&address, &trust).await, None);
     }
-    let tls = Tls::load(&flags(&theirs, &their_key, false)).expect("loaded").expect("asked for");
+    let tls = Tls::load(&flags(&theirs, &their_key, false)).expect("loaded").expect("enabled");
     let trust = Trust::load(Some(&theirs), None).expect("trusted");
-    assert_eq!(say_securely(&serve(tls).await, &trust).await, None, "it is another name");
+    assert_eq!(echo_tls(&serve(tls).await, &trust).await, None, "it is another name");
 }
 
 #[tokio::test]
@@ -99,12 +99,12 @@ async fn client_certificates_can_be_required() {
         TlsFlags { ssl_require_client_cert: true, ..flags.clone() },
         TlsFlags { ssl_require_cert: true, ..flags },
     ] {
-        let address = serve(Tls::load(&flags).expect("loaded").expect("asked for")).await;
-        for (own, answer) in
+        let address = serve(Tls::load(&flags).expect("loaded").expect("enabled")).await;
+        for (own, expected) in
             [(None, None), (own(&theirs, &their_key), None), (own(&ours, &key), Some(b'x'))]
         {
             let trust = Trust::load(Some(&ours), own).expect("trusted");
-            assert_eq!(say_securely(&address, &trust).await, answer, "{own:?}");
+            assert_eq!(echo_tls(&address, &trust).await, expected, "{own:?}");
         }
     }
 }
@@ -126,15 +126,15 @@ fn errors_name_the_invalid_file() {
     let (certificate, key) = certificate(dir.path(), "127.0.0.1");
     let (_, other_key) = self::certificate(dir.path(), "elsewhere.example");
     let check = |flags: &TlsFlags, expected: &str| {
-        let error = Tls::load(flags).expect_err("of no use").to_string();
+        let error = Tls::load(flags).expect_err("invalid").to_string();
         assert_eq!(error.replace(&*dir.path().to_string_lossy(), "DIR"), expected);
     };
     let missing = dir.path().join("missing");
     check(&flags(&missing, &key, false), "cannot read a certificate in DIR/missing");
     check(&flags(&certificate, &missing, false), "cannot read a private key in DIR/missing");
     check(&flags(&key, &key, false), "cannot read a certificate in DIR/127.0.0.1.key");
-    let unfit = "cannot use the certificate in DIR/127.0.0.1.pem";
-    check(&flags(&certificate, &other_key, false), unfit);
+    let mismatch = "cannot use the certificate in DIR/127.0.0.1.pem";
+    check(&flags(&certificate, &other_key, false), mismatch);
     assert!(Tls::load(&TlsFlags::default()).expect("nothing to read").is_none());
 }
 
@@ -164,7 +164,7 @@ async fn a_trusted_ca_certificate_is_a_valid_leaf_if_name_and_dates_match() {
     {
         let tls = load(&self_signed_ca(dir.path(), &[name], year));
         assert_eq!(
-            say_securely(&serve(tls.clone()).await, &tls.trust()).await,
+            echo_tls(&serve(tls.clone()).await, &tls.trust()).await,
             expected,
             "{name} {year}"
         );
@@ -180,10 +180,10 @@ async fn a_reload_replaces_the_certificate_and_the_ca_directory() {
     };
     let (tls, next) = (issue(), issue());
     let (address, old_trust) = (serve(tls.clone()).await, tls.trust());
-    assert_eq!(say_securely(&address, &next.trust()).await, None);
+    assert_eq!(echo_tls(&address, &next.trust()).await, None);
     tls.replace(&next);
-    assert_eq!(say_securely(&address, &next.trust()).await, Some(b'x'));
-    assert_eq!(say_securely(&address, &old_trust).await, None);
+    assert_eq!(echo_tls(&address, &next.trust()).await, Some(b'x'));
+    assert_eq!(echo_tls(&address, &old_trust).await, None);
 }
 
 #[test]

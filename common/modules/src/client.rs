@@ -131,7 +131,7 @@ impl Module {
         &self.name
     }
 
-    /// Returns the number of restarts. A change means that the module has lost its memory.
+    /// Returns the number of restarts. A change means that the module has lost its state.
     pub fn restarts(&self) -> u64 {
         self.process.borrow().restarts
     }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::Action;
 
-/// Those of `get_endpoints`: Mesos's, and `/metrics`.
+/// The paths that `get_endpoints` supports: those of Mesos, and `/metrics`.
 const ENDPOINTS: [&str; 7] = [
     "/containers",
     "/containerizer/debug",
@@ -25,9 +25,9 @@ const ENDPOINTS: [&str; 7] = [
 #[derive(Clone, Debug, Eq)]
 pub struct Acls {
     entries: BTreeMap<Action, Vec<Entry>>,
-    /// Whether what no entry covers is allowed.
+    /// Whether a request that matches no entry is allowed.
     permissive: bool,
-    /// As it was given.
+    /// The source text.
     text: String,
     /// The source file, unless the ACLs were given inline.
     path: Option<String>,
@@ -39,7 +39,7 @@ struct Entry {
     objects: Entity,
 }
 
-/// Some, all, or nobody and nothing.
+/// A set of principals or objects: `SOME`, `ANY` or `NONE`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entity {
@@ -58,31 +58,31 @@ enum Kind {
     None,
 }
 
-/// Why a text is no access control lists.
+/// An error from parsing ACLs.
 #[derive(Debug, thiserror::Error)]
 pub enum AclsError {
-    /// The file that it names cannot be read.
+    /// The file cannot be read.
     #[error("cannot read ACL file {path}: {source}")]
     Read {
         /// The file.
         path: String,
-        /// Why not.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It is no JSON object.
+    /// The text is not a JSON object.
     #[error("cannot parse ACLs: {0}")]
     Json(serde_json::Error),
-    /// Nothing that can be allowed has this name.
+    /// The action is unknown.
     #[error("unknown ACL action '{0}'")]
     Unknown(String),
-    /// One entry is not as it should be.
+    /// An entry is invalid.
     #[error("invalid ACL entry {number} of '{action}': {fault}")]
     Entry {
-        /// Of which action.
+        /// The action whose list contains the entry.
         action: &'static str,
-        /// Which one, from 1.
+        /// The entry's position, from 1.
         number: usize,
-        /// What is wrong.
+        /// The cause.
         fault: String,
     },
 }
@@ -99,8 +99,8 @@ impl Acls {
         self.path.as_deref().map_or_else(|| Ok(self.clone()), str::parse)
     }
 
-    /// Whether `principal` may do `action` to `object`. Nobody in particular is allowed what everybody is; without an
-    /// object, it is about all of them.
+    /// Returns whether `principal` may perform `action` on `object`. A missing principal or object matches only `ANY`
+    /// and `NONE` entries.
     pub fn allow(&self, action: Action, principal: Option<&str>, object: Option<&str>) -> bool {
         let entries = self.entries.get(&action).map_or(&[][..], Vec::as_slice);
         let covering =
@@ -110,7 +110,7 @@ impl Acls {
         })
     }
 
-    /// Whether `principal` may do `action` to every single object.
+    /// Returns whether `principal` may perform `action` on every individual object.
     pub fn allow_all(&self, action: Action, principal: Option<&str>) -> bool {
         let entries = self.entries.get(&action).into_iter().flatten();
         for entry in entries.filter(|entry| entry.principals.covers(principal)) {
@@ -153,11 +153,11 @@ impl Entry {
             Entity::deserialize(entity).map_err(|error| format!("'{name}': {error}"))
         };
         let read = Self { principals: take("principals")?, objects: take(action.objects())? };
-        if action.is_whole() && read.objects.r#type == Kind::Some {
+        if action.is_all_or_nothing() && read.objects.r#type == Kind::Some {
             return Err(format!("'{}' must be ANY or NONE", action.objects()));
         }
-        let is_asked = |path: &&String| !ENDPOINTS.contains(&path.as_str());
-        if let Some(path) = read.objects.values.iter().find(is_asked)
+        let is_unsupported = |path: &&String| !ENDPOINTS.contains(&path.as_str());
+        if let Some(path) = read.objects.values.iter().find(is_unsupported)
             && action == Action::GetEndpoints
         {
             return Err(format!(
@@ -173,10 +173,10 @@ impl Entry {
 }
 
 impl Entity {
-    /// Whether it speaks of somebody or something; of all, if that is none in particular.
-    fn covers(&self, one: Option<&str>) -> bool {
-        let is_meant = |value: &String| one.is_some_and(|one| is_within(one, value));
-        self.r#type != Kind::Some || self.values.iter().any(is_meant)
+    /// Returns whether the entity matches `name`. `None` matches only `ANY` and `NONE`.
+    fn covers(&self, name: Option<&str>) -> bool {
+        let matches = |value: &String| name.is_some_and(|name| is_within(name, value));
+        self.r#type != Kind::Some || self.values.iter().any(matches)
     }
 }
 
@@ -200,16 +200,16 @@ pub(super) fn repeated<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     items.into_iter().map(|item| T::deserialize(item).map_err(D::Error::custom)).collect()
 }
 
-/// `a/%` means all roles below `a`.
+/// Matches a name against an ACL value. `a/%` matches all descendants of the role `a`.
 fn is_within(one: &str, value: &str) -> bool {
-    let above = value.strip_suffix('%').filter(|above| above.ends_with('/'));
-    one == value || above.is_some_and(|above| one.len() > above.len() && one.starts_with(above))
+    let parent = value.strip_suffix('%').filter(|parent| parent.ends_with('/'));
+    one == value || parent.is_some_and(|parent| one.len() > parent.len() && one.starts_with(parent))
 }
 
 impl FromStr for Acls {
     type Err = AclsError;
 
-    /// Reads JSON, or the file of it that is named by its path or as `file://`.
+    /// Parses inline JSON, or the file at a path or `file://` URL.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.trim_start().starts_with(['{', '[']) {
             return Self::read(text);
@@ -231,11 +231,11 @@ impl fmt::Display for Acls {
 mod tests {
     use super::*;
 
-    /// Each request as `principal role`, `-` for nobody or nothing in particular.
-    fn check(text: &str, allowed: &[&str], refused: &[&str]) {
-        let acls: Acls = text.parse().expect("lists");
+    /// Checks requests of the form `principal role`, where `-` means absent.
+    fn check(text: &str, allowed: &[&str], denied: &[&str]) {
+        let acls: Acls = text.parse().expect("valid ACLs");
         let named = |part: &str| (part != "-").then(|| part.to_owned());
-        for (requests, expected) in [(allowed, true), (refused, false)] {
+        for (requests, expected) in [(allowed, true), (denied, false)] {
             for request in requests {
                 let (principal, role) = request.split_once(' ').expect("two parts");
                 let (principal, role) = (named(principal), named(role));
@@ -250,21 +250,21 @@ mod tests {
         format!(r#"{{"principals":{{{principals}}},"roles":{{{roles}}}}}"#)
     }
 
-    /// semantics 302, with the examples of Mesos's `docs/authorization.md`
+    /// Uses the examples in Mesos's `docs/authorization.md`.
     #[test]
-    fn the_first_entry_that_covers_a_request_decides() {
-        let (foo, nobody) = (r#""values":["foo"]"#, r#""type":"NONE""#);
+    fn the_first_matching_entry_decides() {
+        let (foo, none) = (r#""values":["foo"]"#, r#""type":"NONE""#);
         let analytics = r#""values":["analytics"]"#;
         let only_foo = format!(
             r#"{{"register_frameworks":[{},{}]}}"#,
             entry(foo, analytics),
-            entry(nobody, analytics)
+            entry(none, analytics)
         );
         check(&only_foo, &["foo analytics", "foo ads", "bar ads", "- ads"], &["bar analytics"]);
         let foo_only_there = format!(
             r#"{{"register_frameworks":[{},{}]}}"#,
             entry(foo, analytics),
-            entry(foo, nobody)
+            entry(foo, none)
         );
         check(&foo_only_there, &["foo analytics", "bar analytics"], &["foo ads", "foo -"]);
         let strict =
@@ -272,31 +272,31 @@ mod tests {
         check(&strict, &["foo analytics"], &["foo ads", "bar analytics", "- analytics", "foo -"]);
         let all = r#""type":"ANY""#;
         let reversed =
-            format!(r#"{{"register_frameworks":[{},{}]}}"#, entry(nobody, all), entry(foo, all));
+            format!(r#"{{"register_frameworks":[{},{}]}}"#, entry(none, all), entry(foo, all));
         check(&reversed, &[], &["foo analytics", "- -"]);
         check("{}", &["foo analytics", "- -"], &[]);
     }
 
     #[test]
-    fn what_is_forbidden_for_one_object_is_not_allowed_for_all() {
-        let (foo, nobody) = (r#""values":["foo"]"#, r#""type":"NONE""#);
+    fn a_denial_for_one_object_fails_allow_all() {
+        let (foo, none) = (r#""values":["foo"]"#, r#""type":"NONE""#);
         let (all, one) = (r#""type":"ANY""#, r#""values":["a"]"#);
         let check = |entries: &[String], expected: [bool; 2]| {
             let text = format!(r#"{{"register_frameworks":[{}]}}"#, entries.join(","));
-            let acls: Acls = text.parse().expect("lists");
-            let allowed = |who| acls.allow_all(Action::RegisterFrameworks, Some(who));
+            let acls: Acls = text.parse().expect("valid ACLs");
+            let allowed = |principal| acls.allow_all(Action::RegisterFrameworks, Some(principal));
             assert_eq!(["foo", "bar"].map(allowed), expected, "{text}");
         };
         check(&[], [true, true]);
-        check(&[entry(nobody, one)], [false, false]);
-        check(&[entry(foo, all), entry(nobody, one)], [true, false]);
-        check(&[entry(foo, one), entry(nobody, one)], [false, false]);
-        check(&[entry(foo, nobody)], [false, true]);
+        check(&[entry(none, one)], [false, false]);
+        check(&[entry(foo, all), entry(none, one)], [true, false]);
+        check(&[entry(foo, one), entry(none, one)], [false, false]);
+        check(&[entry(foo, none)], [false, true]);
         check(&[entry(foo, one)], [true, true]);
     }
 
     #[test]
-    fn roles_below_one_are_meant_at_once() {
+    fn a_percent_suffix_matches_descendant_roles() {
         let below = format!(
             r#"{{"permissive":false,"register_frameworks":[{}]}}"#,
             entry(r#""type":"ANY""#, r#""values":["eng/%"]"#)
@@ -311,30 +311,29 @@ mod tests {
         check(&text, &["foo a"], &["foo b", "bar a"]);
     }
 
-    fn check_fault(text: &str, fault: &str) {
+    fn check_error(text: &str, fault: &str) {
         let error = text.parse::<Acls>().expect_err(text).to_string();
         assert!(error.contains(fault), "{text}: {error}");
     }
 
-    /// semantics 302
     #[test]
-    fn what_would_not_count_is_refused() {
-        check_fault("", "cannot read ACL file ");
-        check_fault("[]", "cannot parse");
-        check_fault(r#"{"permissive":"no"}"#, "cannot parse");
-        check_fault(r#"{"run_task":[]}"#, "unknown ACL action 'run_task'");
-        check_fault(r#"{"run_tasks":[{}]}"#, "entry 1 of 'run_tasks'");
+    fn invalid_acls_are_rejected() {
+        check_error("", "cannot read ACL file ");
+        check_error("[]", "cannot parse");
+        check_error(r#"{"permissive":"no"}"#, "cannot parse");
+        check_error(r#"{"run_task":[]}"#, "unknown ACL action 'run_task'");
+        check_error(r#"{"run_tasks":[{}]}"#, "entry 1 of 'run_tasks'");
         let users = r#"{"run_tasks":[{"principals":{"type":"ANY"}}]}"#;
-        check_fault(users, "missing field 'users'");
+        check_error(users, "missing field 'users'");
         let kind = r#"{"run_tasks":[{"principals":{"type":"admin"},"users":{"type":"ANY"}}]}"#;
-        check_fault(kind, "unknown variant `admin`");
+        check_error(kind, "unknown variant `admin`");
         let more = r#"{"run_tasks":[{"principals":{},"users":{},"roles":{}}]}"#;
-        check_fault(more, "unknown field 'roles'");
+        check_error(more, "unknown field 'roles'");
         let path = r#"{"get_endpoints":[{"principals":{},"paths":{"values":["/state"]}}]}"#;
-        check_fault(path, "unsupported path '/state'; expected one of /containers");
+        check_error(path, "unsupported path '/state'; expected one of /containers");
         let one = r#"{"drain_agents":[{"principals":{},"agents":{"values":["S0"]}}]}"#;
-        check_fault(one, "'agents' must be ANY or NONE");
-        check_fault("/no/such/file", "cannot read ACL file /no/such/file");
-        check_fault("file:///no/such/file", "cannot read");
+        check_error(one, "'agents' must be ANY or NONE");
+        check_error("/no/such/file", "cannot read ACL file /no/such/file");
+        check_error("file:///no/such/file", "cannot read");
     }
 }

@@ -1,6 +1,6 @@
 //! Authorizable actions, named as in Mesos's `acls.proto`.
 
-/// The actions, each with its name and that of its objects in an access control list.
+/// Defines the actions, each with its ACL name and the name of its object field.
 macro_rules! actions {
     ($($action:ident $name:literal $objects:literal,)*) => {
         /// An action that ACLs can allow or deny.
@@ -12,12 +12,12 @@ macro_rules! actions {
         impl Action {
             const ALL: &[Self] = &[$(Self::$action,)*];
 
-            /// Its name in lists.
+            /// Returns the action's name in ACLs.
             pub fn name(self) -> &'static str {
                 match self { $(Self::$action => $name,)* }
             }
 
-            /// What lists call that which it is done to.
+            /// Returns the name of the object field in its ACL entries.
             pub fn objects(self) -> &'static str {
                 match self { $(Self::$action => $objects,)* }
             }
@@ -84,8 +84,8 @@ actions! {
 }
 
 impl Action {
-    /// Whether nobody is asked which of its objects it is done to.
-    pub(super) fn is_whole(self) -> bool {
+    /// Returns whether entries for this action accept only `ANY` or `NONE` as objects.
+    pub(super) fn is_all_or_nothing(self) -> bool {
         !matches!(
             self.objects(),
             "roles"
@@ -97,7 +97,7 @@ impl Action {
         )
     }
 
-    /// The action of this name.
+    /// Looks up an action by its ACL name.
     pub(super) fn find(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| action.name() == name)
     }

@@ -39,41 +39,41 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Why a file gives no credentials.
+/// An error from loading a credentials file.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read credentials file {path}")]
     Read {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It holds something else.
+    /// The file has the wrong format.
     #[error("cannot parse {path}: expected {expected}")]
     Json {
         /// The file.
         path: PathBuf,
-        /// What it should hold.
+        /// The expected format.
         expected: &'static str,
-        /// What is wrong.
+        /// The cause.
         source: serde_json::Error,
     },
-    /// A colon ends the name on the wire.
+    /// A principal is empty or contains a colon, which HTTP Basic authentication uses as its separator.
     #[error("principal '{principal}' in {path} must not be empty or contain ':'")]
     Name {
         /// The file.
         path: PathBuf,
-        /// The name.
+        /// The invalid principal.
         principal: String,
     },
-    /// Two secrets for one name.
+    /// A principal is listed twice.
     #[error("duplicate principal '{principal}' in {path}")]
     Twice {
         /// The file.
         path: PathBuf,
-        /// The name.
+        /// The duplicate principal.
         principal: String,
     },
 }
@@ -99,10 +99,7 @@ impl Credential {
         self.secret.set(secret.into());
     }
 
-    /// Reads the file of one credential: `{"principal":"…","secret":"…"}`.
-    ///
-    /// # Errors
-    /// It cannot be read, or holds something else.
+    /// Reads a file with one credential: `{"principal":"…","secret":"…"}`.
     pub fn load(path: &Path) -> Result<Self, CredentialsError> {
         let expected = r#"one credential: {"principal":"…","secret":"…"}"#;
         let credential: Self =
@@ -118,7 +115,8 @@ impl Credential {
     /// Checks an `Authorization` header against this credential.
     pub fn is_proven_by(&self, header: &str) -> bool {
         basic(header).is_some_and(|(user, secret)| {
-            user == self.principal && is_same(secret.as_bytes(), self.secret.get().as_bytes())
+            user == self.principal
+                && constant_time_eq(secret.as_bytes(), self.secret.get().as_bytes())
         })
     }
 
@@ -132,10 +130,7 @@ impl Credential {
 }
 
 impl Credentials {
-    /// Reads the file of many: `{"credentials":[{"principal":"…","secret":"…"}]}`.
-    ///
-    /// # Errors
-    /// It cannot be read, holds something else, or names somebody twice.
+    /// Reads a credentials file: `{"credentials":[{"principal":"…","secret":"…"}]}`. Duplicate principals are an error.
     pub fn load(path: &Path) -> Result<Self, CredentialsError> {
         #[derive(Deserialize)]
         struct File {
@@ -156,9 +151,9 @@ impl Credentials {
 
     /// Returns the principal that an `Authorization` header authenticates.
     pub fn find(&self, header: &str) -> Option<&str> {
-        let (user, given) = basic(header)?;
+        let (user, presented) = basic(header)?;
         let (principal, secret) = self.0.get_key_value(&user)?;
-        is_same(given.as_bytes(), secret.as_bytes()).then_some(principal)
+        constant_time_eq(presented.as_bytes(), secret.as_bytes()).then_some(principal)
     }
 
     /// Returns the secret of a principal, for challenge-response authentication.
@@ -172,17 +167,17 @@ impl Credentials {
     }
 }
 
-/// The header `Authorization` of a request; one that is missing or no text proves nothing.
+/// Returns a request's `Authorization` header, or an empty string if it is missing or not text.
 pub fn authorization(headers: &HeaderMap) -> &str {
     headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Who somebody says he is in the header `Authorization`, proven or not.
+/// Returns the user name in an `Authorization` header, without verifying it.
 pub fn user(header: &str) -> Option<String> {
     basic(header).map(|(user, _)| user).filter(|user| !user.is_empty())
 }
 
-/// User and password of the Basic scheme.
+/// Parses the user and password of the Basic scheme.
 fn basic(header: &str) -> Option<(String, String)> {
     let (scheme, encoded) = header.split_once(' ')?;
     let decoded =
@@ -192,8 +187,8 @@ fn basic(header: &str) -> Option<(String, String)> {
     Some((user.to_owned(), secret.to_owned()))
 }
 
-/// Takes as long for a secret that is nearly right as for any other of its length.
-fn is_same(one: &[u8], other: &[u8]) -> bool {
+/// Compares secrets of equal length in constant time.
+fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     let differing = one.iter().zip(other).fold(0, |sum, (one, other)| sum | (one ^ other));
     one.len() == other.len() && std::hint::black_box(differing) == 0
 }
@@ -204,7 +199,7 @@ fn read<T: DeserializeOwned>(
     expected: &'static str,
     from_lines: fn(Vec<Credential>) -> Option<T>,
 ) -> Result<T, CredentialsError> {
-    // Mesos's flags take URLs, too
+    // Mesos's flags also accept `file://` URLs.
     let url = path.to_str().and_then(|path| path.strip_prefix("file://"));
     let text = text_file::read(url.map_or(path, Path::new))
         .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
@@ -249,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_proves_who_somebody_is() {
+    fn only_the_right_secret_authenticates() {
         let text = r#"{"credentials":[{"principal":"ops","secret":"a:b"},
             {"principal":"web","secret":""}]}"#;
         let known = load("credentials", text).expect("credentials");
@@ -279,10 +274,10 @@ mod tests {
     }
 
     #[test]
-    fn files_that_would_let_nobody_in_are_refused() {
-        let check = |text: &str, fault: &str| {
+    fn invalid_files_are_rejected() {
+        let check = |text: &str, expected: &str| {
             let error = load("faulty", text).expect_err(text).to_string();
-            assert!(error.contains(fault), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         };
         check("ops two secrets", "expected credentials");
         check("", "expected credentials");

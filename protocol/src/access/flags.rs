@@ -41,7 +41,7 @@ pub struct OperatorFlags {
 }
 
 impl OperatorFlags {
-    /// The flags as Mesos's `/flags` shows them.
+    /// Returns the flags as `/flags` shows them.
     pub fn shown(&self) -> Vec<(&'static str, String)> {
         let acls = self.acls.as_ref().map(|acls| ("acls", acls.to_string()));
         let flags = [

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Acls, Action};
 use crate::v1::{CommandInfo, TaskInfo};
 
-/// What one principal may do; all, if there are no access control lists (semantics 303).
+/// The permissions of one principal. Without ACLs, everything is allowed.
 #[derive(Clone, Debug, Default)]
 pub struct Rights {
     acls: Option<Arc<Acls>>,
@@ -13,56 +13,48 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Those of everybody, without lists.
+    /// Allows everything.
     pub const ALL: Self = Self { acls: None, principal: None };
 
-    /// Those of a principal, or of who has not proven to be one.
+    /// Creates the permissions of a principal, or of an unauthenticated client.
     pub fn new(acls: Option<Arc<Acls>>, principal: Option<Arc<str>>) -> Self {
         Self { acls, principal }
     }
 
-    /// Whether he may do `action` to `object`, or to whatever there is.
+    /// Returns whether `action` is allowed on `object`, or on unspecified objects if it is `None`.
     pub fn may(&self, action: Action, object: Option<&str>) -> bool {
         let principal = self.principal.as_deref();
         self.acls.as_ref().is_none_or(|acls| acls.allow(action, principal, object))
     }
 
-    /// Whether he may do `action` to everything there is. Unlike [`may`](Self::may) without an object, this heeds what
-    /// is forbidden for single objects.
+    /// Returns whether `action` is allowed on every object. Unlike [`may`](Self::may) without an object, this honors
+    /// denials of individual objects.
     pub fn may_all(&self, action: Action) -> bool {
         let principal = self.principal.as_deref();
         self.acls.as_ref().is_none_or(|acls| acls.allow_all(action, principal))
     }
 
-    /// Like [`may`](Self::may).
-    ///
-    /// # Errors
-    /// He may not: in words for him.
+    /// Like [`may`](Self::may), but returns a message for the client on denial.
     pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), String> {
-        if self.may(action, object) { Ok(()) } else { Err(self.refusal(action, object)) }
+        if self.may(action, object) { Ok(()) } else { Err(self.denial(action, object)) }
     }
 
-    /// Like [`may_all`](Self::may_all).
-    ///
-    /// # Errors
-    /// He may not: in words for him.
+    /// Like [`may_all`](Self::may_all), but returns a message for the client on denial.
     pub fn check_all(&self, action: Action) -> Result<(), String> {
-        if self.may_all(action) { Ok(()) } else { Err(self.refusal(action, None)) }
+        if self.may_all(action) { Ok(()) } else { Err(self.denial(action, None)) }
     }
 
-    fn refusal(&self, action: Action, object: Option<&str>) -> String {
-        let who = self.principal.as_ref();
-        let who = who.map_or("without a principal".to_owned(), |who| format!("as '{who}'"));
+    fn denial(&self, action: Action, object: Option<&str>) -> String {
+        let principal = self.principal.as_ref();
+        let principal = principal
+            .map_or("without a principal".to_owned(), |principal| format!("as '{principal}'"));
         let (name, objects) = (action.name(), action.objects());
         let object = object.map_or_else(|| "all".to_owned(), |object| format!("'{object}'"));
-        format!("Not authorized {who}: '{name}' does not allow it for {objects} {object}")
+        format!("Not authorized {principal}: '{name}' does not allow it for {objects} {object}")
     }
 
-    /// Whether a framework of `user` may run a task and its executor, each as the user that its command names (semantics
-    /// 304). Mesos asks for one of them only.
-    ///
-    /// # Errors
-    /// As [`check`](Self::check).
+    /// Checks that a framework of `user` may run a task and its executor, each as the user that its command names.
+    /// Mesos checks only one of the two.
     pub fn check_task(&self, user: &str, task: &TaskInfo) -> Result<(), String> {
         let executor = task.executor.as_ref().and_then(|executor| executor.command.as_ref());
         match (&task.command, executor) {
@@ -74,27 +66,24 @@ impl Rights {
         }
     }
 
-    /// Whether a framework of `user` may run a command.
-    ///
-    /// # Errors
-    /// As [`check`](Self::check).
+    /// Checks that a framework of `user` may run a command.
     pub fn check_command(&self, user: &str, command: Option<&CommandInfo>) -> Result<(), String> {
         self.check(Action::RunTasks, Some(runs_as(command, user)))
     }
 
-    /// Tells answers for him from those for others; nothing if all have the same rights.
+    /// Returns a cache key suffix that separates this principal's responses from others'. It is empty without ACLs.
     pub fn whose(&self) -> String {
-        let who = self.principal.as_deref();
-        self.acls.as_ref().map_or_else(String::new, |_| format!(" for {who:?}"))
+        let principal = self.principal.as_deref();
+        self.acls.as_ref().map_or_else(String::new, |_| format!(" for {principal:?}"))
     }
 }
 
-/// As whom a command of somebody's runs: who names nobody runs as the agent itself does.
+/// Returns the user that a command runs as: its own, else `user`, else root.
 pub fn runs_as<'a>(command: Option<&'a CommandInfo>, user: &'a str) -> &'a str {
     user_of(command).unwrap_or(if user.is_empty() { "root" } else { user })
 }
 
-/// The user that a command names; an empty name is none.
+/// Returns the user that a command names. An empty name counts as unset.
 pub fn user_of(command: Option<&CommandInfo>) -> Option<&str> {
     command.and_then(|command| command.user.as_deref()).filter(|user| !user.is_empty())
 }
@@ -104,17 +93,16 @@ mod tests {
     use super::*;
     use crate::v1::ExecutorInfo;
 
-    /// semantics 304
     #[test]
-    fn whoever_runs_of_a_task_is_looked_at() {
+    fn the_users_of_both_task_and_executor_are_authorized() {
         let acls = r#"{"run_tasks":[{"principals":{"type":"ANY"},"users":{"values":["web"]}},
             {"principals":{"type":"NONE"},"users":{"type":"ANY"}}]}"#;
-        let rights = Rights::new(Some(Arc::new(acls.parse().expect("lists"))), None);
+        let rights = Rights::new(Some(Arc::new(acls.parse().expect("valid ACLs"))), None);
         let command = |user: &str| {
             let user = (user != "-").then(|| user.to_owned());
             Some(CommandInfo { user, ..CommandInfo::default() })
         };
-        // the user of the framework, of the task's command and of its executor's, `-` for none
+        // Takes the users of the framework, the task's command and the executor's command. `-` means unset.
         let check = |framework: &str, own: Option<&str>, executor: Option<&str>, expected| {
             let executor = executor
                 .map(|user| ExecutorInfo { command: command(user), ..ExecutorInfo::default() });

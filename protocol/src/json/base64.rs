@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::de::Deserializer;
 use serde::ser::Serializer;
 
-/// Asks neither for padding nor for zeros in the bits that no byte claims.
+/// Accepts missing padding and non-zero trailing bits.
 const LENIENT: GeneralPurpose = GeneralPurpose::new(
     &ALPHABET,
     GeneralPurposeConfig::new()
@@ -37,8 +37,8 @@ impl Value for Bytes {
     }
 }
 
-/// Whitespace is skipped, the first `=` ends the text, and a last character too few to make a byte
-/// is dropped.
+/// Decodes base64 like Mesos: whitespace is skipped, the first `=` ends the text, and an incomplete final byte is
+/// dropped.
 fn decode(text: &str) -> Result<Vec<u8>, String> {
     if let Ok(bytes) = STANDARD.decode(text) {
         return Ok(bytes);

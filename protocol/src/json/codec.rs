@@ -11,14 +11,13 @@ use std::marker::PhantomData;
 
 /// Reads and writes values of type `T`.
 pub trait Codec<T> {
-    /// False for a value that has no JSON form, and so counts as unset.
+    /// Returns false for a value that has no JSON form, and so counts as unset.
     fn is_known(_value: &T) -> bool {
         true
     }
     /// Writes a value.
     fn write<S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error>;
-    /// Reads a value; `None` for one that counts as unset: null, an unknown enum
-    /// name (14).
+    /// Reads a value. Returns `None` for null and for an unknown enum name, which count as unset.
     #[doc(hidden)]
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
@@ -26,7 +25,7 @@ pub trait Codec<T> {
     ) -> Result<Option<T>, D::Error>;
 }
 
-/// A type that has one JSON form of its own.
+/// A type with a fixed JSON form.
 pub trait Value: Sized {
     /// Writes the value.
     fn write<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error>;
@@ -51,7 +50,7 @@ impl<T: Value> Codec<T> for Plain {
     }
 }
 
-/// Messages within messages.
+/// Nested messages.
 #[derive(Debug)]
 pub struct Nested;
 
@@ -68,11 +67,11 @@ impl<M: JsonMessage> Codec<M> for Nested {
     }
 }
 
-/// An enum of the .proto, which prost keeps as a number. Implemented by the build script.
+/// A protobuf enum, which prost stores as a number. Implemented by the build script.
 pub trait Enumeration {
-    /// Name of a value, as the .proto spells it.
+    /// Returns the name of a value in the .proto file.
     fn name(number: i32) -> Option<&'static str>;
-    /// Number of a name.
+    /// Returns the number for a name.
     fn number(name: &str) -> Option<i32>;
 }
 
@@ -158,7 +157,7 @@ impl Value for bool {
     }
 }
 
-/// Reads text (what it is called, how it is parsed), or null.
+/// Reads a string or null. The fields are a description for errors and a parser.
 pub(super) struct TextVisitor<F>(pub(super) &'static str, pub(super) F);
 
 impl<T, F: FnOnce(&str) -> Result<T, String>> Visitor<'_> for TextVisitor<F> {
@@ -177,7 +176,7 @@ impl<T, F: FnOnce(&str) -> Result<T, String>> Visitor<'_> for TextVisitor<F> {
     }
 }
 
-/// A message that holds itself is boxed by prost.
+/// prost boxes recursive messages.
 impl<M: JsonMessage> JsonMessage for Box<M> {
     const FIELDS: &'static [&'static str] = M::FIELDS;
     const REQUIRED: u128 = M::REQUIRED;

@@ -9,11 +9,11 @@ use serde::de::{DeserializeSeed, Deserializer, IntoDeserializer, MapAccess, SeqA
 use std::fmt;
 use std::marker::PhantomData;
 
-/// The values of a field that repeats. Those that count as unset are left out.
+/// Reads a repeated field, omitting values that count as unset.
 pub(super) struct Many<'a, C, T>(pub(super) PhantomData<(C, T)>, pub(super) &'a mut Report);
 
 impl<C: Codec<T>, T> Many<'_, C, T> {
-    /// A value that is not a list is its only element.
+    /// Reads a single value as a list of one.
     fn only<'de, D: Deserializer<'de>>(self, element: D) -> Result<Vec<T>, D::Error> {
         Ok(C::read(element, self.1)?.into_iter().collect())
     }
@@ -77,7 +77,7 @@ impl<'de, C: Codec<T>, T> Visitor<'de> for Many<'_, C, T> {
     }
 }
 
-/// An array that is the whole text.
+/// Reads a top-level array.
 pub(super) struct List<'a, M>(pub(super) PhantomData<M>, pub(super) &'a mut Report);
 
 impl<'de, M: JsonMessage> DeserializeSeed<'de> for List<'_, M> {

@@ -19,9 +19,9 @@ use crate::report::Report;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess};
 use serde::ser::SerializeMap;
 
-/// How much more memory messages may take than their text.
-const TIMES: usize = 16;
-/// Most characters of an error text that are kept: it may quote what a client sent.
+/// The memory budget of decoded messages, as a multiple of the input size.
+const MEMORY_FACTOR: usize = 16;
+/// Maximum length of an error message, which may quote client input.
 const MAX_ERROR_CHARS: usize = 500;
 
 /// A message with a JSON form. Implemented by the build script, for the v1 messages.
@@ -30,11 +30,11 @@ pub trait JsonMessage: Default {
     const FIELDS: &'static [&'static str];
     /// The required fields: bit `i` stands for `FIELDS[i]`.
     const REQUIRED: u128;
-    /// Position in `FIELDS`, `None` for a name that this message does not know.
+    /// Returns the position in `FIELDS`, or `None` for an unknown name.
     fn index(name: &str) -> Option<usize>;
-    /// Writes all fields that JSON shows.
+    /// Writes all fields that appear in JSON.
     fn write<M: SerializeMap>(&self, output: &mut Output<'_, M>) -> Result<(), M::Error>;
-    /// Reads the value of `FIELDS[index]`. False when the value counts as unset.
+    /// Reads the value of `FIELDS[index]`. Returns false if the value counts as unset.
     fn read<'de, A: MapAccess<'de>>(
         &mut self,
         index: usize,
@@ -42,14 +42,13 @@ pub trait JsonMessage: Default {
     ) -> Result<bool, A::Error>;
 }
 
-/// Why a text is not the message that was asked for. The texts are fit for a
-/// client's eyes.
+/// An error from decoding JSON. The messages can be returned to clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
     /// The text is not JSON.
     #[error("{0}")]
     Parse(String),
-    /// The text is JSON, and does not fit the message.
+    /// The text is JSON but does not match the message.
     #[error("{0}")]
     Convert(String),
 }
@@ -58,7 +57,7 @@ pub enum JsonError {
 ///
 /// # Panics
 ///
-/// Never: the names are strings, and a `Vec` takes all that is written to it.
+/// Never: keys are strings, and writing to a `Vec` cannot fail.
 pub fn to_vec<M: JsonMessage + serde::Serialize>(message: &M) -> Vec<u8> {
     serde_json::to_vec(message).expect("messages have string keys")
 }
@@ -84,7 +83,7 @@ fn read_text<'a, T>(
     shape: &str,
     read: impl FnOnce(&mut TextReader<'a>, &mut Report) -> serde_json::Result<T>,
 ) -> Result<T, JsonError> {
-    let mut report = Report::of_input::<T>(text.len(), TIMES);
+    let mut report = Report::of_input::<T>(text.len(), MEMORY_FACTOR);
     let mut json = serde_json::Deserializer::from_slice(text);
     let result = read(&mut json, &mut report).and_then(|value| json.end().map(|()| value));
     match result {
@@ -95,13 +94,12 @@ fn read_text<'a, T>(
     }
 }
 
-/// A text that is not JSON is called that, even if something before the fault did not fit the
-/// message.
+/// Classifies an error. A syntax error takes precedence, even over an earlier type mismatch.
 fn classify(text: &[u8], shape: &str, error: &serde_json::Error, report: &Report) -> JsonError {
     if let Some(rest) = after_value(text) {
         let rest = String::from_utf8_lossy(rest);
-        let said = format!("Parsed JSON included non-whitespace trailing characters: {rest}");
-        return JsonError::Parse(shorten(said));
+        let message = format!("Parsed JSON included non-whitespace trailing characters: {rest}");
+        return JsonError::Parse(shorten(message));
     }
     if !error.is_data() {
         return JsonError::Parse(shorten(error.to_string()));
@@ -113,7 +111,7 @@ fn classify(text: &[u8], shape: &str, error: &serde_json::Error, report: &Report
     }
 }
 
-/// What follows a whole JSON value, if that is more than white space.
+/// Returns any non-whitespace text after the first JSON value.
 fn after_value(text: &[u8]) -> Option<&[u8]> {
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
     values.next()?.ok()?;

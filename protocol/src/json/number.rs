@@ -6,7 +6,7 @@ use serde::ser::Serializer;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// A type of number that a field can have. A conversion answers `None` where the number has no
+/// A numeric field type. Conversions return `None` if the number is out of range.
 /// place in it.
 trait Number: Sized {
     fn from_signed(number: i64) -> Option<Self>;
@@ -14,8 +14,8 @@ trait Number: Sized {
     fn from_double(number: f64) -> Option<Self>;
 }
 
-/// 64-bit fields take each other's numbers bit by bit (`-1` is the largest `u64`) and clamp what is
-/// larger still, because Mesos accepts both. Fractions are cut off.
+/// 64-bit fields reinterpret the other signedness (`-1` is the largest `u64`) and clamp larger values, because Mesos
+/// accepts both. Fractions are truncated.
 macro_rules! wide_integer {
     ($($integer:ty),*) => {$(
         impl Number for $integer {
@@ -32,8 +32,7 @@ macro_rules! wide_integer {
     )*};
 }
 
-/// 32-bit fields refuse what they cannot hold: a port or a status that silently became another one
-/// helps nobody.
+/// 32-bit fields reject values that are out of range, so that a port or status never wraps silently.
 macro_rules! narrow_integer {
     ($($integer:ty),*) => {$(
         impl Number for $integer {
@@ -86,7 +85,7 @@ macro_rules! integer_value {
 integer_value!(i32 => serialize_i32, u32 => serialize_u32);
 integer_value!(i64 => serialize_i64, u64 => serialize_u64);
 
-/// The texts that stand for what JSON has no number for.
+/// The strings for doubles that JSON cannot represent.
 const INFINITY: &str = "Infinity";
 const NEGATIVE_INFINITY: &str = "-Infinity";
 const NOT_A_NUMBER: &str = "NaN";
@@ -109,7 +108,7 @@ impl Value for f64 {
     }
 }
 
-/// Shown with the digits of a double, as Mesos shows it.
+/// Formatted with the digits of a double, as in Mesos.
 impl Value for f32 {
     fn write<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         f64::from(*self).write(serializer)
@@ -154,7 +153,7 @@ impl<N: Number> Visitor<'_> for NumberVisitor<N> {
     }
 }
 
-/// Text in the grammar of JSON numbers, or one of the three special doubles.
+/// Parses a string that holds a JSON number or one of the three special doubles.
 fn parse<N: Number>(text: &str) -> Option<N> {
     match text {
         INFINITY => return N::from_double(f64::INFINITY),

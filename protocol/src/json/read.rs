@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// The value of one field, yet to be read. Each reader says whether the field is now set.
+/// The unread value of one field. Each method returns whether the field is now set.
 #[derive(Debug)]
 pub struct Input<'a, A> {
     map: &'a mut A,
@@ -18,19 +18,19 @@ pub struct Input<'a, A> {
 }
 
 impl<'de, A: MapAccess<'de>> Input<'_, A> {
-    /// A field that stands for itself.
+    /// Reads a required or implicit field.
     pub fn value<C: Codec<T>, T>(self, slot: &mut T) -> Result<bool, A::Error> {
         let value = self.one::<C, T>()?;
         Ok(value.map(|value| *slot = value).is_some())
     }
 
-    /// A field that may be unset.
+    /// Reads an optional field.
     pub fn optional<C: Codec<T>, T>(self, slot: &mut Option<T>) -> Result<bool, A::Error> {
         *slot = self.one::<C, T>()?;
         Ok(slot.is_some())
     }
 
-    /// A member of a oneof; the last one in the text wins.
+    /// Reads a member of a oneof. The last member in the text wins.
     pub fn one_of<C: Codec<T>, T, E>(
         self,
         slot: &mut Option<E>,
@@ -40,7 +40,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
         Ok(value.map(|value| *slot = Some(wrap(value))).is_some())
     }
 
-    /// A list; a value that is not a list is taken as its only element.
+    /// Reads a repeated field. A single value counts as a list of one.
     pub fn repeated<C: Codec<T>, T>(self, slot: &mut Vec<T>) -> Result<bool, A::Error> {
         let Input { map, name, report } = self;
         *slot = report.within(format_args!(".{name}"), |report| {
@@ -49,7 +49,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
         Ok(true)
     }
 
-    /// A map, which JSON shows as an object.
+    /// Reads a map from a JSON object.
     pub fn map<C: Codec<T>, T>(self, slot: &mut BTreeMap<String, T>) -> Result<bool, A::Error> {
         let Input { map, name, report } = self;
         *slot = report.within(format_args!(".{name}"), |report| {
@@ -58,7 +58,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
         Ok(true)
     }
 
-    /// All of a duration in one number, as `DurationInfo` has it.
+    /// Reads a duration given in nanoseconds, as in `DurationInfo`.
     pub(super) fn nanoseconds(self, seconds: &mut i64, nanos: &mut i32) -> Result<bool, A::Error> {
         const SECOND: i64 = 1_000_000_000;
         let total = self.one::<Plain, i64>()?;
@@ -69,7 +69,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
         Ok(total.is_some())
     }
 
-    /// A field that the message does not have.
+    /// Skips an unknown field.
     pub fn skip(self) -> Result<bool, A::Error> {
         self.map.next_value::<IgnoredAny>().map(|_| false)
     }
@@ -82,7 +82,7 @@ impl<'de, A: MapAccess<'de>> Input<'_, A> {
     }
 }
 
-/// Reads a message, for serde's own trait: the first error ends it.
+/// Reads a message for serde's `Deserialize`, stopping at the first error.
 pub(super) fn read_message<'de, M: JsonMessage, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<M, D::Error> {
@@ -92,7 +92,7 @@ pub(super) fn read_message<'de, M: JsonMessage, D: Deserializer<'de>>(
     report.into_missing().map_or(Ok(message), |missing| Err(D::Error::custom(missing)))
 }
 
-/// A whole message.
+/// Reads a message.
 pub(super) struct Message<'a, M>(pub(super) PhantomData<M>, pub(super) &'a mut Report);
 
 impl<'de, M: JsonMessage> DeserializeSeed<'de> for Message<'_, M> {
@@ -118,13 +118,13 @@ impl<'de, M: JsonMessage> Visitor<'de> for Message<'_, M> {
         }
         let (mut message, mut seen) = (M::default(), 0u128);
         while let Some(known) = map.next_key_seed(Key::<M>(PhantomData))? {
-            // Keys that the message does not have are passed over.
+            // Unknown keys are skipped.
             let Some((index, name)) = known.and_then(|i| Some((i, M::FIELDS.get(i)?))) else {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
             let input = Input { map: &mut map, name, report: self.1 };
-            // The last of several values counts, and it may be null.
+            // The last of duplicate keys wins, even if it is null.
             let set = u128::from(message.read(index, input)?);
             seen = seen & !(1 << index) | set << index;
         }
@@ -139,7 +139,7 @@ impl<'de, M: JsonMessage> Visitor<'de> for Message<'_, M> {
     }
 }
 
-/// A message within another, where null stands for none.
+/// Reads a nested message, where null means unset.
 pub(super) struct MessageOrNull<'a, M>(pub(super) PhantomData<M>, pub(super) &'a mut Report);
 
 impl<'de, M: JsonMessage> Visitor<'de> for MessageOrNull<'_, M> {
@@ -158,7 +158,7 @@ impl<'de, M: JsonMessage> Visitor<'de> for MessageOrNull<'_, M> {
     }
 }
 
-/// The name of a field, as its position in the message `M`.
+/// Reads a field name as its position in the message `M`.
 struct Key<M>(PhantomData<M>);
 
 impl<'de, M: JsonMessage> DeserializeSeed<'de> for Key<M> {
@@ -181,7 +181,7 @@ impl<M: JsonMessage> Visitor<'_> for Key<M> {
     }
 }
 
-/// One value.
+/// Reads one value.
 pub(super) struct One<'a, C, T>(pub(super) PhantomData<(C, T)>, pub(super) &'a mut Report);
 
 impl<'de, C: Codec<T>, T> DeserializeSeed<'de> for One<'_, C, T> {
@@ -192,7 +192,7 @@ impl<'de, C: Codec<T>, T> DeserializeSeed<'de> for One<'_, C, T> {
     }
 }
 
-/// The entries of a map.
+/// Reads the entries of a map.
 struct Entries<'a, C, T>(PhantomData<(C, T)>, &'a mut Report);
 
 impl<'de, C: Codec<T>, T> DeserializeSeed<'de> for Entries<'_, C, T> {

@@ -5,7 +5,7 @@ use crate::v1::{self, agent, master, scheduler};
 use serde::Serialize;
 use std::fmt::Debug;
 
-/// `text` is read as a message that is written as `expected`.
+/// Checks that `text` decodes to a message that encodes as `expected`.
 fn check<M: JsonMessage + Serialize>(text: &str, expected: &str) {
     let message: M = from_slice(text.as_bytes()).unwrap_or_else(|error| panic!("{text}: {error}"));
     assert_eq!(String::from_utf8(to_vec(&message)).unwrap(), expected);
@@ -23,7 +23,7 @@ fn parse_error<M: JsonMessage + Debug>(text: &str) {
     assert!(matches!(error, JsonError::Parse(_)), "{text}: {error:?}");
 }
 
-/// A message with a field of the given name and value, set by reading it.
+/// Decodes a `HealthCheck` with a single field.
 fn health_check(name: &str, value: &str) -> Result<v1::HealthCheck, JsonError> {
     from_slice(format!("{{{name:?}:{value}}}").as_bytes())
 }
@@ -64,7 +64,7 @@ fn an_unknown_enum_name_counts_as_unset() {
 }
 
 #[test]
-fn an_enum_number_that_no_name_has_is_not_shown() {
+fn an_unknown_enum_number_is_omitted() {
     let status = v1::TaskStatus { state: 99, reason: Some(99), ..v1::TaskStatus::default() };
     assert_eq!(to_vec(&status), br#"{"task_id":{"value":""}}"#);
     let capabilities = v1::CapabilityInfo { capabilities: vec![99] };
@@ -81,7 +81,7 @@ fn bytes_are_padded_base64() {
 }
 
 #[test]
-fn base64_is_read_with_patience() {
+fn base64_is_decoded_leniently() {
     for text in ["aGVsbG8", " aGVs\\nbG8 = ", "aGVsbG8=ignored", "aGVsbG8=="] {
         check::<v1::secret::Value>(&format!(r#"{{"data":"{text}"}}"#), r#"{"data":"aGVsbG8="}"#);
     }
@@ -138,7 +138,7 @@ fn unset_fields_with_a_default_are_shown_unless_deprecated() {
 }
 
 #[test]
-fn empty_lists_are_left_out_but_for_those_of_a_few_answers() {
+fn empty_lists_are_omitted_except_in_some_responses() {
     check::<v1::Parameters>(r#"{"parameter":[]}"#, "{}");
     check::<master::response::GetOperations>("{}", "{}");
     check::<master::response::GetTasks>(
@@ -157,7 +157,7 @@ fn null_means_unset() {
 }
 
 #[test]
-fn the_last_of_several_values_counts() {
+fn the_last_duplicate_key_wins() {
     check::<v1::TaskId>(r#"{"value":"a","value":"b"}"#, r#"{"value":"b"}"#);
     convert_error::<v1::TaskId>(r#"{"value":"a","value":null}"#, "Missing required fields: value");
 }
@@ -236,14 +236,14 @@ fn the_names_of_missing_fields_are_limited() {
 }
 
 #[test]
-fn errors_quote_little_of_what_was_sent() {
+fn errors_truncate_quoted_input() {
     let text = format!(r#"{{"list_files":"{}"}}"#, "é".repeat(100_000));
     let error = from_slice::<master::Call>(text.as_bytes()).unwrap_err().to_string();
     assert!(error.chars().count() <= MAX_ERROR_CHARS + 1);
 }
 
 #[test]
-fn what_is_not_json_is_told_from_what_does_not_fit() {
+fn syntax_errors_differ_from_conversion_errors() {
     for text in ["", "{", "{\"type\":1", "{\"type\":1} x", "{}{}", "{'type':1}", "{\"a\":}", "nul"]
     {
         parse_error::<master::Call>(text);
@@ -257,18 +257,18 @@ fn what_is_not_json_is_told_from_what_does_not_fit() {
 }
 
 #[test]
-fn what_follows_the_message_is_quoted() {
-    let said = "Parsed JSON included non-whitespace trailing characters: ";
+fn trailing_characters_are_quoted() {
+    let prefix = "Parsed JSON included non-whitespace trailing characters: ";
     let check = |text: &str, rest: &str| {
         let error = from_slice::<master::Call>(text.as_bytes()).unwrap_err();
-        assert_eq!(error, JsonError::Parse(format!("{said}{rest}")));
+        assert_eq!(error, JsonError::Parse(format!("{prefix}{rest}")));
     };
     check(r#"{"type":"GET_HEALTH"} x"#, " x");
     check("{}{}", "{}");
     check(r#"{"type":5}]"#, "]");
     let endless = format!("{{}}{}", "é".repeat(100_000));
     let error = from_slice::<master::Call>(endless.as_bytes()).unwrap_err().to_string();
-    assert!(error.starts_with(said) && error.chars().count() <= MAX_ERROR_CHARS + 1);
+    assert!(error.starts_with(prefix) && error.chars().count() <= MAX_ERROR_CHARS + 1);
 }
 
 #[test]
@@ -289,7 +289,7 @@ fn unknown_fields_may_nest_deeply_and_known_ones_to_a_limit() {
 fn durations_are_objects() {
     let text = r#"{"agent_id":{"value":"a"},"max_grace_period":{"seconds":600,"nanos":0},"mark_gone":false}"#;
     check::<master::call::DrainAgent>(text, text);
-    // the same length as GET_AGENTS shows it
+    // The same duration in the format of `GET_AGENTS`.
     let shown = text.replace(r#""seconds":600,"nanos":0"#, r#""nanoseconds":600000000000"#);
     check::<master::call::DrainAgent>(&shown, text);
     assert!(from_slice::<master::call::DrainAgent>(br#"{"max_grace_period":"10mins"}"#).is_err());
@@ -307,7 +307,7 @@ fn maps_are_objects() {
 }
 
 #[test]
-fn the_last_member_of_a_oneof_counts() {
+fn the_last_member_of_a_oneof_wins() {
     check::<scheduler::attribute_constraint::Selector>(
         r#"{"attribute_name":"a","pseudoattribute_type":"ZONE"}"#,
         r#"{"pseudoattribute_type":"ZONE"}"#,

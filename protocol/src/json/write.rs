@@ -11,12 +11,12 @@ use std::marker::PhantomData;
 pub struct Output<'a, M>(&'a mut M);
 
 impl<M: SerializeMap> Output<'_, M> {
-    /// A field that is always shown.
+    /// Writes a field unconditionally.
     pub fn value<C: Codec<T>, T>(&mut self, name: &'static str, value: &T) -> Result<(), M::Error> {
         self.optional::<C, T>(name, Some(value))
     }
 
-    /// A field that is shown when it is set.
+    /// Writes a field if it is set.
     pub fn optional<C: Codec<T>, T>(
         &mut self,
         name: &'static str,
@@ -30,7 +30,7 @@ impl<M: SerializeMap> Output<'_, M> {
         }
     }
 
-    /// A list, shown unless it is empty.
+    /// Writes a list unless it is empty.
     pub fn repeated<C: Codec<T>, T>(
         &mut self,
         name: &'static str,
@@ -39,7 +39,7 @@ impl<M: SerializeMap> Output<'_, M> {
         if values.is_empty() { Ok(()) } else { self.list::<C, T>(name, values) }
     }
 
-    /// A list that is shown even when it is empty.
+    /// Writes a list even if it is empty.
     pub fn list<C: Codec<T>, T>(
         &mut self,
         name: &'static str,
@@ -48,7 +48,7 @@ impl<M: SerializeMap> Output<'_, M> {
         self.0.serialize_entry(name, &Elements::<C, T>(values, PhantomData))
     }
 
-    /// A map, shown as an object unless it is empty.
+    /// Writes a map as an object unless it is empty.
     pub fn map<C: Codec<T>, T>(
         &mut self,
         name: &'static str,
@@ -71,7 +71,7 @@ pub(super) fn write_message<M: JsonMessage, S: Serializer>(
     map.end()
 }
 
-/// A value in the form that the codec `C` gives it.
+/// Serializes a value with the codec `C`.
 struct As<'a, C, T>(&'a T, PhantomData<C>);
 
 impl<C: Codec<T>, T> Serialize for As<'_, C, T> {

@@ -11,38 +11,38 @@ use std::borrow::Cow;
 
 /// A message whose bytes can be checked. Implemented by the build script.
 pub trait Checked {
-    /// What to check.
+    /// The validation table of the message.
     const TABLE: &'static Table;
 }
 
-/// The fields of one message, by rising tag, without those that need no check.
+/// The fields of one message that need validation, sorted by tag.
 #[derive(Debug)]
 pub struct Table {
     /// At most 128.
     pub fields: &'static [Field],
-    /// What the message itself takes in memory.
+    /// The in-memory size of the message itself.
     pub bytes: usize,
 }
 
-/// One field.
+/// The validation rule for one field.
 #[derive(Debug)]
 pub struct Field {
-    /// Its number.
+    /// The field number.
     pub tag: u32,
     /// Its name in the .proto.
     pub name: &'static str,
-    /// Whether every message has it.
+    /// Whether the field is required.
     pub required: bool,
-    /// What there is to check in it.
+    /// How to validate the value.
     pub content: Content,
 }
 
-/// What a field holds.
+/// The type of a field's value.
 #[derive(Debug)]
 pub enum Content {
-    /// Nothing that needs a check.
+    /// A value that needs no validation.
     Plain,
-    /// A value of an enum, and how to tell whether it is known.
+    /// An enum, with a function that recognizes its known values.
     Enumeration(fn(i32) -> bool),
     /// A message.
     Message(&'static Table),
@@ -50,18 +50,18 @@ pub enum Content {
     Map(&'static Table),
 }
 
-/// How much more memory messages may take than their bytes.
-const TIMES: usize = 64;
-/// The table of a map entry is that of its value, under this tag.
+/// The memory budget of decoded messages, as a multiple of the input size.
+const MEMORY_FACTOR: usize = 64;
+/// The tag of the value in a map entry.
 const MAP_VALUE_TAG: u32 = 2;
 
-/// Checks a message; what comes back is the message without enum values that are not known.
+/// Validates a message and returns it without unknown enum values.
 pub(super) fn check<M: Checked>(bytes: &[u8]) -> Result<Cow<'_, [u8]>, ProtobufError> {
-    let mut walk = Walk { report: Report::of_input::<M>(bytes.len(), TIMES), depth: 0 };
-    let kept = walk.message(M::TABLE, bytes)?;
+    let mut walk = Walk { report: Report::of_input::<M>(bytes.len(), MEMORY_FACTOR), depth: 0 };
+    let output = walk.message(M::TABLE, bytes)?;
     match walk.report.into_missing() {
         Some(missing) => Err(ProtobufError::Missing(missing)),
-        None => Ok(kept),
+        None => Ok(output),
     }
 }
 
@@ -83,24 +83,23 @@ impl Walk {
             return Err(ProtobufError::TooMuch);
         }
         self.depth += 1;
-        let (kept, seen) = self.fields(table, bytes)?;
+        let (output, seen) = self.fields(table, bytes)?;
         self.depth -= 1;
         for (index, field) in table.fields.iter().enumerate() {
             if field.required && seen >> index & 1 == 0 {
                 self.report.miss(field.name);
             }
         }
-        Ok(kept)
+        Ok(output)
     }
 
-    /// The fields that stay, and which of the table's were among them (bit `i` for
-    /// `table.fields[i]`).
+    /// Returns the retained fields and a bit set of the table's fields that were present.
     fn fields<'a>(
         &mut self,
         table: &'static Table,
         bytes: &'a [u8],
     ) -> Result<(Cow<'a, [u8]>, u128), ProtobufError> {
-        let mut kept = Kept { bytes, up_to: 0, changed: None };
+        let mut output = Rewriter { bytes, up_to: 0, changed: None };
         let (mut rest, mut seen) = (bytes, 0u128);
         while !rest.is_empty() {
             let start = bytes.len() - rest.len();
@@ -111,14 +110,14 @@ impl Walk {
             };
             match self.field(&table.fields[index], &raw)? {
                 Verdict::Keep => seen |= 1 << index,
-                Verdict::Drop => kept.replace(start, end, &[]),
+                Verdict::Drop => output.replace(start, end, &[]),
                 Verdict::Replace(field) => {
                     seen |= 1 << index;
-                    kept.replace(start, end, &field);
+                    output.replace(start, end, &field);
                 }
             }
         }
-        Ok((kept.finish(), seen))
+        Ok((output.finish(), seen))
     }
 
     fn field(
@@ -126,7 +125,7 @@ impl Walk {
         field: &'static Field,
         raw: &RawField<'_>,
     ) -> Result<Verdict, ProtobufError> {
-        let whole = match (&field.content, raw.wire_type) {
+        let checked = match (&field.content, raw.wire_type) {
             (Content::Enumeration(known), WireType::Varint) => {
                 let number = decode_varint(&mut &*raw.payload)?;
                 return Ok(if known(number as i32) { Verdict::Keep } else { Verdict::Drop });
@@ -140,10 +139,10 @@ impl Walk {
             (Content::Map(table), WireType::LengthDelimited) => {
                 self.within(field.name, |walk| walk.map_entry(table, raw.payload))?
             }
-            // Nothing to check, or not what the field should look like: prost says so.
+            // There is nothing to validate, or the wire type is wrong, which prost reports.
             _ => return Ok(Verdict::Keep),
         };
-        match whole {
+        match checked {
             Cow::Borrowed(_) => Ok(Verdict::Keep),
             Cow::Owned(payload) => Ok(Verdict::Replace(length_delimited(raw.tag, &payload))),
         }
@@ -154,7 +153,7 @@ impl Walk {
         value: &'static Table,
         bytes: &'a [u8],
     ) -> Result<Cow<'a, [u8]>, ProtobufError> {
-        let mut kept = Kept { bytes, up_to: 0, changed: None };
+        let mut output = Rewriter { bytes, up_to: 0, changed: None };
         let mut rest = bytes;
         while !rest.is_empty() {
             let start = bytes.len() - rest.len();
@@ -164,10 +163,10 @@ impl Walk {
             }
             if let Cow::Owned(payload) = self.message(value, raw.payload)? {
                 let end = bytes.len() - rest.len();
-                kept.replace(start, end, &length_delimited(raw.tag, &payload));
+                output.replace(start, end, &length_delimited(raw.tag, &payload));
             }
         }
-        Ok(kept.finish())
+        Ok(output.finish())
     }
 
     fn within<T>(
@@ -182,19 +181,19 @@ impl Walk {
     }
 }
 
-/// What becomes of one field.
+/// The action for one field.
 enum Verdict {
     Keep,
     Drop,
-    /// The field as it is to be, key included.
+    /// The replacement bytes, including the key.
     Replace(Vec<u8>),
 }
 
-/// One field as it stands in the bytes.
+/// One encoded field.
 struct RawField<'a> {
     tag: u32,
     wire_type: WireType,
-    /// The value; of a length-delimited field, without its length.
+    /// The value, without any length prefix.
     payload: &'a [u8],
 }
 
@@ -218,15 +217,15 @@ impl<'a> RawField<'a> {
     }
 }
 
-/// The bytes of a message, copied only once something in them changes.
-struct Kept<'a> {
+/// The bytes of a message, copied on the first change.
+struct Rewriter<'a> {
     bytes: &'a [u8],
-    /// `changed` stands for all bytes before this position.
+    /// `changed` replaces all bytes before this position.
     up_to: usize,
     changed: Option<Vec<u8>>,
 }
 
-impl<'a> Kept<'a> {
+impl<'a> Rewriter<'a> {
     fn replace(&mut self, start: usize, end: usize, by: &[u8]) {
         let changed = self.changed.get_or_insert_default();
         changed.extend_from_slice(&self.bytes[self.up_to..start]);
@@ -243,18 +242,18 @@ impl<'a> Kept<'a> {
     }
 }
 
-/// Packed enum values, without those that are not known.
+/// Removes unknown values from a packed enum field.
 fn packed(known: fn(i32) -> bool, mut payload: &[u8]) -> Result<Cow<'_, [u8]>, ProtobufError> {
     let bytes = payload;
-    let mut kept = Kept { bytes, up_to: 0, changed: None };
+    let mut output = Rewriter { bytes, up_to: 0, changed: None };
     while !payload.is_empty() {
         let start = bytes.len() - payload.len();
         let number = decode_varint(&mut payload)?;
         if !known(number as i32) {
-            kept.replace(start, bytes.len() - payload.len(), &[]);
+            output.replace(start, bytes.len() - payload.len(), &[]);
         }
     }
-    Ok(kept.finish())
+    Ok(output.finish())
 }
 
 fn length_delimited(tag: u32, payload: &[u8]) -> Vec<u8> {

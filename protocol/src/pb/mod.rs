@@ -6,22 +6,22 @@ mod generated;
 
 pub use check::{Checked, Content, Field, Table};
 
-/// Messages within messages; prost has the same limit.
+/// Maximum nesting depth, the same as prost's.
 const MAX_DEPTH: usize = 100;
 
-/// Why bytes are not the message that was asked for.
+/// An error from decoding protobuf.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtobufError {
     /// The bytes are not protobuf.
     #[error("malformed protobuf: {0}")]
     Malformed(String),
-    /// The bytes are protobuf that nests deeper than any message needs.
+    /// The message is nested too deeply.
     #[error("protobuf nested deeper than {MAX_DEPTH} messages")]
     TooDeep,
-    /// The messages in it would take far more memory than the bytes.
+    /// The decoded message would exceed the memory budget.
     #[error("decoded message exceeds the memory limit; split it into smaller calls")]
     TooMuch,
-    /// Required fields are not there; the text names them.
+    /// Required fields are missing. The text names them.
     #[error("{0}")]
     Missing(String),
 }
@@ -37,7 +37,7 @@ pub fn to_vec<M: prost::Message>(message: &M) -> Vec<u8> {
     message.encode_to_vec()
 }
 
-/// Reads a message. Fields that it does not know are passed over.
+/// Reads a message, skipping unknown fields.
 pub fn from_slice<M: prost::Message + Default + Checked>(bytes: &[u8]) -> Result<M, ProtobufError> {
     let known = check::check::<M>(bytes)?;
     Ok(M::decode(known.as_ref())?)

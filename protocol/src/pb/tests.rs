@@ -16,7 +16,7 @@ fn task_id(value: &str) -> v1::TaskId {
 }
 
 #[test]
-fn what_is_written_is_read_again() {
+fn encoding_round_trips() {
     let status = v1::TaskStatus {
         task_id: task_id("t"),
         state: v1::TaskState::TaskRunning as i32,
@@ -88,7 +88,7 @@ fn unknown_enum_values_deep_in_a_message_leave_the_rest_alone() {
 }
 
 #[test]
-fn packed_enums_lose_what_is_unknown() {
+fn unknown_packed_enum_values_are_dropped() {
     let known = v1::capability_info::Capability::Chown as i32;
     let mut bytes = vec![0x0a, 0];
     prost::encoding::encode_varint(known as u64, &mut bytes);
@@ -99,14 +99,14 @@ fn packed_enums_lose_what_is_unknown() {
 }
 
 #[test]
-fn unknown_fields_are_passed_over() {
+fn unknown_fields_are_skipped() {
     // value "a", then field 1000 as a string.
     let bytes = [0x0a, 1, b'a', 0xc2, 0x3e, 2, 1, 2];
     assert_eq!(from_slice(&bytes), Ok(task_id("a")));
 }
 
 #[test]
-fn garbage_is_refused() {
+fn malformed_input_is_rejected() {
     for bytes in [
         &[0xff, 0xff, 0xff][..],
         &[0x0a],
@@ -121,13 +121,13 @@ fn garbage_is_refused() {
 }
 
 #[test]
-fn a_length_beyond_the_end_is_refused() {
+fn a_length_beyond_the_end_is_rejected() {
     let bytes = [0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
     assert!(matches!(from_slice::<v1::TaskId>(&bytes), Err(ProtobufError::Malformed(_))));
 }
 
 #[test]
-fn deep_nesting_is_refused() {
+fn deep_nesting_is_rejected() {
     let mut id = vec![0x0a, 1, b'x'];
     for _ in 0..20_000 {
         let mut outer = vec![0x0a, 1, b'x', 0x12];
@@ -138,9 +138,9 @@ fn deep_nesting_is_refused() {
     assert_eq!(from_slice::<v1::ContainerId>(&id), Err(ProtobufError::TooDeep));
 }
 
-/// A few bytes can stand for kilobytes of memory.
+/// A few bytes can decode to kilobytes of memory.
 #[test]
-fn messages_take_no_more_than_they_may() {
+fn decoding_has_a_memory_budget() {
     use crate::v1::{AgentId, TaskId, TaskInfo, executor};
     let task = TaskInfo {
         task_id: TaskId { value: String::new() },
@@ -150,7 +150,7 @@ fn messages_take_no_more_than_they_may() {
     let subscribe =
         executor::call::Subscribe { unacknowledged_tasks: vec![task], ..Default::default() };
     let one = to_vec(&executor::Call { subscribe: Some(subscribe), ..Default::default() });
-    // what comes again is added to the list
+    // Concatenated messages append to the repeated field.
     let check = |count: usize| from_slice::<executor::Call>(&one.repeat(count));
     assert!(!matches!(check(1000), Err(ProtobufError::TooMuch)));
     assert_eq!(check(200_000), Err(ProtobufError::TooMuch));

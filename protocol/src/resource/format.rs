@@ -9,7 +9,7 @@ use crate::v1::Resource;
 use crate::v1::resource::ReservationInfo;
 use crate::v1::resource::reservation_info::Type;
 
-/// A message that has resources somewhere in it. Implemented by the build script.
+/// A message that contains resources. Implemented by the build script.
 pub trait HoldsResources {
     /// Visits every resource, at any depth.
     fn visit_resources(&mut self, visit: &mut impl FnMut(&mut Resource));
@@ -21,7 +21,7 @@ impl HoldsResources for Resource {
     }
 }
 
-/// Brings a valid resource of any format to the stack format.
+/// Converts a valid resource of any format to the stack format.
 pub fn upgrade(resource: &mut Resource) {
     let role = resource.role.take().unwrap_or_else(|| role::DEFAULT.to_owned());
     let reservation = resource.reservation.take();
@@ -36,8 +36,7 @@ pub fn upgrade(resource: &mut Resource) {
     });
 }
 
-/// Brings a resource from the stack to the old format. False, and nothing is changed, if that
-/// cannot say it.
+/// Converts a resource from the stack to the old format. Returns false, without a change, for a refined reservation.
 pub fn downgrade(resource: &mut Resource) -> bool {
     if resource.reservations.len() > 1 {
         return false;
@@ -47,13 +46,13 @@ pub fn downgrade(resource: &mut Resource) -> bool {
     true
 }
 
-/// Brings resources to the old format, without those that it cannot say: frameworks without
-/// `RESERVATION_REFINEMENT` never see them (semantics 131).
+/// Converts resources to the old format and drops refined reservations, which frameworks without
+/// `RESERVATION_REFINEMENT` must not see.
 pub fn downgrade_all(resources: &mut Vec<Resource>) {
     resources.retain_mut(downgrade);
 }
 
-/// Brings a resource from the stack to the endpoint format (semantics 132).
+/// Converts a resource from the stack to the endpoint format, which operators receive.
 pub fn for_endpoint(resource: &mut Resource) {
     match resource.reservations.as_slice() {
         [] => resource.role = Some(role::DEFAULT.to_owned()),
@@ -108,7 +107,6 @@ mod tests {
         );
     }
 
-    /// semantics 132
     #[test]
     fn dynamic_reservation() {
         check(
@@ -124,7 +122,6 @@ mod tests {
         );
     }
 
-    /// semantics 131, 132
     #[test]
     fn a_stack_of_reservations_has_no_old_format() {
         let stack =
@@ -166,9 +163,8 @@ mod tests {
     }
 
     proptest! {
-        /// semantics 86
         #[test]
-        fn no_conversion_loses_anything(reservations in prop::collection::vec(reservation(), 0..3)) {
+        fn conversions_are_lossless(reservations in prop::collection::vec(reservation(), 0..3)) {
             let stack = Resource { reservations, ..cpus("") };
             let mut resource = stack.clone();
             for_endpoint(&mut resource);

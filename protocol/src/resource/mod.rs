@@ -17,19 +17,19 @@ use crate::v1::Resource;
 use crate::v1::value::{Range, Ranges, Scalar, Set, Type};
 
 impl Resource {
-    /// An unreserved scalar.
+    /// Creates an unreserved scalar.
     pub fn scalar(name: &str, value: f64) -> Self {
         let scalar = Some(Scalar { value });
         Self { scalar, ..Self::named(name, Type::Scalar) }
     }
 
-    /// Unreserved ranges; `(1, 5)` has both its ends.
+    /// Creates unreserved ranges. Both ends are inclusive.
     pub fn ranges(name: &str, ranges: &[(u64, u64)]) -> Self {
         let range = ranges.iter().map(|&(begin, end)| Range { begin, end }).collect();
         Self { ranges: Some(Ranges { range }), ..Self::named(name, Type::Ranges) }
     }
 
-    /// An unreserved set.
+    /// Creates an unreserved set.
     pub fn set(name: &str, items: &[&str]) -> Self {
         let item = items.iter().map(|&item| item.to_owned()).collect();
         Self { set: Some(Set { item }), ..Self::named(name, Type::Set) }

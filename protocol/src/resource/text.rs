@@ -8,27 +8,27 @@ use crate::v1::value::Type;
 use crate::value_text::{self, ValueError};
 use crate::{size_text, text_file};
 
-/// Why a text is not a list of resources.
+/// An error from parsing resources.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    /// The text starts as JSON does, and is not an array of resources.
+    /// The text starts with `[` but is not a JSON array of resources.
     #[error("cannot parse the resources as a JSON array: {0}")]
     Json(JsonError),
     /// An entry is not of the form `name:value` or `name(role):value`.
     #[error("resource '{0}' is not of the form name:value or name(role):value")]
     Form(String),
-    /// A value cannot be read.
+    /// A value is invalid.
     #[error("resource '{name}' has an invalid value: {source}")]
     Value {
         /// Name of the resource.
         name: String,
-        /// What is wrong with its value.
+        /// The cause.
         source: ValueError,
     },
-    /// A resource is a number, ranges or a set.
+    /// The value is text, which resources do not support.
     #[error("resource '{0}' must be a scalar, ranges or a set, not text")]
     Text(String),
-    /// A resource breaks a rule.
+    /// A resource fails validation.
     #[error(transparent)]
     Invalid(#[from] ResourceError),
 }
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(&serde_json::to_value(resources).unwrap(), expected, "{text}");
     }
 
-    fn refused(text: &str) -> String {
+    fn error_of(text: &str) -> String {
         parse(text, role::DEFAULT).unwrap_err().to_string()
     }
 
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn json_says_the_same() {
+    fn json_arrays_are_parsed() {
         check(
             r#" [{"name":"cpus","type":"SCALAR","scalar":{"value":8},"role":"*"},
                  {"name":"mem","type":"SCALAR","scalar":{"value":512},"role":"a"},
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_role_is_for_those_without_one() {
+    fn the_default_role_applies_to_resources_without_a_role() {
         check(
             "cpus:1;mem(b):2;disk(*):3",
             "a",
@@ -173,21 +173,21 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn errors_name_the_invalid_resource() {
         for text in ["cpus", "cpus(a:1", "cpus)a(:1", "cpus(a)b:1", ":1", "(a):1"] {
-            assert!(refused(text).contains("is not of the form"), "{text}");
+            assert!(error_of(text).contains("is not of the form"), "{text}");
         }
-        assert_eq!(refused("cpus:"), "resource 'cpus' has an invalid value: the value is empty");
+        assert_eq!(error_of("cpus:"), "resource 'cpus' has an invalid value: the value is empty");
         assert_eq!(
-            refused("cpus:many"),
+            error_of("cpus:many"),
             "resource 'cpus' must be a scalar, ranges or a set, not text"
         );
-        assert!(refused("[{]").starts_with("cannot parse the resources as a JSON array"));
-        assert!(refused(r#"[{"name":"cpus"}]"#).contains("Missing required fields: [0].type"));
+        assert!(error_of("[{]").starts_with("cannot parse the resources as a JSON array"));
+        assert!(error_of(r#"[{"name":"cpus"}]"#).contains("Missing required fields: [0].type"));
     }
 
     #[test]
-    fn rules_are_checked() {
+    fn parsed_resources_are_validated() {
         for text in [
             "cpus:-1",
             "cpus:0.0001",

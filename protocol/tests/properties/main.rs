@@ -29,7 +29,7 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 /// equal bytes.
 type Encoded = (Vec<u8>, Vec<u8>);
 
-/// One type of message: its full name, and our readers for it.
+/// A message type: its full name and its decoders.
 struct Subject {
     name: &'static str,
     from_protobuf: fn(&[u8]) -> Result<Encoded, ProtobufError>,
@@ -57,7 +57,7 @@ fn encoded<M: Message + JsonMessage + Serialize>(message: &M) -> Encoded {
     (pb::to_vec(message), json::to_vec(message))
 }
 
-/// Every v1 message; the build script lists them.
+/// Returns every v1 message type, as listed by the build script.
 fn subjects() -> Vec<Subject> {
     include!(concat!(env!("OUT_DIR"), "/subjects.rs"))
 }
@@ -66,18 +66,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn a_whole_message_keeps_everything_in_both_encodings(bytes in random::entropy()) {
-        subjects().iter().try_for_each(|subject| whole(subject, &bytes))?;
+    fn complete_messages_round_trip_in_both_encodings(bytes in random::entropy()) {
+        subjects().iter().try_for_each(|subject| complete(subject, &bytes))?;
     }
 
     #[test]
-    fn a_message_is_refused_if_and_only_if_it_lacks_a_required_field(bytes in random::entropy()) {
+    fn a_message_is_rejected_if_and_only_if_it_lacks_a_required_field(bytes in random::entropy()) {
         subjects().iter().try_for_each(|subject| incomplete(subject, &bytes))?;
     }
 
     #[test]
-    fn damaged_input_is_read_or_refused_and_no_more(bytes in random::entropy(), at in any::<usize>()) {
-        subjects().iter().try_for_each(|subject| damaged(subject, &bytes, at))?;
+    fn corrupt_input_never_panics(bytes in random::entropy(), at in any::<usize>()) {
+        subjects().iter().try_for_each(|subject| corrupt(subject, &bytes, at))?;
     }
 }
 
@@ -89,7 +89,7 @@ fn random_messages_reach_every_field() {
         let descriptor = subject.descriptor();
         let mut sample = || {
             let bytes = random::entropy().new_tree(&mut runner).unwrap().current();
-            Random::whole(&bytes).message(&descriptor)
+            Random::complete(&bytes).message(&descriptor)
         };
         let samples: Vec<DynamicMessage> = (0..100).map(|_| sample()).collect();
         let fields = descriptor.fields().filter(|field| !random::is_left_out(field));
@@ -99,20 +99,20 @@ fn random_messages_reach_every_field() {
     assert_eq!(unreached, Vec::<String>::new());
 }
 
-fn whole(subject: &Subject, bytes: &[u8]) -> TestCaseResult {
+fn complete(subject: &Subject, bytes: &[u8]) -> TestCaseResult {
     let name = subject.name;
-    let sent = Random::whole(bytes).message(&subject.descriptor());
+    let sent = Random::complete(bytes).message(&subject.descriptor());
     let (binary, text) = (subject.from_protobuf)(&sent.encode_to_vec()).map_err(fail)?;
     let again = (subject.from_protobuf)(&binary).map_err(fail)?;
     prop_assert_eq!(again, (binary.clone(), text.clone()), "{} changes in protobuf", name);
 
-    // Reading sets what had been unset and has a default, which the text does not show.
+    // Decoding JSON sets unset fields that have a default, which does not change the text.
     let (defaulted, again) = (subject.from_json)(&text).map_err(fail)?;
-    prop_assert_eq!(shown(&again), shown(&text), "{} changes in JSON", name);
+    prop_assert_eq!(lossy(&again), lossy(&text), "{} changes in JSON", name);
 
-    let judged = reflect_read(subject, &text).encode_to_vec();
-    let (judged, _) = (subject.from_protobuf)(&judged).map_err(fail)?;
-    prop_assert_eq!(judged, defaulted, "{}: prost-reflect reads our JSON differently", name);
+    let reference = reflect_read(subject, &text).encode_to_vec();
+    let (reference, _) = (subject.from_protobuf)(&reference).map_err(fail)?;
+    prop_assert_eq!(reference, defaulted, "{}: prost-reflect reads our JSON differently", name);
     let (read, _) = (subject.from_json)(&reflect_write(&sent)).map_err(fail)?;
     prop_assert_eq!(read, binary, "{}: we read the JSON of prost-reflect differently", name);
     Ok(())
@@ -134,9 +134,9 @@ fn incomplete(subject: &Subject, bytes: &[u8]) -> TestCaseResult {
     Ok(())
 }
 
-/// One bit is flipped, or the end is cut off; half of a JSON text is no JSON.
-fn damaged(subject: &Subject, bytes: &[u8], at: usize) -> TestCaseResult {
-    let sent = Random::whole(bytes).message(&subject.descriptor());
+/// Flips one bit or truncates the input. Truncated JSON must be a syntax error.
+fn corrupt(subject: &Subject, bytes: &[u8], at: usize) -> TestCaseResult {
+    let sent = Random::complete(bytes).message(&subject.descriptor());
     let text = reflect_write(&sent);
     let half = &text[..at % text.len()];
     prop_assert!(matches!((subject.from_json)(half), Err(JsonError::Parse(_))), "{:?}", half);
@@ -155,8 +155,8 @@ fn flipped(mut bytes: Vec<u8>, at: usize) -> Vec<u8> {
     bytes
 }
 
-/// A text that a failed assertion can show.
-fn shown(text: &[u8]) -> String {
+/// Converts bytes to text for assertion messages.
+fn lossy(text: &[u8]) -> String {
     String::from_utf8_lossy(text).into_owned()
 }
 

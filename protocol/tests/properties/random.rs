@@ -7,27 +7,27 @@ use prost_reflect::{
 };
 use std::collections::HashMap;
 
-/// Messages within messages; below this depth only required fields are set.
+/// Below this nesting depth, only required fields are set.
 const MAX_DEPTH: usize = 6;
 
-/// What messages are made from.
+/// Generates the bytes that drive [`Random`].
 pub(crate) fn entropy() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(any::<u8>(), 0..400)
 }
 
-/// prost-reflect writes a Duration as text, which Mesos does not take.
+/// Returns whether a field is a `Duration`. prost-reflect writes those as strings, which Mesos rejects.
 pub(crate) fn is_left_out(field: &FieldDescriptor) -> bool {
     matches!(field.kind(), Kind::Message(kind) if kind.full_name() == "google.protobuf.Duration")
 }
 
-/// Whether the oneof of a field has a member already: another would displace it.
-fn is_taken(message: &DynamicMessage, field: &FieldDescriptor) -> bool {
+/// Returns whether the field's oneof already has a member, which this field would replace.
+fn has_oneof_member(message: &DynamicMessage, field: &FieldDescriptor) -> bool {
     let members =
         field.containing_oneof().into_iter().flat_map(|oneof| oneof.fields().collect::<Vec<_>>());
     members.into_iter().any(|member| message.has_field(&member))
 }
 
-/// Makes messages; when its bytes are used up, all that remains is zero, empty or unset.
+/// Generates messages. Once its bytes are exhausted, all remaining values are zero, empty or unset.
 pub(crate) struct Random<'a> {
     bytes: std::slice::Iter<'a, u8>,
     /// Required fields that were left out.
@@ -36,17 +36,17 @@ pub(crate) struct Random<'a> {
 }
 
 impl<'a> Random<'a> {
-    /// Makes messages with all their required fields.
-    pub(crate) fn whole(bytes: &'a [u8]) -> Self {
+    /// Creates a generator that sets all required fields.
+    pub(crate) fn complete(bytes: &'a [u8]) -> Self {
         Self { bytes: bytes.iter(), omitted: 0, omits: false }
     }
 
-    /// Makes messages that may lack required fields.
+    /// Creates a generator that may omit required fields.
     pub(crate) fn incomplete(bytes: &'a [u8]) -> Self {
-        Self { omits: true, ..Self::whole(bytes) }
+        Self { omits: true, ..Self::complete(bytes) }
     }
 
-    /// A message of the given type.
+    /// Generates a message of the given type.
     pub(crate) fn message(&mut self, descriptor: &MessageDescriptor) -> DynamicMessage {
         self.nested(descriptor, 0)
     }
@@ -68,7 +68,7 @@ impl<'a> Random<'a> {
     fn nested(&mut self, descriptor: &MessageDescriptor, depth: usize) -> DynamicMessage {
         let mut message = DynamicMessage::new(descriptor.clone());
         for field in descriptor.fields().filter(|field| !is_left_out(field)) {
-            // prost-reflect writes it as text, which Mesos does not take.
+            // prost-reflect writes it as a string, which Mesos rejects.
             if matches!(field.kind(), Kind::Message(kind) if kind.full_name() == "google.protobuf.Duration")
             {
                 continue;
@@ -78,7 +78,7 @@ impl<'a> Random<'a> {
                 self.omitted += usize::from(omit);
                 !omit
             } else {
-                depth < MAX_DEPTH && self.byte() % 4 == 1 && !is_taken(&message, &field)
+                depth < MAX_DEPTH && self.byte() % 4 == 1 && !has_oneof_member(&message, &field)
             };
             if set {
                 let value = self.field(&field, depth);
@@ -131,7 +131,7 @@ impl<'a> Random<'a> {
             2 => f64::NEG_INFINITY,
             3 => self.number() as f64,
             4 => -1.5,
-            // NaN is not equal to itself, so no law holds for it.
+            // NaN is not equal to itself, so it would fail every round trip.
             _ => {
                 Some(f64::from_bits(self.number())).filter(|number| !number.is_nan()).unwrap_or(0.1)
             }

@@ -11,9 +11,9 @@ use statemachine::{
 };
 
 const AGENTS: usize = 100;
-/// How often reading is measured.
+/// Rounds per read measurement.
 const ROUNDS: usize = 5;
-/// How many commands an entry of the journal has when masters are not that busy.
+/// Commands per journal entry under moderate load.
 const COMMANDS: usize = 5;
 
 struct Bench {
@@ -30,13 +30,13 @@ impl Bench {
         Self { state: State::default(), context, journal: Vec::new(), events: 0 }
     }
 
-    /// Decides commands as one turn of the leader does.
-    fn turn(&mut self, commands: impl IntoIterator<Item = Command>) {
+    /// Decides commands as one iteration of the leader loop does.
+    fn decide_batch(&mut self, commands: impl IntoIterator<Item = Command>) {
         self.context.now.0 += 1;
         self.context.seed += 1;
         let mut records = Vec::new();
         for command in commands {
-            let decision = decide(&mut self.state, &self.context, &command).expect("not refused");
+            let decision = decide(&mut self.state, &self.context, &command).expect("accepted");
             self.events += decision.events.len();
             let cause = command.name().to_owned();
             records.push(Record { cause, principal: None, origin: None, events: decision.events });
@@ -45,20 +45,20 @@ impl Bench {
     }
 }
 
-fn update(state: &State, id: usize, told: TaskState) -> Command {
+fn update(state: &State, id: usize, next_state: TaskState) -> Command {
     let key = statemachine::TaskKey { framework: FrameworkId(0), task: format!("t{id}").into() };
     let agent = state.tasks[&key].agent;
     let session = state.agents[&agent].session().expect("connected");
-    let mut update = [told as u8; 16];
+    let mut update = [next_state as u8; 16];
     update[..8].copy_from_slice(&(id as u64).to_le_bytes());
     let status = Status {
         update: Some(UpdateId(update)),
         payload: vec![0; 150].into(),
-        ..Status::by_master(told, statemachine::Reason(0), "", Time(1))
+        ..Status::by_master(next_state, statemachine::Reason(0), "", Time(1))
     };
     let (framework, task) = ("c-0000".into(), key.task);
     let (executor, status) = (None, Arc::new(status));
-    task::Update { agent, session, framework, task, executor, status, latest: told }.into()
+    task::Update { agent, session, framework, task, executor, status, latest: next_state }.into()
 }
 
 fn acknowledge(state: &State, id: usize) -> Option<Command> {
@@ -70,7 +70,7 @@ fn acknowledge(state: &State, id: usize) -> Option<Command> {
 }
 
 fn launch(bench: &mut Bench, first: usize, tasks: usize) {
-    bench.turn([allocator::Allocate::default().into()]);
+    bench.decide_batch([allocator::Allocate::default().into()]);
     let offers: Vec<_> = bench.state.offers.values().cloned().collect();
     let each = tasks.div_ceil(offers.len());
     let commands: Vec<Command> = offers
@@ -94,7 +94,7 @@ fn launch(bench: &mut Bench, first: usize, tasks: usize) {
             .into()
         })
         .collect();
-    bench.turn(commands);
+    bench.decide_batch(commands);
 }
 
 fn resident_kib() -> u64 {
@@ -104,7 +104,9 @@ fn resident_kib() -> u64 {
 }
 
 fn set_up(bench: &mut Bench) {
-    bench.turn([cluster::Lead { term: 1, leader: 1, cluster: "c".into(), public: None }.into()]);
+    bench.decide_batch([
+        cluster::Lead { term: 1, leader: 1, cluster: "c".into(), public: None }.into()
+    ]);
     let agents = (0..AGENTS).map(|number| {
         agent::Register {
             agent: None,
@@ -131,8 +133,8 @@ fn set_up(bench: &mut Bench) {
         }
         .into()
     });
-    bench.turn(agents.collect::<Vec<Command>>());
-    bench.turn([framework::Subscribe {
+    bench.decide_batch(agents.collect::<Vec<Command>>());
+    bench.decide_batch([framework::Subscribe {
         wire_id: None,
         description: framework::Description {
             principal: None,
@@ -156,20 +158,20 @@ fn rate(what: &str, events: usize, started: Instant) {
     println!("{what:32} {:>10.0} events/s", events as f64 / seconds);
 }
 
-/// Time that a processor has spent on this thread.
-fn spent() -> f64 {
-    let spent = std::fs::read_to_string("/proc/thread-self/schedstat").expect("is on Linux");
-    let nanoseconds = spent.split(' ').next().and_then(|text| text.parse().ok());
+/// Returns this thread's CPU time in seconds.
+fn cpu_seconds() -> f64 {
+    let cpu_seconds = std::fs::read_to_string("/proc/thread-self/schedstat").expect("is on Linux");
+    let nanoseconds = cpu_seconds.split(' ').next().and_then(|text| text.parse().ok());
     nanoseconds.unwrap_or(0.0) / 1e9
 }
 
-/// The median of some rounds, in processor time, which other work on the machine changes little.
+/// Prints the median rate of several rounds. It uses CPU time, which background load barely affects.
 fn measure(what: &str, events: usize, mut round: impl FnMut()) {
     let mut rates: Vec<f64> = (0..ROUNDS)
         .map(|_| {
-            let started = spent();
+            let started = cpu_seconds();
             round();
-            events as f64 / (spent() - started)
+            events as f64 / (cpu_seconds() - started)
         })
         .collect();
     rates.sort_by(f64::total_cmp);
@@ -191,12 +193,12 @@ fn read(bench: &Bench) {
     let few: Vec<Vec<u8>> = few.collect();
     measure("  each of many states shown", bench.events, || {
         let mut replica = State::default();
-        let mut shown = Arc::new(replica.clone());
+        let mut published = Arc::new(replica.clone());
         for bytes in &few {
             decode(bytes).apply(&mut replica);
-            shown = Arc::new(replica.clone());
+            published = Arc::new(replica.clone());
         }
-        assert_eq!(shown.cluster.events, bench.state.cluster.events);
+        assert_eq!(published.cluster.events, bench.state.cluster.events);
     });
 }
 
@@ -209,16 +211,17 @@ pub(crate) fn run(tasks: usize) {
         launch(&mut bench, first, 1000.min(tasks - first));
     }
     rate("decided launches", bench.events, started);
-    for told in [TaskState::Running, TaskState::Finished] {
+    for next_state in [TaskState::Running, TaskState::Finished] {
         let (events, started) = (bench.events, Instant::now());
         for first in (0..tasks).step_by(256) {
             let ids = first..(first + 256).min(tasks);
-            let updates: Vec<_> = ids.clone().map(|id| update(&bench.state, id, told)).collect();
-            bench.turn(updates);
+            let updates: Vec<_> =
+                ids.clone().map(|id| update(&bench.state, id, next_state)).collect();
+            bench.decide_batch(updates);
             let done: Vec<_> = ids.filter_map(|id| acknowledge(&bench.state, id)).collect();
-            bench.turn(done);
+            bench.decide_batch(done);
         }
-        rate(&format!("decided {told:?}, acknowledged"), bench.events - events, started);
+        rate(&format!("decided {next_state:?}, acknowledged"), bench.events - events, started);
         let journal_kib = bench.journal.iter().map(Vec::len).sum::<usize>() as u64 / 1024;
         let grown = resident_kib().saturating_sub(before).saturating_sub(journal_kib);
         println!(

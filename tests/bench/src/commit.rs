@@ -14,14 +14,14 @@ use tokio::sync::oneshot;
 
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(2);
-/// Members, writers that each wait for their entry, and bytes of an entry.
+/// Members, writers with one entry in flight each, and entry size in bytes.
 const LOADS: [(u64, usize, usize); 6] = [
     (1, 1, 256),
     (1, 1024, 256),
     (3, 1, 256),
     (3, 64, 256),
     (3, 1024, 256),
-    // what the leader loop does: some batches of many events in flight
+    // Like the leader loop: a few large batches in flight.
     (3, 8, 16 << 10),
 ];
 
@@ -71,7 +71,7 @@ async fn form(members: u64, dir: &std::path::Path) -> io::Result<BTreeMap<u64, J
     Ok(quorum)
 }
 
-/// Entries committed a second.
+/// Returns committed entries per second.
 async fn commits(quorum: &BTreeMap<u64, Journal>, writers: usize, bytes: usize) -> f64 {
     let (journal, term) = eventually("a leader", || {
         quorum.values().find_map(|journal| match *journal.leadership().borrow() {
@@ -100,7 +100,7 @@ async fn commits(quorum: &BTreeMap<u64, Journal>, writers: usize, bytes: usize) 
     count.load(Ordering::Relaxed) as f64 / start.elapsed().as_secs_f64()
 }
 
-/// What the disk does when one writer waits for each write.
+/// Returns synced writes per second for a single writer.
 fn fdatasyncs(dir: &std::path::Path) -> io::Result<f64> {
     let mut file = File::create(dir.join("raw"))?;
     let (start, mut count) = (Instant::now(), 0.0);
@@ -112,7 +112,7 @@ fn fdatasyncs(dir: &std::path::Path) -> io::Result<f64> {
     Ok(count / start.elapsed().as_secs_f64())
 }
 
-/// Median, and the extremes.
+/// Formats the median, minimum and maximum.
 fn spread(mut rates: Vec<f64>) -> String {
     rates.sort_by(f64::total_cmp);
     let at = |index: usize| rates.get(index).copied().unwrap_or_default();

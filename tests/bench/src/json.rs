@@ -43,7 +43,7 @@ fn measure<T>(name: &str, mut action: impl FnMut() -> T) {
     println!("{name:26} median {median:6.2} us   p10 {low:6.2}   p90 {high:6.2}");
 }
 
-/// Nanoseconds per action.
+/// Returns nanoseconds per action.
 fn round<T>(action: &mut impl FnMut() -> T) -> f64 {
     let start = Instant::now();
     let mut count = 0u32;

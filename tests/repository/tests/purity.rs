@@ -28,12 +28,12 @@ fn dependencies(package: &str) -> Vec<String> {
 
 fn check(package: &str, forbidden: &[&str]) {
     let found = dependencies(package);
-    assert!(found.contains(&package.to_owned()), "cargo tree does not speak of {package}");
+    assert!(found.contains(&package.to_owned()), "cargo tree does not list {package}");
     let found: Vec<_> = found.iter().filter(|name| forbidden.contains(&name.as_str())).collect();
     assert!(found.is_empty(), "{package} depends on {found:?}");
 }
 
-const OURS: [&str; 10] = [
+const WORKSPACE_CRATES: [&str; 10] = [
     "statemachine",
     "journal",
     "protocol",
@@ -46,31 +46,31 @@ const OURS: [&str; 10] = [
     "proptests",
 ];
 
-/// All of ours but these.
-fn ours_but(allowed: &[&str]) -> Vec<&'static str> {
-    OURS.into_iter().filter(|name| !allowed.contains(name)).collect()
+/// Returns all workspace crates except `allowed`.
+fn crates_except(allowed: &[&str]) -> Vec<&'static str> {
+    WORKSPACE_CRATES.into_iter().filter(|name| !allowed.contains(name)).collect()
 }
 
 #[test]
-fn the_core_does_no_io_and_has_no_clock_or_chance() {
+fn the_core_has_no_io_clock_or_randomness() {
     let outside = ["tokio", "async-std", "rand", "getrandom", "chrono", "time", "uuid", "hyper"];
     check("statemachine", &outside);
     check("statemachine", &["prost", "tonic", "redb", "openraft", "nix", "tracing"]);
-    check("statemachine", &ours_but(&["statemachine"]));
+    check("statemachine", &crates_except(&["statemachine"]));
 }
 
 #[test]
-fn the_journal_knows_no_mesos() {
+fn the_journal_does_not_depend_on_mesos_types() {
     check("journal", &["prost", "tonic", "axum", "hyper"]);
-    check("journal", &ours_but(&["journal"]));
+    check("journal", &crates_except(&["journal"]));
 }
 
-/// tokio is there, under tonic's generated services; nothing that decides or stores is.
+/// tokio is allowed, because tonic's generated services need it.
 #[test]
-fn the_protocol_only_translates() {
+fn the_protocol_has_no_storage_or_cluster_logic() {
     check("protocol", &["rand", "redb", "openraft", "nix", "tracing-subscriber"]);
-    check("protocol", &ours_but(&["protocol"]));
-    check("libprocess", &ours_but(&["protocol"]));
+    check("protocol", &crates_except(&["protocol"]));
+    check("libprocess", &crates_except(&["protocol"]));
 }
 
 /// The sources are checked too, because `protocol` brings in tokio and `std` has a clock and I/O.
@@ -104,22 +104,22 @@ fn the_agent_core_has_no_io_clock_or_randomness() {
 
 #[test]
 fn client_libraries_depend_only_on_the_protocol() {
-    check("zookeeper", &ours_but(&["protocol"]));
-    check("libmesos", &ours_but(&["protocol"]));
+    check("zookeeper", &crates_except(&["protocol"]));
+    check("libmesos", &crates_except(&["protocol"]));
 }
 
 #[test]
-fn agents_know_no_cluster_state() {
-    check("agent", &ours_but(&["agent", "protocol"]));
+fn the_agent_does_not_depend_on_cluster_state() {
+    check("agent", &crates_except(&["agent", "protocol"]));
 }
 
 #[test]
 fn replay_needs_no_master() {
-    check("history", &ours_but(&["history", "statemachine", "journal", "protocol"]));
-    check("query", &ours_but(&["query", "history", "statemachine", "journal", "protocol"]));
+    check("history", &crates_except(&["history", "statemachine", "journal", "protocol"]));
+    check("query", &crates_except(&["query", "history", "statemachine", "journal", "protocol"]));
     check(
         "replay",
-        &ours_but(&["replay", "query", "history", "statemachine", "journal", "protocol"]),
+        &crates_except(&["replay", "query", "history", "statemachine", "journal", "protocol"]),
     );
 }
 
@@ -130,8 +130,8 @@ fn the_master_does_not_depend_on_the_replay_tools() {
 
 #[test]
 fn shared_server_code_depends_on_neither_daemon() {
-    check("protocol-server", &ours_but(&["protocol"]));
-    check("modules", &ours_but(&["protocol"]));
+    check("protocol-server", &crates_except(&["protocol"]));
+    check("modules", &crates_except(&["protocol"]));
 }
 
 #[test]

@@ -4,10 +4,9 @@ use crate::tree::{check, documents, files, lines, root, shown};
 
 /// Lines of a source file above which it must be split.
 const FILE_LINES_MAX: usize = 800;
-/// Columns of any line. rustfmt holds code to 100; what it leaves alone (comments, text, macros) may be a
-/// little wider, not endless.
+/// Maximum line length. rustfmt limits code to 100 columns, but leaves comments, strings and macros alone.
 const LINE_COLUMNS_MAX: usize = 140;
-/// Work that is announced is work that is not done; it belongs into an issue.
+/// Markers of unfinished work, which belongs in the issue tracker.
 const FORBIDDEN: [&str; 3] = ["TO\u{44}O", "FIX\u{4d}E", "XX\u{58}"];
 
 #[test]
@@ -34,7 +33,7 @@ fn lines_are_short_enough_to_be_read() {
 }
 
 #[test]
-fn nothing_is_put_off() {
+fn there_are_no_markers_of_unfinished_work() {
     let mut broken = Vec::new();
     for path in files(&root(), &[".rs", ".py", ".md", ".proto", ".toml"]) {
         for (number, line) in lines(&path).iter().enumerate() {
@@ -43,24 +42,25 @@ fn nothing_is_put_off() {
             }
         }
     }
-    check("what is not done is an issue, not a remark", &broken);
+    check("unfinished work belongs in the issue tracker", &broken);
 }
 
 #[test]
-fn every_source_file_says_what_it_is_for() {
-    // The tests of a module speak of what the module is for.
-    let silent = files(&root(), &[".rs"]).into_iter().filter(|path| !path.ends_with("tests.rs"));
-    let silent = silent.filter(|path| {
+fn every_source_file_has_a_module_comment() {
+    // A module's `tests.rs` needs no header.
+    let undocumented =
+        files(&root(), &[".rs"]).into_iter().filter(|path| !path.ends_with("tests.rs"));
+    let undocumented = undocumented.filter(|path| {
         let first = lines(path).into_iter().next();
         !first.is_some_and(|line| line.starts_with("//! "))
     });
-    let silent: Vec<_> = silent.map(|path| shown(&path)).collect();
-    check("files begin with their purpose", &silent);
+    let undocumented: Vec<_> = undocumented.map(|path| shown(&path)).collect();
+    check("files begin with their purpose", &undocumented);
 }
 
-/// Where the tests of a crate are one program, a file that this does not name would be run by nobody.
+/// Where a crate's integration tests are one binary, a file that `main.rs` omits never runs.
 #[test]
-fn no_file_of_tests_is_left_out() {
+fn every_test_file_is_declared_in_main() {
     let mut left_out = Vec::new();
     for main in files(&root(), &["main.rs"]).iter().filter(|it| it.ends_with("tests/main.rs")) {
         let (folder, named) = (main.parent().expect("a folder"), lines(main));
@@ -74,7 +74,7 @@ fn no_file_of_tests_is_left_out() {
     check("tests/main.rs names all files beside it", &left_out);
 }
 
-/// Words in backquotes that look like paths below the root: `statemachine/src/event.rs`.
+/// Returns the backquoted words that look like repository paths, such as `statemachine/src/lib.rs`.
 fn paths(line: &str) -> Vec<&str> {
     let quoted = line.split('`').skip(1).step_by(2);
     quoted.filter(|word| is_path(word)).collect()
@@ -86,7 +86,7 @@ fn is_path(word: &str) -> bool {
     word.contains('/') && word.chars().all(plain) && is_top(first)
 }
 
-/// Crates and folders at the root.
+/// Returns whether `name` is a top-level folder.
 fn is_top(name: &str) -> bool {
     !["", "..", "target"].contains(&name) && root().join(name).is_dir()
 }
@@ -95,7 +95,7 @@ fn is_top(name: &str) -> bool {
 fn documents_name_only_what_exists() {
     let mut missing = Vec::new();
     let mut documents = documents();
-    // names of metrics look like paths, and a test of their own holds them to what is there
+    // Metric names look like paths, and have their own test.
     documents.retain(|document| !document.ends_with("docs/reference/metrics.md"));
     for document in &documents {
         for (number, line) in lines(document).iter().enumerate() {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Folders with third-party, recorded or generated files.
-const NOT_OURS: [&str; 5] = ["target", ".git", "golden", "generated", "node_modules"];
+const EXCLUDED: [&str; 5] = ["target", ".git", "golden", "generated", "node_modules"];
 
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace root").to_owned()
@@ -15,7 +15,7 @@ pub(crate) fn files(folder: &Path, endings: &[&str]) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("a readable folder").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if NOT_OURS.contains(&name.as_str()) {
+        if EXCLUDED.contains(&name.as_str()) {
             continue;
         }
         if entry.path().is_dir() {
@@ -34,7 +34,7 @@ pub(crate) fn lines(path: &Path) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// Fails with every place that breaks a rule, not only the first.
+/// Fails with a list of all violations of a rule.
 pub(crate) fn check(rule: &str, broken: &[String]) {
     assert!(broken.is_empty(), "{rule}:\n  {}", broken.join("\n  "));
 }

@@ -18,12 +18,12 @@ pub enum Kind {
     Counter,
 }
 
-/// One number.
+/// One sample.
 #[derive(Debug)]
 struct Metric {
     kind: Kind,
     value: f64,
-    /// The name without what the labels say.
+    /// The name without its label values.
     family: String,
     labels: Vec<(&'static str, String)>,
 }
@@ -98,7 +98,7 @@ impl Metrics {
         for (family, metrics) in families {
             let is_counter = metrics.iter().all(|metric| metric.kind == Kind::Counter);
             let kind = if is_counter { "counter" } else { "gauge" };
-            // writing to a String cannot fail
+            // Writing to a String cannot fail.
             let _ = writeln!(text, "# TYPE {family} {kind}");
             for metric in metrics {
                 let _ = writeln!(text, "{family}{} {}", braced(&metric.labels), metric.value);
@@ -120,7 +120,7 @@ fn exposed(name: &str) -> String {
     format!("mesolith_{prefix}{}", name.chars().map(plain).collect::<String>())
 }
 
-/// `{label="value",…}`, or nothing.
+/// Formats `{label="value",…}`, or an empty string without labels.
 fn braced(labels: &[(&'static str, String)]) -> String {
     if labels.is_empty() {
         return String::new();
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_varies_is_a_part_of_the_name_or_a_label() {
+    fn variable_parts_are_flat_name_segments_or_prometheus_labels() {
         let mut metrics = Metrics::default();
         metrics.counter("master/task_lost/source_master", 2.0);
         metrics.gauge("master/elected", 1.0);

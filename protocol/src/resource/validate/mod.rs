@@ -15,23 +15,22 @@ use prost::Message;
 /// Largest scalar whose thousandths are exact.
 pub const MAX_SCALAR: f64 = 9_007_199_254_740.0;
 
-/// How many bytes one resource may have, encoded: offers and tasks repeat its labels, names and principals. Mesos knows no limit.
+/// Maximum encoded size of one resource, because offers and tasks repeat its labels and principals. Mesos has no limit.
 const RESOURCE_BYTES_MAX: usize = 64 << 10;
 
-/// A rule that a resource breaks.
+/// An invalid resource.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("resource '{name}': {problem}")]
 pub struct ResourceError {
     /// Name of the resource.
     pub name: String,
-    /// What is wrong with it.
+    /// The violated rule.
     pub problem: Problem,
 }
 
-/// What can be wrong with a resource. Each text begins with what clients know from Mesos, where they
-/// can know it.
+/// A violated resource rule. Where Mesos has the same rule, the message starts with Mesos's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the texts say it")]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Problem {
     #[error("Empty resource name")]
     NoName,
@@ -111,7 +110,7 @@ pub fn validate_all(resources: &[Resource]) -> Result<(), ResourceError> {
     resources.iter().try_for_each(validate)
 }
 
-/// Refuses persistent volumes that can only be read. Tasks may use them so, but none is made so.
+/// Rejects read-only persistent volumes. A task may mount a volume read-only, but it must be created read-write.
 pub fn refuse_read_only(resources: &[Resource]) -> Result<(), ResourceError> {
     let is_read_only = |resource: &&Resource| {
         let disk = resource.disk.as_ref().filter(|disk| disk.persistence.is_some());
@@ -203,7 +202,7 @@ fn check_reservations(resource: &Resource) -> Result<(), Problem> {
     Ok(())
 }
 
-/// `role` and `reservation`, where they stand alone (semantics 121).
+/// Validates `role` and `reservation` when `reservations` is empty.
 fn check_old_reservation(resource: &Resource) -> Result<(), Problem> {
     let role = resource.role();
     role::validate(role)?;
@@ -242,7 +241,7 @@ fn check_refinement(outer: &ReservationInfo, inner: &ReservationInfo) -> Result<
     Ok(())
 }
 
-/// The old fields, where they stand beside the one reservation of the stack (semantics 123).
+/// Checks that the old fields agree with the single entry of `reservations`.
 fn check_agreement(resource: &Resource, only: &ReservationInfo) -> Result<(), Problem> {
     let role = resource.role.is_none() || resource.role == only.role;
     let reservation = resource.reservation.as_ref().is_none_or(|old| {

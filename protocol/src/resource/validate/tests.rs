@@ -24,7 +24,6 @@ fn disk(rest: &str, expected: Option<Problem>) {
     check(&format!(r#"{{"name":"disk","type":"SCALAR","scalar":{{"value":1}},{rest}}}"#), expected);
 }
 
-/// semantics 116, 117, 125
 #[test]
 fn scalars_are_positive_after_rounding() {
     scalar("cpus", "0.0005", None);
@@ -39,9 +38,8 @@ fn scalars_are_positive_after_rounding() {
     scalar("gpus", "2.5", Some(Problem::NotWhole));
 }
 
-/// semantics 118
 #[test]
-fn the_value_is_the_one_that_the_type_names() {
+fn the_value_must_match_the_type() {
     let wrong = |name| Some(Problem::WrongValue(name));
     check(r#"{"name":"a","type":"SCALAR"}"#, wrong("scalar"));
     check(r#"{"name":"a","type":"RANGES","scalar":{"value":1}}"#, wrong("ranges"));
@@ -49,9 +47,8 @@ fn the_value_is_the_one_that_the_type_names() {
     check(r#"{"name":"a","type":"TEXT"}"#, Some(Problem::Text));
 }
 
-/// semantics 119
 #[test]
-fn ranges_neither_go_backward_nor_overlap() {
+fn ranges_must_be_ordered_and_disjoint() {
     let ranges = |text: &str, expected| {
         check(
             &format!(r#"{{"name":"ports","type":"RANGES","ranges":{{"range":[{text}]}}}}"#),
@@ -65,7 +62,6 @@ fn ranges_neither_go_backward_nor_overlap() {
     ranges(r#"{"begin":1,"end":9},{"begin":2,"end":3}"#, Some(Problem::OverlappingRanges(2)));
 }
 
-/// semantics 119
 #[test]
 fn sets_do_not_repeat_items() {
     check(r#"{"name":"s","type":"SET","set":{"item":["a","b"]}}"#, None);
@@ -75,7 +71,6 @@ fn sets_do_not_repeat_items() {
     );
 }
 
-/// semantics 121, 127
 #[test]
 fn old_reservations() {
     reserved(r#""role":"a""#, None);
@@ -90,7 +85,6 @@ fn old_reservations() {
     reserved(r#""role":"a//b""#, role::validate("a//b").err().map(Problem::Role));
 }
 
-/// semantics 122, 127
 #[test]
 fn stacks_of_reservations() {
     let stack = |text: &str, expected| reserved(&format!(r#""reservations":[{text}]"#), expected);
@@ -119,9 +113,8 @@ fn stacks_of_reservations() {
     );
 }
 
-/// semantics 123
 #[test]
-fn formats_that_stand_together_agree() {
+fn both_reservation_formats_must_agree() {
     let one = r#""reservations":[{"type":"DYNAMIC","role":"a","principal":"p"}]"#;
     reserved(&format!(r#"{one},"role":"a","reservation":{{"principal":"p"}}"#), None);
     reserved(&format!(r#"{one},"role":"a""#), None);
@@ -134,7 +127,6 @@ fn formats_that_stand_together_agree() {
     }
 }
 
-/// semantics 120, 126
 #[test]
 fn disk_sources() {
     disk(r#""disk":{"source":{"type":"MOUNT","mount":{"root":"/m"}}}"#, None);
@@ -149,7 +141,6 @@ fn disk_sources() {
     reserved(r#""disk":{"source":{"type":"RAW"}}"#, Some(elsewhere));
 }
 
-/// semantics 124, 126
 #[test]
 fn persistent_volumes() {
     let volume = r#""volume":{"container_path":"data","mode":"RW"}"#;
@@ -187,9 +178,9 @@ fn errors_name_the_resource() {
     assert!(error.starts_with("resource 'mem': Invalid scalar resource: value < 0"), "{error}");
 }
 
-/// What clients of Mesos may look for in a message: semantics 117 to 122, 125, 126.
+/// Clients may match these substrings.
 #[test]
-fn problems_are_called_what_mesos_calls_them() {
+fn error_messages_match_mesos() {
     let owned = str::to_owned;
     for (problem, words) in [
         (Problem::NoName, "Empty resource name"),
@@ -217,7 +208,7 @@ fn problems_are_called_what_mesos_calls_them() {
 }
 
 #[test]
-fn volumes_are_made_to_be_written() {
+fn read_only_volumes_cannot_be_created() {
     for (mode, expected) in [("RW", None), ("RO", Some(Problem::ReadOnlyVolume))] {
         let text = format!(
             r#"{{"name":"disk","type":"SCALAR","scalar":{{"value":1}},"role":"a","disk":
@@ -229,7 +220,7 @@ fn volumes_are_made_to_be_written() {
 }
 
 #[test]
-fn labels_have_an_end() {
+fn the_size_of_labels_is_limited() {
     let labelled = |length: usize| {
         let value = "x".repeat(length);
         format!(

@@ -10,25 +10,25 @@ use statemachine::{AgentId, Command, Context, FrameworkId, Reply, Settings, Stat
 
 use crate::allocator::measure::timed;
 
-/// A role for each framework of 50 teams.
+/// Assigns a framework to one of 50 roles.
 pub(crate) fn team(number: u32) -> String {
     format!("team{}", number % 50)
 }
 
-/// The same below 10 others.
+/// Assigns a framework to one of 50 roles under 10 parent roles.
 pub(crate) fn team_of_org(number: u32) -> String {
     format!("org{}/team{}", number % 10, number % 50)
 }
 
-/// What each agent has: four resources.
+/// Returns the four default resources of an agent.
 pub(crate) fn usual(number: u32) -> Resources {
     resources(&format!("cpus:16;mem:65536;disk:500000;ports:[{}-32000]", 31_000 + number % 7))
 }
 
-/// Agents, and frameworks that are in one role each.
+/// Builds a cluster of agents and single-role frameworks.
 pub(crate) fn cluster(
     agents: u32,
-    has: impl Fn(u32) -> Resources,
+    resources_of: impl Fn(u32) -> Resources,
     frameworks: u32,
     role: impl Fn(u32) -> String,
 ) -> State {
@@ -36,7 +36,7 @@ pub(crate) fn cluster(
     let mut state = world.state.clone();
     for number in 0..agents {
         let mut hello = world.hello(None, "");
-        hello.description.resources = has(number);
+        hello.description.resources = resources_of(number);
         run(&mut state, 0, hello);
     }
     for number in 0..frameworks {
@@ -47,7 +47,7 @@ pub(crate) fn cluster(
 }
 
 pub(crate) fn run(state: &mut State, seed: u64, command: impl Into<Command>) -> Reply {
-    decide(state, &context(seed), &command.into()).expect("not refused").reply
+    decide(state, &context(seed), &command.into()).expect("accepted").reply
 }
 
 fn context(seed: u64) -> Context {
@@ -55,12 +55,12 @@ fn context(seed: u64) -> Context {
     Context { now: Time(1_000_000), seed, principal: None, settings }
 }
 
-/// What one cycle offers, and how long it takes to find that out.
+/// Returns the offers of one allocation cycle and the time to compute them.
 pub(crate) fn cycle(state: &State, seed: u64) -> (Vec<OfferSpec>, f64) {
     cycle_of(state, seed, None)
 }
 
-/// The same for some agents only.
+/// Like [`cycle`], for the given agents only.
 pub(crate) fn cycle_of(
     state: &State,
     seed: u64,
@@ -70,8 +70,7 @@ pub(crate) fn cycle_of(
     timed(|| allocate(state, &context, agents, &mut ()))
 }
 
-/// Offers all that can be offered, in as many cycles as that takes; how long it takes to find out what,
-/// without making the offers.
+/// Runs cycles until everything is offered. Returns the time to compute the offers, excluding the time to apply them.
 pub(crate) fn cycles(state: &mut State, seed: u64) -> f64 {
     let mut sum = 0.0;
     loop {
@@ -82,7 +81,7 @@ pub(crate) fn cycles(state: &mut State, seed: u64) -> f64 {
     }
 }
 
-/// Declines one in `step` of the offers.
+/// Declines every `step`th offer.
 pub(crate) fn decline(state: &mut State, step: usize, refuse_seconds: f64) {
     let offers: Vec<_> = state.offers.values().step_by(step).cloned().collect();
     for offer in offers {

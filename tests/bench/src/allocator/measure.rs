@@ -26,22 +26,25 @@ impl fmt::Display for Times {
     }
 }
 
-/// Each case in each round, one after another, so that what else the machine does bears on all alike.
-/// A case is given the round's number.
-pub(crate) fn in_turn<C>(rounds: u64, cases: &[C], measure: impl Fn(&C, u64) -> f64) -> Vec<Times> {
+/// Measures all cases in each round, so that background load affects them equally. `measure` receives the round number.
+pub(crate) fn interleaved<C>(
+    rounds: u64,
+    cases: &[C],
+    measure: impl Fn(&C, u64) -> f64,
+) -> Vec<Times> {
     let mut times: Vec<Vec<f64>> = cases.iter().map(|_| Vec::new()).collect();
     for round in 0..=rounds {
         for (case, times) in cases.iter().zip(&mut times) {
             let time = measure(case, round);
             if round > 0 {
-                times.push(time); // the first one warms the caches
+                times.push(time); // round 0 warms the caches
             }
         }
     }
     times.into_iter().map(Times::new).collect()
 }
 
-/// One line: the first of some variants, and how the others compare with it.
+/// Prints the first variant, and the others relative to it.
 pub(crate) fn compare(what: &str, names: &[&str], times: &[Times]) {
     let first = times[0].median();
     println!("  {what:34} {:26} {}", names[0], times[0]);
@@ -54,7 +57,7 @@ pub(crate) fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
 
-/// What something gives, and how long it takes.
+/// Returns the result of `work` and its duration in milliseconds.
 pub(crate) fn timed<R>(work: impl FnOnce() -> R) -> (R, f64) {
     let start = Instant::now();
     let result = work();

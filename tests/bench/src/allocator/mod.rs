@@ -7,15 +7,15 @@ mod scenarios;
 mod sizes;
 
 pub(crate) fn run(filter: &str) {
-    let wanted = |name: &str| name.contains(filter);
+    let is_selected = |name: &str| name.contains(filter);
     println!("milliseconds: median (fastest - slowest), rounds of all variants taking turns");
     for (agents, frameworks) in [(1_000, 100), (5_000, 1_000), (20_000, 2_000), (50_000, 6_000)] {
-        if wanted(&format!("{agents}x{frameworks}")) {
+        if is_selected(&format!("{agents}x{frameworks}")) {
             sizes::measure(agents, frameworks);
         }
     }
     for (name, measure) in scenarios::ALL {
-        if wanted(name) {
+        if is_selected(name) {
             println!("{name}");
             measure();
         }

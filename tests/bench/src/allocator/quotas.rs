@@ -6,8 +6,8 @@ use statemachine::resources::{Name, Scalar};
 
 use crate::allocator::cluster::run;
 
-/// Half of all CPUs are guaranteed, ten times as much to every tenth role as to each of the others, and
-/// each may have three times as much.
+/// Guarantees half of all CPUs. Every tenth role gets ten times the guarantee of the others, and each limit is three
+/// times the guarantee.
 pub(crate) fn set(state: &mut State, agents: u32, roles: u32, role: impl Fn(u32) -> String) {
     let large = f64::from(roles.div_ceil(10));
     let unit = f64::from(agents) * 16.0 / 2.0 / (f64::from(roles) + 9.0 * large);

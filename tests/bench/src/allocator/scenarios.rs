@@ -9,11 +9,11 @@ use statemachine::testing::{World, command_task, plus, reserved, resources, volu
 use statemachine::{FrameworkId, State};
 
 use crate::allocator::cluster::{cluster, cycle, cycle_of, cycles, decline, run, team, usual};
-use crate::allocator::measure::{Times, compare, in_turn, timed};
+use crate::allocator::measure::{Times, compare, interleaved, timed};
 use crate::allocator::quotas;
 
 const ROUNDS: u64 = 11;
-/// The size of those scenarios that do not say their own.
+/// The default size of a scenario.
 const AGENTS: u32 = 1_000;
 const FRAMEWORKS: u32 = 200;
 
@@ -32,7 +32,7 @@ fn print(what: &str, times: &Times) {
     println!("  {what:61} {times}");
 }
 
-/// Agents come one by one, and each is offered at once; then each comes again with more.
+/// Adds agents one by one and offers each at once, then reregisters each with more resources.
 fn add_and_update() {
     let none = cluster(0, usual, FRAMEWORKS, team);
     let (mut added, mut updated) = (Vec::new(), Vec::new());
@@ -61,7 +61,7 @@ fn add_and_update() {
     print("and come again with more", &Times::new(updated));
 }
 
-/// All offers are declined, again and again.
+/// Declines all offers repeatedly.
 fn decline_offers() {
     for (how, seconds, rounds) in
         [("for an hour", 3600.0, [1, 10, 50]), ("without a filter", 0.0, [1, 10, 50])]
@@ -71,14 +71,14 @@ fn decline_offers() {
             run(&mut state, round, Allocate::default());
             decline(&mut state, 1, seconds);
             if rounds.contains(&round) {
-                let times = in_turn(ROUNDS, &[&state], |state, seed| cycle(state, seed).1);
+                let times = interleaved(ROUNDS, &[&state], |state, seed| cycle(state, seed).1);
                 print(&format!("{AGENTS} agents, declined {round} times {how}"), &times[0]);
             }
         }
     }
 }
 
-/// More and more frameworks want nothing.
+/// Suppresses a growing share of the frameworks.
 fn suppress_offers() {
     let mut state = cluster(AGENTS, usual, FRAMEWORKS, team);
     for percent in [0, 50, 99] {
@@ -87,7 +87,7 @@ fn suppress_offers() {
             let (framework, roles) = (FrameworkId(number), Vec::new());
             run(&mut state, 0, Suppress { framework, roles });
         }
-        let times = in_turn(ROUNDS, &[&state], |state, seed| cycle(state, seed).1);
+        let times = interleaved(ROUNDS, &[&state], |state, seed| cycle(state, seed).1);
         print(
             &format!("{AGENTS} agents, {count} of {FRAMEWORKS} frameworks suppressed"),
             &times[0],
@@ -95,16 +95,16 @@ fn suppress_offers() {
     }
 }
 
-fn beside_plain(what: &str, has: impl Fn(u32) -> Resources) {
+fn compare_with_plain(what: &str, resources_of: impl Fn(u32) -> Resources) {
     let plain = cluster(AGENTS, usual, FRAMEWORKS, team);
-    let other = cluster(AGENTS, has, FRAMEWORKS, team);
-    let times = in_turn(ROUNDS, &[plain, other], |state, seed| cycle(state, seed).1);
+    let other = cluster(AGENTS, resources_of, FRAMEWORKS, team);
+    let times = interleaved(ROUNDS, &[plain, other], |state, seed| cycle(state, seed).1);
     compare(&format!("{AGENTS} agents"), &["plain", what], &times);
 }
 
-/// Each agent has resources that are reserved under labels which no other has.
+/// Gives each agent reservations with unique labels.
 fn resource_labels() {
-    beside_plain("with labels", |number| {
+    compare_with_plain("with labels", |number| {
         let some = reserved(&resources("cpus:4;mem:4096"), &team(number));
         let label = |resource: &Resource| {
             let labels = Bytes::from(format!("key=value{number}"));
@@ -116,9 +116,9 @@ fn resource_labels() {
     });
 }
 
-/// Each agent has volumes of several roles.
+/// Gives each agent volumes of several roles.
 fn persistent_volumes() {
-    beside_plain("with 16 volumes each", |number| {
+    compare_with_plain("with 16 volumes each", |number| {
         let volume = |of: u32| volume(&format!("v{number}.{of}"), &team(number + of % 4), 100);
         (0..16).map(volume).fold(usual(number), |sum, volume| plus(&sum, &volume))
     });
@@ -136,7 +136,7 @@ fn multi_framework() {
             while launched.iter().sum::<usize>() < 13 * TASKS {
                 each.push(cycle(&state, seed).1);
                 run(&mut state, seed, Allocate::default());
-                take_all(&mut state, &mut launched, TASKS);
+                accept_all(&mut state, &mut launched, TASKS);
                 cycles += 1;
                 assert!(cycles < 1_000_000, "it goes on");
             }
@@ -149,27 +149,27 @@ fn multi_framework() {
     print("all, with offers and launches made", &Times::new(all));
 }
 
-/// Every framework launches up to ten tasks with each offer that it has, and refuses what is left.
-fn take_all(state: &mut State, launched: &mut [usize; 13], most: usize) {
+/// Launches up to ten tasks per offer, and declines the rest.
+fn accept_all(state: &mut State, launched: &mut [usize; 13], limit: usize) {
     let offers: Vec<_> = state.offers.values().cloned().collect();
     for offer in offers {
         let framework = offer.framework;
         let mine = &mut launched[framework.0 as usize];
         let cpus = offer.resources.scalar(&statemachine::resources::Name::Cpus).0 / 1000;
-        let count = (most - *mine).min(10).min(cpus.max(0) as usize);
+        let count = (limit - *mine).min(10).min(cpus.max(0) as usize);
         let task = |number: usize| {
             command_task(&format!("t{}", *mine + number), offer.agent, "cpus:1;mem:1000")
         };
         let operations = vec![Operation::Launch((0..count).map(task).collect())];
         *mine += count;
-        let refuse_seconds = Some(if *mine == most { 3600.0 } else { 0.0 });
+        let refuse_seconds = Some(if *mine == limit { 3600.0 } else { 0.0 });
         let offers = vec![OfferReference { id: Some(offer.id), text: "".into() }];
         run(state, 0, Accept { framework, offers, operations, refuse_seconds });
     }
 }
 
-/// Each framework in a role of its own with a quota. As many offers are made without quotas as there
-/// are agents; limits cut agents up, so that the number of offers is printed as well.
+/// Gives each framework its own role with a quota. Without quotas there is one offer per agent. Limits split agents
+/// into several offers, so the number of offers is printed too.
 fn large_and_small_quota() {
     for roles in [30, 300, 3_000] {
         let role = |number: u32| format!("role{number}");
@@ -178,7 +178,7 @@ fn large_and_small_quota() {
         quotas::set(&mut limited, AGENTS, roles, role);
         let states = [plain, limited];
         let counts = states.each_ref().map(|state| cycle(state, 1).0.len());
-        let times = in_turn(ROUNDS, &states, |state, seed| cycle(state, seed).1);
+        let times = interleaved(ROUNDS, &states, |state, seed| cycle(state, seed).1);
         let names = counts.map(|count| format!("{count} offers"));
         let names = [format!("plain, {}", names[0]), format!("quotas, {}", names[1])];
         compare(&format!("{AGENTS} agents, {roles} roles"), &[&names[0], &names[1]], &times);
@@ -187,21 +187,22 @@ fn large_and_small_quota() {
             decline(&mut state, 100, 0.0);
             state
         });
-        let times = in_turn(ROUNDS, &churned, |state, seed| cycle(state, seed).1);
+        let times = interleaved(ROUNDS, &churned, |state, seed| cycle(state, seed).1);
         compare("  1 % churn", &["plain", "quotas"], &times);
     }
 }
 
 /// One agent with reservations for 200 roles, each of which has a framework.
 fn reservations() {
-    let has = |_| {
+    let resources_of = |_| {
         let set =
             |number: u32| reserved(&resources("cpus:1;mem:64;disk:64"), &format!("role{number}"));
         (0..200).map(set).fold(resources("cpus:1;mem:64"), |sum, set| plus(&sum, &set))
     };
-    let state = cluster(1, has, 200, |number| format!("role{number}"));
+    let state = cluster(1, resources_of, 200, |number| format!("role{number}"));
     let agents: Vec<_> = state.agents.keys().copied().collect();
     let count = cycle(&state, 1).0.len();
-    let times = in_turn(ROUNDS, &[&state], |state, seed| cycle_of(state, seed, Some(&agents)).1);
+    let times =
+        interleaved(ROUNDS, &[&state], |state, seed| cycle_of(state, seed, Some(&agents)).1);
     print(&format!("one agent with 200 sets of reservations, {count} offers"), &times[0]);
 }

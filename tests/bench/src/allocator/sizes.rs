@@ -4,7 +4,7 @@ use statemachine::State;
 use statemachine::allocator::Allocate;
 
 use crate::allocator::cluster::{cluster, cycle, cycles, decline, run, team, team_of_org, usual};
-use crate::allocator::measure::{compare, in_turn, timed};
+use crate::allocator::measure::{compare, interleaved, timed};
 use crate::allocator::quotas;
 
 const ROUNDS: u64 = 11;
@@ -18,22 +18,22 @@ pub(crate) fn measure(agents: u32, frameworks: u32) {
     let nested = cluster(agents, usual, frameworks, team_of_org);
     let filtered = plain.clone();
     let idle = [(plain, 0.0), (limited, 0.0), (filtered, 3600.0), (nested, 0.0)];
-    let idle = idle.map(|(state, seconds)| refused(state, seconds));
-    let times = in_turn(ROUNDS, &idle, |state, seed| cycles(&mut state.clone(), seed));
+    let idle = idle.map(|(state, seconds)| declined(state, seconds));
+    let times = interleaved(ROUNDS, &idle, |state, seed| cycles(&mut state.clone(), seed));
     compare("all that is free: decide", &VARIANTS, &times);
-    let times = in_turn(ROUNDS, &idle, |state, seed| {
+    let times = interleaved(ROUNDS, &idle, |state, seed| {
         let mut state = state.clone();
         timed(|| run(&mut state, seed, Allocate::default())).1
     });
     compare("one cycle: decide and make offers", &VARIANTS, &times);
     let churned = idle.map(churned);
-    let times = in_turn(ROUNDS, &churned, |state, seed| cycle(state, seed).1);
+    let times = interleaved(ROUNDS, &churned, |state, seed| cycle(state, seed).1);
     compare("1 % churn: decide", &VARIANTS, &times);
 }
 
-/// Each agent was offered and refused ten times, for so many seconds. Offers lay agents anew in memory,
-/// wherever there is room: so all have been through the same, and only what is remembered differs.
-fn refused(mut state: State, seconds: f64) -> State {
+/// Offers and declines each agent ten times, with filters of `seconds`. Offers reallocate agents in memory, so all
+/// variants do this, and only their filters differ.
+fn declined(mut state: State, seconds: f64) -> State {
     for seed in 0..10 {
         cycles(&mut state, seed);
         decline(&mut state, 1, seconds);
@@ -41,8 +41,8 @@ fn refused(mut state: State, seconds: f64) -> State {
     state
 }
 
-/// All is offered, then the offers of one agent in a hundred are declined without a filter: of any role, which
-/// a round number would not do, since roles take turns.
+/// Offers everything, then declines about 1% of the offers without a filter. The step is prime so that all roles are
+/// affected: offers rotate through the roles.
 fn churned(mut state: State) -> State {
     cycles(&mut state, 1);
     decline(&mut state, 101, 0.0);

@@ -16,27 +16,27 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-/// Places in a uuid: which of the agent's tasks it is of, and what state it stands for.
+/// Positions in an update's UUID that encode the task's sequence number and its state.
 const COUNT: Range<usize> = 9..15;
 const STATE: usize = 15;
-/// Messages that wait to be sent.
-const WAITING_MAX: usize = 1024;
+/// Capacity of the send queue.
+const QUEUE_MAX: usize = 1024;
 
-/// An agent that has joined.
+/// A registered agent.
 #[derive(Debug)]
 pub(crate) struct Agent {
     id: String,
-    say: mpsc::Sender<Box<FromAgent>>,
+    sender: mpsc::Sender<Box<FromAgent>>,
     directives: Streaming<ToAgent>,
 }
 
 impl Agent {
-    /// Connects, and returns once it is welcome.
+    /// Connects and waits for the welcome.
     pub(crate) async fn join(channel: rpc::Channel, number: u32, resources: &str) -> Self {
         let mut client = rpc::agents_client(channel);
-        let (say, messages) = mpsc::channel(WAITING_MAX);
+        let (sender, messages) = mpsc::channel(QUEUE_MAX);
         let hello = from_agent::Message::Hello(hello(number, resources));
-        say.send(Box::new(FromAgent { message: Some(hello) })).await.expect("there is room");
+        sender.send(Box::new(FromAgent { message: Some(hello) })).await.expect("there is room");
         let session = client
             .session(rpc::session_request(
                 ReceiverStream::new(messages).map(|message: Box<FromAgent>| *message),
@@ -47,28 +47,28 @@ impl Agent {
         let Some(to_agent::Message::Welcome(welcome)) = first else {
             panic!("{first:?} to agent {number}")
         };
-        Self { id: welcome.agent_id, say, directives }
+        Self { id: welcome.agent_id, sender, directives }
     }
 
-    /// Runs tasks until its master is gone. So many of them end, and the later ones run on.
-    pub(crate) async fn play(mut self, ending: u64) {
+    /// Emulates tasks until the master disconnects. The first `ending` tasks finish, and later ones keep running.
+    pub(crate) async fn emulate(mut self, ending: u64) {
         let mut count = 0;
         while let Ok(Some(directive)) = self.directives.message().await {
-            let answer = match directive.message {
+            let reply = match directive.message {
                 Some(to_agent::Message::Ping(_)) => from_agent::Message::Pong(Pong {}),
                 Some(to_agent::Message::Launch(launch)) => {
                     count += 1;
-                    from_agent::Message::Update(begins(&launch, &self.id, count))
+                    from_agent::Message::Update(first_update(&launch, &self.id, count))
                 }
-                Some(to_agent::Message::Acknowledge(heard)) => {
-                    match advance(heard, &self.id, ending) {
+                Some(to_agent::Message::Acknowledge(acknowledged)) => {
+                    match advance(acknowledged, &self.id, ending) {
                         Some(end) => from_agent::Message::Update(end),
                         None => continue,
                     }
                 }
                 _ => continue,
             };
-            if self.say.send(Box::new(FromAgent { message: Some(answer) })).await.is_err() {
+            if self.sender.send(Box::new(FromAgent { message: Some(reply) })).await.is_err() {
                 return;
             }
         }
@@ -90,11 +90,11 @@ fn hello(number: u32, resources: &str) -> Hello {
     }
 }
 
-fn begins(launch: &Launch, agent: &str, count: u64) -> Update {
+fn first_update(launch: &Launch, agent: &str, count: u64) -> Update {
     let framework = launch.framework.as_ref().and_then(|it| it.id.clone()).expect("an id");
     let task = launch.task.as_ref().expect("a task").task_id.value.clone();
     let mut uuid = vec![0; 16];
-    // version 4, as masters demand
+    // Masters require a version 4 UUID.
     (uuid[6], uuid[8]) = (0x40, 0x80);
     uuid[COUNT].copy_from_slice(&count.to_be_bytes()[2..]);
     update((framework.value, task, agent), TaskState::TaskStarting, uuid)

@@ -11,7 +11,7 @@ use crate::cluster::masters::Masters;
 use crate::cluster::spread::{quantile, spread, sync_ms};
 use crate::cluster::wire::{get, operate};
 
-/// Between two questions to a master that does not lead yet.
+/// Pause between requests to a master that does not lead yet.
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub(crate) struct Failover {
     /// How often the leading master is killed
     #[arg(long, default_value_t = 100)]
     kills: u32,
-    /// How often leadership is handed over as planned
+    /// Number of planned leadership transfers
     #[arg(long, default_value_t = 100)]
     transfers: u32,
 }
@@ -47,13 +47,13 @@ impl Failover {
         }
         report("a master was killed, and another has decided", &mut decided);
         report("the same, and it has shown the whole state", &mut served);
-        let mut handed = Vec::new();
+        let mut transferred = Vec::new();
         for number in 0..self.transfers {
             let leader = masters.leader().await;
-            let heir = caught_up(&masters, leader).await;
+            let successor = caught_up(&masters, leader).await;
             let request = ChangeRequest {
                 kind: change_request::Kind::Transfer as i32,
-                node_id: heir,
+                node_id: successor,
                 ..ChangeRequest::default()
             };
             let channel = rpc::channel(&masters.addresses[leader], &rpc::ConnectOptions::default())
@@ -63,15 +63,15 @@ impl Failover {
             let started = Instant::now();
             let transfer = tokio::spawn(async move { client.change(request).await });
             first_to_decide(&masters, Some(leader), self.kills + number).await;
-            handed.push(milliseconds(started));
+            transferred.push(milliseconds(started));
             drop(transfer.await);
         }
-        report("leadership was handed over, and the heir has decided", &mut handed);
+        report("leadership was handed over, and the successor has decided", &mut transferred);
         println!("ms of one fdatasync meanwhile: {}", spread(syncs));
     }
 }
 
-/// Waits until all masters have all of the journal, and names one that does not lead.
+/// Waits until all followers have the whole journal, and returns the node id of one.
 async fn caught_up(masters: &Masters, leader: usize) -> u64 {
     let channel = rpc::channel(&masters.addresses[leader], &rpc::ConnectOptions::default())
         .expect("an address");
@@ -89,12 +89,12 @@ async fn caught_up(masters: &Masters, leader: usize) -> u64 {
     }
 }
 
-/// Asks all masters but one for a decision until one has acknowledged it, and names that one.
+/// Sends a write to all masters except `but` until one acknowledges it, and returns that master's address.
 async fn first_to_decide(masters: &Masters, but: Option<usize>, number: u32) -> String {
-    let mut asking = JoinSet::new();
+    let mut requests = JoinSet::new();
     for (_, address) in masters.addresses.iter().enumerate().filter(|it| Some(it.0) != but) {
         let address = address.clone();
-        asking.spawn(async move {
+        requests.spawn(async move {
             let weights = format!(r#"[{{"role":"r","weight":{}}}]"#, f64::from(number) + 1.0);
             let call = format!(
                 r#"{{"type":"UPDATE_WEIGHTS","update_weights":{{"weight_infos":{weights}}}}}"#
@@ -105,7 +105,7 @@ async fn first_to_decide(masters: &Masters, but: Option<usize>, number: u32) -> 
             address
         });
     }
-    asking.join_next().await.and_then(Result::ok).expect("one leads")
+    requests.join_next().await.and_then(Result::ok).expect("one leads")
 }
 
 fn milliseconds(since: Instant) -> f64 {

@@ -11,22 +11,22 @@ use tokio::sync::oneshot;
 
 use crate::cluster::wire::get;
 
-/// What the clock of `/proc` counts in a second.
+/// Clock ticks per second in `/proc`.
 const TICKS: f64 = 100.0;
-/// How long to wait before a master is asked again.
+/// Pause between requests to a master.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// A quorum. Its processes and files go with it.
+/// A quorum. Dropping it removes its processes and files.
 #[derive(Debug)]
 pub(crate) struct Masters {
     dir: TempDir,
-    /// What else they are told than where they are.
+    /// Flags in addition to the addresses.
     flags: Vec<String>,
     pub(crate) addresses: Vec<String>,
     processes: Vec<Child>,
 }
 
-/// Runs one master until whoever started it is gone.
+/// Runs one master until its standard input closes.
 pub(crate) async fn serve(config: master::Config) {
     let (gone, is_gone) = oneshot::channel::<()>();
     std::thread::spawn(move || {
@@ -66,7 +66,7 @@ impl Masters {
         command.stdin(Stdio::piped()).spawn().expect("a process")
     }
 
-    /// The one that leads, once one does.
+    /// Waits for a leader and returns its number.
     pub(crate) async fn leader(&self) -> usize {
         loop {
             for (number, address) in self.addresses.iter().enumerate() {
@@ -78,24 +78,24 @@ impl Masters {
         }
     }
 
-    /// The id of its process.
+    /// Returns a master's pid.
     pub(crate) fn process(&self, number: usize) -> u32 {
         self.processes[number].id()
     }
 
-    /// Where it keeps its journal.
+    /// Returns a master's work directory.
     pub(crate) fn dir(&self, number: usize) -> PathBuf {
         self.dir.path().join(number.to_string())
     }
 
-    /// `kill -9`.
+    /// Kills a master with SIGKILL.
     pub(crate) fn kill(&mut self, number: usize) {
         let process = &mut self.processes[number];
         process.kill().expect("it runs");
         process.wait().expect("it has ended");
     }
 
-    /// Starts one again that was killed.
+    /// Restarts a killed master.
     pub(crate) fn restart(&mut self, number: usize) {
         self.processes[number] = self.spawn(number);
     }
@@ -104,18 +104,18 @@ impl Masters {
 impl Drop for Masters {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // one that is dead already is fine, too
+            // The master may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 }
 
-/// Seconds of processor time that a process has taken.
-pub(crate) fn processor_s(process: u32) -> f64 {
-    let told = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
-    // behind the name, which is in brackets: state, parent and so on; user and system time are the 12th and 13th
-    let (_, fields) = told.rsplit_once(") ").expect("a name");
+/// Returns the CPU time of a process in seconds.
+pub(crate) fn cpu_seconds(process: u32) -> f64 {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
+    // User and system time are the 12th and 13th fields after the parenthesized name.
+    let (_, fields) = stat.rsplit_once(") ").expect("a name");
     let times = fields.split(' ').skip(11).take(2).map(|it| it.parse::<f64>().expect("a number"));
     times.sum::<f64>() / TICKS
 }

@@ -2,11 +2,11 @@
 
 mod agent;
 mod appends;
-mod crowd;
+mod emulation;
 mod failover;
 mod launches;
 mod masters;
-mod players;
+mod population;
 mod processes;
 mod recovery;
 mod scale;
@@ -47,7 +47,7 @@ pub(crate) enum Benchmark {
 pub(crate) fn run(benchmark: Benchmark) {
     let runtime = tokio::runtime::Runtime::new().expect("threads");
     runtime.block_on(async {
-        // whatever was started ends with the future that started it
+        // Dropping the future kills the processes that it started.
         tokio::select! {
             () = dispatch(benchmark) => {}
             _ = tokio::signal::ctrl_c() => println!("interrupted"),

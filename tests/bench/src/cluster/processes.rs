@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
+use crate::cluster::emulation::Schedulers;
 use crate::cluster::masters::Masters;
-use crate::cluster::players::Schedulers;
-use crate::cluster::scheduler::room;
+use crate::cluster::scheduler::capacity;
 use crate::cluster::spread::{quantile, sync_ms};
 
-/// How often it is looked how many have run.
-const LOOK: Duration = Duration::from_millis(20);
+/// Interval between checks of the task count.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
 pub(crate) struct Processes {
-    /// The program whose agent runs them
+    /// The binary that runs the agent
     #[arg(long, default_value = "target/release/mesolith")]
     mesolith: PathBuf,
     /// Masters of the quorum
     #[arg(long, default_value_t = 3)]
     masters: usize,
-    /// Tasks for which the agent has room at a time
+    /// Number of concurrent tasks
     #[arg(long, default_value_t = 1)]
     together: u64,
     /// Tasks that run `true`
@@ -40,19 +40,19 @@ impl Processes {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let _agent = Agent::start(&self.mesolith, &masters.addresses, dir.path(), self.together);
         let leader = masters.addresses[masters.leader().await].clone();
-        let seen = self.schedulers.play(&leader);
-        let ended = || seen.ended.load(Ordering::Relaxed);
-        // the first ones find nothing in memory
+        let progress = self.schedulers.emulate(&leader);
+        let ended = || progress.ended.load(Ordering::Relaxed);
+        // The first tasks warm the caches.
         while ended() < self.together {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        seen.waits.lock().expect("nobody panics").clear();
+        progress.waits.lock().expect("a lock").clear();
         let (first, began) = (ended(), Instant::now());
         while ended() < first + self.tasks {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let rate = (ended() - first) as f64 / began.elapsed().as_secs_f64();
-        let mut waits = std::mem::take(&mut *seen.waits.lock().expect("nobody panics"));
+        let mut waits = std::mem::take(&mut *progress.waits.lock().expect("a lock"));
         let [half, most] = [0.5, 0.99].map(|part| quantile(&mut waits, part));
         println!("ms from ACCEPT to TASK_RUNNING: half within {half:.1}, 99 % within {most:.1}");
         println!("tasks a second, offered to acknowledged: {rate:.0}");
@@ -60,7 +60,7 @@ impl Processes {
     }
 }
 
-/// A real one. It ends with this.
+/// A real agent process, killed on drop.
 struct Agent(Child);
 
 impl Agent {
@@ -70,7 +70,7 @@ impl Agent {
         drop(free);
         let mut command = Command::new(program);
         command.args(["agent", "--ip", "127.0.0.1", "--port", &port.to_string()]);
-        command.args(["--master", &masters.join(","), "--resources", &room(tasks)]);
+        command.args(["--master", &masters.join(","), "--resources", &capacity(tasks)]);
         command.arg("--work-dir").arg(dir).args(["--logging-level", "warning"]);
         let process = command.stdin(Stdio::null()).spawn();
         Self(process.unwrap_or_else(|error| panic!("cannot start {}: {error}", program.display())))
@@ -79,7 +79,7 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        // one that is dead already is fine, too
+        // The agent may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -6,14 +6,14 @@ use std::time::Instant;
 use clap::Args;
 use statemachine::State;
 
-use crate::cluster::crowd::Crowd;
 use crate::cluster::masters::Masters;
+use crate::cluster::population::Population;
 use crate::cluster::spread::{spread, sync_ms};
 
 #[derive(Debug, Args)]
 pub(crate) struct Recovery {
     #[command(flatten)]
-    crowd: Crowd,
+    population: Population,
     /// How often the master is killed
     #[arg(long, default_value_t = 7)]
     kills: usize,
@@ -21,16 +21,16 @@ pub(crate) struct Recovery {
 
 impl Recovery {
     pub(crate) async fn run(self) {
-        let mut masters = Masters::start(1, &self.crowd.flags()).await;
+        let mut masters = Masters::start(1, &self.population.flags()).await;
         let leader = masters.addresses[0].clone();
-        self.crowd.join(&leader).await;
+        self.population.join(&leader).await;
         let began = Instant::now();
-        self.crowd.launch(&leader).await;
+        self.population.launch(&leader).await;
         let seconds = began.elapsed().as_secs_f64();
         println!(
             "{} tasks on {} agents, launched within {seconds:.0} s",
-            self.crowd.tasks(),
-            self.crowd.agents
+            self.population.tasks(),
+            self.population.agents
         );
         let (mut times, mut syncs) = (Vec::new(), Vec::new());
         for _ in 0..self.kills {
@@ -44,16 +44,16 @@ impl Recovery {
         println!("killed and started again, it serves after {} s", spread(times));
         println!("ms of one fdatasync meanwhile: {}", spread(syncs));
         masters.kill(0);
-        fold(&masters.dir(0));
+        apply_all(&masters.dir(0));
     }
 }
 
-/// Folds the whole history on one core.
-fn fold(dir: &Path) {
+/// Applies the whole history on one core.
+fn apply_all(dir: &Path) {
     let (journal, mut state) = (replay::Journal::open(dir).expect("a journal"), State::default());
     let (began, mut events) = (Instant::now(), 0);
     for decided in journal.batches(0..=u64::MAX) {
-        let (_, batch) = decided.expect("sound");
+        let (_, batch) = decided.expect("intact");
         events += batch.records.iter().map(|record| record.events.len()).sum::<usize>();
         batch.apply(&mut state);
     }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::cluster::crowd::Crowd;
-use crate::cluster::masters::{Masters, processor_s};
+use crate::cluster::masters::{Masters, cpu_seconds};
+use crate::cluster::population::Population;
 
 /// Time for snapshots and segment compression to finish before idle CPU is sampled.
 const SETTLE: Duration = Duration::from_secs(5);
@@ -14,8 +14,8 @@ const SETTLE: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 pub(crate) struct Scale {
     #[command(flatten)]
-    crowd: Crowd,
-    /// Seconds for which nothing happens
+    population: Population,
+    /// Seconds of idle time to measure
     #[arg(long, default_value_t = 30.0)]
     idle: f64,
     /// Stop before launching tasks
@@ -25,14 +25,14 @@ pub(crate) struct Scale {
 
 impl Scale {
     pub(crate) async fn run(self) {
-        let masters = Masters::start(3, &self.crowd.flags()).await;
+        let masters = Masters::start(3, &self.population.flags()).await;
         let leading = masters.leader().await;
         let (leader, process) = (masters.addresses[leading].clone(), masters.process(leading));
         let empty = memory(process);
-        println!("a master that leads nobody: {:.0} MiB", mib(empty));
+        println!("a leader without agents: {:.0} MiB", mib(empty));
         let began = Instant::now();
-        self.crowd.join(&leader).await;
-        let agents = f64::from(self.crowd.agents);
+        self.population.join(&leader).await;
+        let agents = f64::from(self.population.agents);
         println!("{agents} agents joined within {:.1} s", began.elapsed().as_secs_f64());
         self.idle(process).await;
         let joined = memory(process);
@@ -42,8 +42,8 @@ impl Scale {
             return;
         }
         let began = Instant::now();
-        self.crowd.launch(&leader).await;
-        let tasks = self.crowd.tasks() as f64;
+        self.population.launch(&leader).await;
+        let tasks = self.population.tasks() as f64;
         println!("{tasks} tasks launched within {:.1} s", began.elapsed().as_secs_f64());
         self.idle(process).await;
         let full = memory(process);
@@ -51,21 +51,24 @@ impl Scale {
         println!("with them {:.0} MiB: {:.0} bytes for each", mib(full), each);
     }
 
-    /// Says how much of one processor it takes to do nothing.
+    /// Prints the idle CPU usage of a process.
     async fn idle(&self, process: u32) {
         tokio::time::sleep(SETTLE).await;
-        let (before, began) = (processor_s(process), Instant::now());
+        let (before, began) = (cpu_seconds(process), Instant::now());
         tokio::time::sleep(Duration::from_secs_f64(self.idle)).await;
-        let share = (processor_s(process) - before) / began.elapsed().as_secs_f64();
+        let share = (cpu_seconds(process) - before) / began.elapsed().as_secs_f64();
         println!("  while nothing happens: {:.1} % of one processor", share * 100.0);
     }
 }
 
-/// Bytes of a process that are in memory, and in no file.
+/// Returns the anonymous resident memory of a process, in bytes.
 fn memory(process: u32) -> f64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux tells");
-    let kib: f64 = line.trim_end_matches("kB").trim().parse().expect("a number");
+    let connection = status
+        .lines()
+        .find_map(|connection| connection.strip_prefix("RssAnon:"))
+        .expect("an RssAnon line");
+    let kib: f64 = connection.trim_end_matches("kB").trim().parse().expect("a number");
     kib * 1024.0
 }
 

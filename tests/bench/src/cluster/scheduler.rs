@@ -17,46 +17,46 @@ use protocol::v1::{
 };
 use tokio::sync::{Mutex, mpsc};
 
-use crate::cluster::wire::{Line, Pipe};
+use crate::cluster::wire::{Connection, Pipeline};
 
 const API: (&str, &str) = ("POST", "/api/v1/scheduler");
 const PROTOBUF: ContentType = ContentType::Protobuf;
-/// Calls that follow one another without waiting.
-const TOGETHER: usize = 64;
-/// What a task takes.
+/// Maximum number of pipelined calls.
+const CONCURRENCY: usize = 64;
+/// The resources of one task.
 const CPUS: f64 = 0.1;
 const MEM: f64 = 32.0;
 
-/// Resources for so many tasks, and for nothing else.
-pub(crate) fn room(tasks: u64) -> String {
+/// Returns agent resources that fit exactly `tasks` tasks.
+pub(crate) fn capacity(tasks: u64) -> String {
     format!("cpus:{:.1};mem:{}", tasks as f64 * CPUS, tasks as f64 * MEM)
 }
 
-/// What all schedulers have seen.
+/// Counters shared by all schedulers.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct Progress {
     began: Instant,
-    /// Tasks whose start is acknowledged.
+    /// Tasks whose `TASK_RUNNING` is acknowledged.
     pub(crate) started: AtomicU64,
-    /// Tasks whose end is, too.
+    /// Tasks whose `TASK_FINISHED` is acknowledged.
     pub(crate) ended: AtomicU64,
     /// Milliseconds from ACCEPT to `TASK_RUNNING`, for each task.
     pub(crate) waits: std::sync::Mutex<Vec<f64>>,
 }
 
-impl Default for Seen {
+impl Default for Progress {
     fn default() -> Self {
         let (started, ended, waits) = Default::default();
         Self { began: Instant::now(), started, ended, waits }
     }
 }
 
-impl Seen {
+impl Progress {
     fn now_us(&self) -> u128 {
         self.began.elapsed().as_micros()
     }
 
-    /// Tasks that go all the way a second, for so long.
+    /// Measures completed task lifecycles per second for `time`.
     pub(crate) async fn rate(&self, time: Duration) -> f64 {
         let (before, began) = (self.ended.load(Ordering::Relaxed), Instant::now());
         tokio::time::sleep(time).await;
@@ -64,36 +64,36 @@ impl Seen {
         ended as f64 / began.elapsed().as_secs_f64()
     }
 
-    /// The id of a task says when it was accepted.
+    /// Records a task's launch latency. Its id contains the time of the ACCEPT.
     fn running(&self, task: &str) {
         let accepted: u128 =
             task.rsplit('.').next().and_then(|it| it.parse().ok()).expect("a time");
         let wait = (self.now_us() - accepted) as f64 / 1000.0;
-        self.waits.lock().expect("nobody panics").push(wait);
+        self.waits.lock().expect("a lock").push(wait);
     }
 }
 
-/// A call, and what it counts as once it is answered.
-type Step = (Call, Option<fn(&Seen) -> &AtomicU64>);
+/// A call, and the counter to increment when it is accepted.
+type Step = (Call, Option<fn(&Progress) -> &AtomicU64>);
 
-/// Plays one until its master is gone, with calls on so many connections at a time.
-pub(crate) async fn play(address: String, name: String, lines: usize, seen: Arc<Seen>) {
+/// Runs a scheduler until the master disconnects, sending calls on `lines` connections.
+pub(crate) async fn emulate(address: String, name: String, lines: usize, progress: Arc<Progress>) {
     let subscribe = Call {
         r#type: Some(Type::Subscribe as i32),
         subscribe: Some(Subscribe { framework_info: info(&name), ..Subscribe::default() }),
         ..Call::default()
     };
-    let mut line = Line::open(&address).await.expect("a master");
+    let mut connection = Connection::open(&address).await.expect("a master");
     let (kind, accept) = (("content-type", PROTOBUF.as_str()), ("accept", PROTOBUF.as_str()));
-    let stream = line.send(API, &[kind, accept], PROTOBUF.encode(&subscribe)).await;
+    let stream = connection.send(API, &[kind, accept], PROTOBUF.encode(&subscribe)).await;
     let stream = stream.filter(|it| it.status() == 200).expect("a stream");
     let stream_id = stream.headers()["mesos-stream-id"].to_str().expect("text").to_owned();
     let (calls, waiting) = mpsc::unbounded_channel();
     let waiting = Arc::new(Mutex::new(waiting));
     for _ in 0..lines {
         let headers = [kind, ("mesos-stream-id", stream_id.as_str())];
-        let pipe = Pipe::open(&address, API.1, &headers).await.expect("a master");
-        tokio::spawn(call(pipe, waiting.clone(), seen.clone()));
+        let pipe = Pipeline::open(&address, API.1, &headers).await.expect("a master");
+        tokio::spawn(call(pipe, waiting.clone(), progress.clone()));
     }
     let (mut decoder, mut body, mut id, mut count) =
         (Decoder::default(), stream.into_body(), None, 0);
@@ -105,14 +105,14 @@ pub(crate) async fn play(address: String, name: String, lines: usize, seen: Arc<
                 id = Some(subscribed.framework_id);
             }
             for offer in event.offers.into_iter().flat_map(|offers| offers.offers) {
-                let step = (accept_all(id.clone(), &offer, (&name, &mut count), &seen), None);
+                let step = (accept_all(id.clone(), &offer, (&name, &mut count), &progress), None);
                 let _ = calls.send(step);
             }
             if let Some(event::Update { status }) = event.update {
                 if status.state() == TaskState::TaskRunning {
-                    seen.running(&status.task_id.value);
+                    progress.running(&status.task_id.value);
                 }
-                let counter: Option<fn(&Seen) -> &AtomicU64> = match status.state() {
+                let counter: Option<fn(&Progress) -> &AtomicU64> = match status.state() {
                     TaskState::TaskStarting => None,
                     TaskState::TaskRunning => Some(|it| &it.started),
                     TaskState::TaskFinished => Some(|it| &it.ended),
@@ -124,11 +124,15 @@ pub(crate) async fn play(address: String, name: String, lines: usize, seen: Arc<
     }
 }
 
-/// Makes the calls that wait.
-async fn call(mut pipe: Pipe, waiting: Arc<Mutex<mpsc::UnboundedReceiver<Step>>>, seen: Arc<Seen>) {
+/// Sends the queued calls.
+async fn call(
+    mut pipe: Pipeline,
+    waiting: Arc<Mutex<mpsc::UnboundedReceiver<Step>>>,
+    progress: Arc<Progress>,
+) {
     loop {
         let mut steps = Vec::new();
-        if waiting.lock().await.recv_many(&mut steps, TOGETHER).await == 0 {
+        if waiting.lock().await.recv_many(&mut steps, CONCURRENCY).await == 0 {
             return;
         }
         let bodies: Vec<_> = steps.iter().map(|(call, _)| PROTOBUF.encode(call)).collect();
@@ -136,7 +140,7 @@ async fn call(mut pipe: Pipe, waiting: Arc<Mutex<mpsc::UnboundedReceiver<Step>>>
             return;
         }
         for count in steps.iter().filter_map(|(_, counts)| *counts) {
-            count(&seen).fetch_add(1, Ordering::Relaxed);
+            count(&progress).fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -158,18 +162,18 @@ fn info(name: &str) -> FrameworkInfo {
     }
 }
 
-/// Launches as many tasks as an offer has room for.
+/// Builds an ACCEPT with as many tasks as fit in the offer.
 fn accept_all(
     framework_id: Option<FrameworkId>,
     offer: &Offer,
     (name, count): (&str, &mut u64),
-    seen: &Seen,
+    progress: &Progress,
 ) -> Call {
     let cpus = offer.resources.iter().filter(|resource| resource.name == "cpus");
     let cpus: f64 = cpus.filter_map(|it| it.scalar.as_ref()).map(|scalar| scalar.value).sum();
     let tasks = (0..(cpus / CPUS).round() as u64).map(|_| {
         *count += 1;
-        let id = format!("{name}.{count}.{}", seen.now_us());
+        let id = format!("{name}.{count}.{}", progress.now_us());
         TaskInfo {
             name: name.to_owned(),
             task_id: id.as_str().into(),

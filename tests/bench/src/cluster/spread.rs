@@ -4,22 +4,22 @@ use std::fs::File;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// Median, least and most.
+/// Formats the median, minimum and maximum.
 pub(crate) fn spread(mut figures: Vec<f64>) -> String {
     figures.sort_by(f64::total_cmp);
-    let at = |place: usize| figures.get(place).copied().unwrap_or_default();
+    let at = |position: usize| figures.get(position).copied().unwrap_or_default();
     let last = figures.len().saturating_sub(1);
     format!("{:.1} ({:.1} - {:.1})", at(last / 2), at(0), at(last))
 }
 
-/// The figure that this part of all does not pass.
+/// Returns the quantile `part`, from 0 to 1.
 pub(crate) fn quantile(figures: &mut [f64], part: f64) -> f64 {
     figures.sort_by(f64::total_cmp);
-    let place = (figures.len() as f64 * part) as usize;
-    figures.get(place.min(figures.len().saturating_sub(1))).copied().unwrap_or_default()
+    let position = (figures.len() as f64 * part) as usize;
+    figures.get(position.min(figures.len().saturating_sub(1))).copied().unwrap_or_default()
 }
 
-/// Milliseconds that one small write takes until it is on this machine's disk.
+/// Returns the median latency of a small write and `fdatasync`, in milliseconds.
 pub(crate) fn sync_ms() -> f64 {
     let mut file = tempfile::tempfile().expect("a temporary file");
     let sync = |file: &mut File| {

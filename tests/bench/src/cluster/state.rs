@@ -7,17 +7,17 @@ use clap::Args;
 use http_body_util::BodyExt;
 use tokio::task::JoinSet;
 
-use crate::cluster::crowd::Crowd;
+use crate::cluster::emulation::join;
 use crate::cluster::masters::Masters;
-use crate::cluster::players::join;
-use crate::cluster::scheduler::Seen;
+use crate::cluster::population::Population;
+use crate::cluster::scheduler::Progress;
 use crate::cluster::spread::{spread, sync_ms};
-use crate::cluster::wire::Line;
+use crate::cluster::wire::Connection;
 
-/// Agents beside the others whose tasks come and go, and for how many each has room.
+/// Additional agents with short-lived tasks, and the task capacity of each.
 const BUSY: (u32, u64) = (40, 100);
-/// What is asked: a name for it, method and path, the body and the type of the answer.
-const QUESTIONS: [(&str, (&str, &str), &str, &str); 3] = [
+/// The requests: name, method and path, body, and response type.
+const REQUESTS: [(&str, (&str, &str), &str, &str); 3] = [
     ("/state", ("GET", "/state"), "", "application/json"),
     ("GET_STATE, JSON", OPERATOR, GET_STATE, "application/json"),
     ("GET_STATE, protobuf", OPERATOR, GET_STATE, "application/x-protobuf"),
@@ -28,57 +28,54 @@ const GET_STATE: &str = r#"{"type":"GET_STATE"}"#;
 #[derive(Debug, Args)]
 pub(crate) struct States {
     #[command(flatten)]
-    crowd: Crowd,
-    /// Those who ask again and again
+    population: Population,
+    /// Number of clients that poll
     #[arg(long, default_value_t = 20)]
     pollers: usize,
     /// Seconds between the requests of one poller
     #[arg(long, default_value_t = 0.0)]
     poll_interval: f64,
-    /// Rounds of each, in turns
+    /// Number of alternating rounds
     #[arg(long, default_value_t = 11)]
     rounds: usize,
-    /// Seconds of a round in which tasks come and go
+    /// Seconds per round of task launches
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
 }
 
 impl States {
     pub(crate) async fn run(self) {
-        let masters = Masters::start(3, &self.crowd.flags()).await;
+        let masters = Masters::start(3, &self.population.flags()).await;
         let leader = masters.addresses[masters.leader().await].clone();
-        self.crowd.join(&leader).await;
-        let seen = self.crowd.launch(&leader).await;
-        assert_eq!(count_tasks(&leader).await, self.crowd.tasks(), "tasks in /state");
-        println!("{} agents, {} tasks", self.crowd.agents, self.crowd.tasks());
-        for question in QUESTIONS {
-            let mut line = Line::open(&leader).await.expect("a master");
+        self.population.join(&leader).await;
+        let progress = self.population.launch(&leader).await;
+        assert_eq!(count_tasks(&leader).await, self.population.tasks(), "tasks in /state");
+        println!("{} agents, {} tasks", self.population.agents, self.population.tasks());
+        for request in REQUESTS {
+            let mut connection = Connection::open(&leader).await.expect("a master");
             let (mut times, mut bytes) = (Vec::new(), 0);
             for _ in 0..self.rounds {
                 let began = Instant::now();
-                bytes = ask(&mut line, question).await;
+                bytes = response_bytes(&mut connection, request).await;
                 times.push(began.elapsed().as_secs_f64() * 1000.0);
             }
             let (first, megabytes) = (times[0], bytes as f64 / 1e6);
-            println!(
-                "{}: {} ms, first {first:.0} ms, {megabytes:.0} MB",
-                question.0,
-                spread(times)
-            );
+            println!("{}: {} ms, first {first:.0} ms, {megabytes:.0} MB", request.0, spread(times));
         }
-        let (agents, room) = BUSY;
-        join(&leader, self.crowd.agents..self.crowd.agents + agents, room, u64::MAX).await;
-        self.poll(&leader, &seen).await;
+        let (agents, capacity) = BUSY;
+        join(&leader, self.population.agents..self.population.agents + agents, capacity, u64::MAX)
+            .await;
+        self.poll(&leader, &progress).await;
     }
 
-    /// Tasks that come and go, without pollers and with them.
-    async fn poll(&self, leader: &str, seen: &Arc<Seen>) {
+    /// Compares launch throughput with and without pollers.
+    async fn poll(&self, leader: &str, progress: &Arc<Progress>) {
         let round = Duration::from_secs_f64(self.seconds);
-        let (mut alone, mut beside, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut alone, mut with_pollers, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
         let (mut times, mut syncs) = (Vec::new(), Vec::new());
         for _ in 0..self.rounds {
             syncs.push(sync_ms());
-            let rate = seen.rate(round).await;
+            let rate = progress.rate(round).await;
             alone.push(rate);
             let until = Instant::now() + round;
             let polling: JoinSet<_> = (0..self.pollers)
@@ -86,43 +83,46 @@ impl States {
                     poll(leader.to_owned(), until, Duration::from_secs_f64(self.poll_interval))
                 })
                 .collect();
-            let slowed = seen.rate(round).await;
-            beside.push(slowed);
+            let slowed = progress.rate(round).await;
+            with_pollers.push(slowed);
             ratios.push(100.0 * slowed / rate);
             times.extend(polling.join_all().await.concat());
         }
         println!("{} pollers of /state: {} ms each", self.pollers, spread(times));
-        println!("tasks a second: {} without them, {} with", spread(alone), spread(beside));
+        println!("tasks a second: {} without them, {} with", spread(alone), spread(with_pollers));
         println!("  that is {} % as many", spread(ratios));
         println!("ms of one fdatasync meanwhile: {}", spread(syncs));
     }
 }
 
-/// Asks until then, and tells how many milliseconds each answer took.
+/// Polls until `until` and returns each response time in milliseconds.
 async fn poll(leader: String, until: Instant, interval: Duration) -> Vec<f64> {
-    let mut line = Line::open(&leader).await.expect("a master");
+    let mut connection = Connection::open(&leader).await.expect("a master");
     let mut times = Vec::new();
     while Instant::now() < until {
         let began = Instant::now();
-        ask(&mut line, QUESTIONS[0]).await;
+        response_bytes(&mut connection, REQUESTS[0]).await;
         times.push(began.elapsed().as_secs_f64() * 1000.0);
         tokio::time::sleep_until(until.min(began + interval).into()).await;
     }
     times
 }
 
-/// How many bytes the answer has.
-async fn ask(line: &mut Line, question: (&str, (&str, &str), &str, &str)) -> usize {
-    let (what, target, body, accept) = question;
+/// Sends a request and returns the size of the response.
+async fn response_bytes(
+    connection: &mut Connection,
+    request: (&str, (&str, &str), &str, &str),
+) -> usize {
+    let (what, target, body, accept) = request;
     let headers = [("content-type", "application/json"), ("accept", accept)];
-    let answer = line.fetch(target, &headers, body.into()).await;
-    answer.filter(|it| it.0 == 200).unwrap_or_else(|| panic!("no answer to {what}")).1
+    let response = connection.fetch(target, &headers, body.into()).await;
+    response.filter(|it| it.0 == 200).unwrap_or_else(|| panic!("no response to {what}")).1
 }
 
 /// Counts the tasks in `/state`. Each has one `statuses` key, and nothing else has.
 async fn count_tasks(leader: &str) -> u64 {
-    let mut line = Line::open(leader).await.expect("a master");
-    let response = line.send(("GET", "/state"), &[], Vec::new()).await.expect("a response");
+    let mut connection = Connection::open(leader).await.expect("a master");
+    let response = connection.send(("GET", "/state"), &[], Vec::new()).await.expect("a response");
     let body = response.into_body().collect().await.expect("a body").to_bytes();
     str::from_utf8(&body).expect("JSON").matches(r#""statuses":"#).count() as u64
 }

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use tokio::task::JoinSet;
 
-use crate::cluster::crowd::Crowd;
+use crate::cluster::emulation::join;
 use crate::cluster::masters::Masters;
-use crate::cluster::players::join;
+use crate::cluster::population::Population;
 use crate::cluster::spread::spread;
-use crate::cluster::wire::Line;
+use crate::cluster::wire::Connection;
 
 /// The front end's polling interval.
 const POLL: Duration = Duration::from_secs(2);
@@ -27,7 +27,7 @@ const TABLES: [&str; 6] = [
 #[derive(Debug, Args)]
 pub(crate) struct Ui {
     #[command(flatten)]
-    crowd: Crowd,
+    population: Population,
     #[arg(long, default_value_t = 3)]
     masters: usize,
     #[arg(long, default_value_t = 20)]
@@ -39,26 +39,26 @@ pub(crate) struct Ui {
 
 impl Ui {
     pub(crate) async fn run(self) {
-        let masters = Masters::start(self.masters, &self.crowd.flags()).await;
+        let masters = Masters::start(self.masters, &self.population.flags()).await;
         let leader = masters.addresses[masters.leader().await].clone();
-        self.crowd.join(&leader).await;
-        let seen = self.crowd.launch(&leader).await;
-        println!("{} agents, {} tasks", self.crowd.agents, self.crowd.tasks());
-        latencies(&mut Line::open(&leader).await.expect("a master")).await;
+        self.population.join(&leader).await;
+        let progress = self.population.launch(&leader).await;
+        println!("{} agents, {} tasks", self.population.agents, self.population.tasks());
+        latencies(&mut Connection::open(&leader).await.expect("a master")).await;
 
-        join(&leader, self.crowd.agents..self.crowd.agents + 40, 100, u64::MAX).await;
-        seen.rate(POLL).await;
+        join(&leader, self.population.agents..self.population.agents + 40, 100, u64::MAX).await;
+        progress.rate(POLL).await;
         let (mut without, mut with) = (Vec::new(), Vec::new());
         for period in 0..2 * self.rounds {
             // The Thue-Morse order. Plain alternation falls into step with segment compression.
             if period.count_ones().is_multiple_of(2) {
-                without.push(seen.rate(POLL).await);
+                without.push(progress.rate(POLL).await);
                 continue;
             }
             let browse =
                 |number: u32| poll(leader.clone(), number as usize, POLL * number / self.browsers);
             let browsers: JoinSet<_> = (0..self.browsers).map(browse).collect();
-            with.push(seen.rate(POLL).await);
+            with.push(progress.rate(POLL).await);
             browsers.join_all().await;
         }
         let ((base, base_error), (rate, error)) = (mean(&without), mean(&with));
@@ -79,31 +79,32 @@ fn mean(values: &[f64]) -> (f64, f64) {
     (mean, (squares / (count - 1.0) / count).sqrt())
 }
 
-async fn latencies(line: &mut Line) {
+async fn latencies(connection: &mut Connection) {
     let mut first = 0.0;
     for asset in ["/", "/ui/app.js", "/ui/app.css"] {
-        first += get_ms(line, asset).await;
+        first += get_ms(connection, asset).await;
     }
     for query in EVERY_PAGE.iter().chain(&OVERVIEW) {
-        first += get_ms(line, &format!("/ui/api/{query}")).await;
+        first += get_ms(connection, &format!("/ui/api/{query}")).await;
     }
     println!("all requests of the first view, in sequence: {first:.1} ms");
     for table in TABLES {
         let mut times = Vec::new();
         // Each offset misses the response cache.
         for offset in 0..11 {
-            times.push(get_ms(line, &format!("/ui/api/{table}&offset={offset}")).await);
+            times.push(get_ms(connection, &format!("/ui/api/{table}&offset={offset}")).await);
         }
         println!("{table}: {} ms", spread(times));
     }
-    let health = line.send(("GET", "/health"), &[], Vec::new()).await.expect("a response");
+    let health = connection.send(("GET", "/health"), &[], Vec::new()).await.expect("a response");
     let newest: u64 =
         health.headers()["mesolith-index"].to_str().expect("text").parse().expect("an index");
     let mut times = Vec::new();
     // Backward, so that no jump can start from a cached state.
     for percent in [99, 90, 80, 70, 60] {
         times.push(
-            get_ms(line, &format!("/ui/api/{}&at={}", TABLES[0], newest * percent / 100)).await,
+            get_ms(connection, &format!("/ui/api/{}&at={}", TABLES[0], newest * percent / 100))
+                .await,
         );
     }
     println!("a jump in time: {} ms", spread(times));
@@ -112,16 +113,16 @@ async fn latencies(line: &mut Line) {
 /// Sends the requests of one browser for one polling interval.
 async fn poll(leader: String, number: usize, delay: Duration) {
     tokio::time::sleep(delay).await;
-    let mut line = Line::open(&leader).await.expect("a master");
+    let mut connection = Connection::open(&leader).await.expect("a master");
     let table = TABLES.get(number % (TABLES.len() + 1));
     for query in EVERY_PAGE.iter().chain(table.map_or(&OVERVIEW[..], std::slice::from_ref)) {
-        get_ms(&mut line, &format!("/ui/api/{query}")).await;
+        get_ms(&mut connection, &format!("/ui/api/{query}")).await;
     }
 }
 
-async fn get_ms(line: &mut Line, path: &str) -> f64 {
+async fn get_ms(connection: &mut Connection, path: &str) -> f64 {
     let began = Instant::now();
-    let status = line.ask(("GET", path), &[("accept-encoding", "gzip")], Vec::new()).await;
+    let status = connection.status(("GET", path), &[("accept-encoding", "gzip")], Vec::new()).await;
     assert_eq!(status, Some(200), "{path}");
     began.elapsed().as_secs_f64() * 1000.0
 }

@@ -8,12 +8,12 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A connection on which one call follows another.
+/// A connection with one request at a time.
 #[derive(Debug)]
-pub(crate) struct Line(SendRequest<Full<Bytes>>);
+pub(crate) struct Connection(SendRequest<Full<Bytes>>);
 
-impl Line {
-    /// None if nobody is there.
+impl Connection {
+    /// Connects, or returns `None` if the server is down.
     pub(crate) async fn open(address: &str) -> Option<Self> {
         let stream = TcpStream::connect(address).await.ok()?;
         stream.set_nodelay(true).ok()?;
@@ -22,7 +22,7 @@ impl Line {
         Some(Self(sender))
     }
 
-    /// The answer before its body; none if the other side is gone.
+    /// Returns the response before its body is read, or `None` if the connection is lost.
     pub(crate) async fn send(
         &mut self,
         (method, path): (&str, &str),
@@ -38,23 +38,23 @@ impl Line {
         self.0.send_request(request).await.ok()
     }
 
-    /// The status of the answer, and how many bytes it has, read to its end.
+    /// Reads the whole response and returns its status and size.
     pub(crate) async fn fetch(
         &mut self,
         target: (&str, &str),
         headers: &[(&str, &str)],
         body: Vec<u8>,
     ) -> Option<(u16, usize)> {
-        let answer = self.send(target, headers, body).await?;
-        let (status, mut body, mut bytes) = (answer.status().as_u16(), answer.into_body(), 0);
+        let response = self.send(target, headers, body).await?;
+        let (status, mut body, mut bytes) = (response.status().as_u16(), response.into_body(), 0);
         while let Some(frame) = body.frame().await {
             bytes += frame.ok()?.data_ref().map_or(0, Bytes::len);
         }
         Some((status, bytes))
     }
 
-    /// The status of the answer alone.
-    pub(crate) async fn ask(
+    /// Returns only the status of the response.
+    pub(crate) async fn status(
         &mut self,
         target: (&str, &str),
         headers: &[(&str, &str)],
@@ -64,17 +64,16 @@ impl Line {
     }
 }
 
-/// A connection on which calls follow one another without waiting for answers, as Mesos's own scheduler library makes
-/// them.
+/// A connection with pipelined calls, as the Mesos scheduler library sends them.
 #[derive(Debug)]
-pub(crate) struct Pipe {
+pub(crate) struct Pipeline {
     stream: TcpStream,
     head: String,
     read: Vec<u8>,
 }
 
-impl Pipe {
-    /// None if nobody is there.
+impl Pipeline {
+    /// Connects, or returns `None` if the server is down.
     pub(crate) async fn open(address: &str, path: &str, headers: &[(&str, &str)]) -> Option<Self> {
         let stream = TcpStream::connect(address).await.ok()?;
         stream.set_nodelay(true).ok()?;
@@ -84,7 +83,7 @@ impl Pipe {
         Some(Self { stream, head, read: Vec::new() })
     }
 
-    /// Makes all calls. Panics if one of them is not accepted; none if the other side is gone.
+    /// Sends all calls, and panics if one is rejected. Returns `None` if the connection is lost.
     pub(crate) async fn call(&mut self, bodies: &[Vec<u8>]) -> Option<()> {
         let mut calls = Vec::new();
         for body in bodies {
@@ -93,30 +92,30 @@ impl Pipe {
             calls.extend_from_slice(body);
         }
         self.stream.write_all(&calls).await.ok()?;
-        let mut answers = 0;
-        while answers < bodies.len() {
+        let mut responses = 0;
+        while responses < bodies.len() {
             if self.stream.read_buf(&mut self.read).await.ok()? == 0 {
                 return None;
             }
-            // an answer that accepts has no body
+            // A 202 response has no body.
             while let Some(end) = self.read.windows(4).position(|it| it == b"\r\n\r\n") {
-                let answer: Vec<u8> = self.read.drain(..end + 4).collect();
-                let is_accepted = answer.starts_with(b"HTTP/1.1 202 ");
-                assert!(is_accepted, "{}", String::from_utf8_lossy(&answer));
-                answers += 1;
+                let response: Vec<u8> = self.read.drain(..end + 4).collect();
+                let is_accepted = response.starts_with(b"HTTP/1.1 202 ");
+                assert!(is_accepted, "{}", String::from_utf8_lossy(&response));
+                responses += 1;
             }
         }
         Some(())
     }
 }
 
-/// The status of a GET.
+/// Returns the status of a GET.
 pub(crate) async fn get(address: &str, path: &str) -> Option<u16> {
-    Line::open(address).await?.ask(("GET", path), &[], Vec::new()).await
+    Connection::open(address).await?.status(("GET", path), &[], Vec::new()).await
 }
 
-/// The status of a call of the operator API.
+/// Returns the status of an operator API call.
 pub(crate) async fn operate(address: &str, call: String) -> Option<u16> {
     let headers = [("content-type", "application/json")];
-    Line::open(address).await?.ask(("POST", "/api/v1"), &headers, call.into_bytes()).await
+    Connection::open(address).await?.status(("POST", "/api/v1"), &headers, call.into_bytes()).await
 }

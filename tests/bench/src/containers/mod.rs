@@ -1,7 +1,7 @@
 //! Measures container start, teardown and idle cost with a real agent and a mock master.
 
 mod others;
-#[expect(dead_code, unused_imports, reason = "it is the tests' own, and a part of it serves here")]
+#[expect(dead_code, unused_imports, reason = "only part of the test support code is used here")]
 #[path = "../../../../agent/tests/support/mod.rs"]
 mod support;
 
@@ -15,20 +15,20 @@ use protocol::v1::TaskState::{self, TaskFinished, TaskKilled, TaskRunning};
 use support::http::get;
 use support::{AgentProcess, FakeMaster, Received, connected, shim_of, task};
 
-/// Tasks that are launched one after the other.
+/// Number of tasks that are launched sequentially.
 const SINGLE: usize = 200;
-/// Containers that are launched together.
+/// Number of containers that are launched at once.
 const TOGETHER: usize = 1_000;
-/// How often that is done.
+/// Rounds of that measurement.
 const ROUNDS: usize = 5;
-/// What they run, without a shell and by one. With one, two programs are loaded: that takes the same processors as launches do.
+/// The command, without and with a shell. A shell loads two programs, which competes with launches for CPU.
 const SLEEPERS: [&[&str]; 2] = [&["/bin/sleep", "1000"], &["/bin/sh", "-c", "exec sleep 1000"]];
-/// Containers that run while nothing else happens.
+/// Number of idle containers.
 const IDLE: usize = 500;
-/// How long that is watched.
+/// Duration of the idle measurement.
 const IDLE_TIME: Duration = Duration::from_secs(20);
 
-/// What containers are held to, and the flags for it.
+/// The isolation variants and their flags.
 const KINDS: [(&str, &[&str]); 3] = [
     ("plain", &["--launcher=posix", "--isolation=posix/cpu,posix/mem"]),
     ("with the default isolators", &[]),
@@ -60,7 +60,7 @@ pub(crate) async fn run(words: &[String]) {
     }
 }
 
-/// What a launch has to wait for, whoever makes it.
+/// Measures the fsync latency that every launch includes.
 fn syncs() -> Vec<Duration> {
     let mut file = tempfile::tempfile().expect("a file");
     let sync = |file: &mut File| {
@@ -92,7 +92,7 @@ async fn one_by_one(kind: &str, flags: &[&str]) {
 
 async fn many(kind: &str, flags: &[&str], program: &[&str]) {
     let [mut bare, mut running, mut gone, mut own] = [const { Vec::new() }; 4];
-    // Removed at the end: some disks take longer to make files after many were removed.
+    // Removed only at the end, because some filesystems create files slowly after many deletions.
     let works = [(); ROUNDS].map(|()| tempfile::tempdir().expect("a temporary directory"));
     for work in &works {
         bare.push(without_containers(program));
@@ -106,7 +106,7 @@ async fn many(kind: &str, flags: &[&str], program: &[&str]) {
         }
         wait_all(&master, TOGETHER, TaskKilled).await;
         gone.push(started.elapsed());
-        own.push(processor_time(&agent) / TOGETHER as u32);
+        own.push(cpu_time(&agent) / TOGETHER as u32);
     }
     report_times(&format!("1,000 times {program:?} without containers: running after"), bare);
     report_times(&format!("1,000 containers launched together, {kind}: running after"), running);
@@ -114,10 +114,10 @@ async fn many(kind: &str, flags: &[&str], program: &[&str]) {
     report_times("processor time of the agent per container:", own);
 }
 
-/// How long the programs of those containers take to be started, and nothing else: how fast this machine is just now.
+/// Measures starting the same programs without containers, as a baseline for the host's current speed.
 fn without_containers(program: &[&str]) -> Duration {
     let mut command = Command::new(program[0]);
-    // As in a container. With the places for libraries that cargo names they would take half as long again.
+    // Clears the environment, as in a container. Cargo's library paths would slow the start by half.
     command.args(&program[1..]).env_clear();
     let start = |_| command.spawn().expect("started");
     let started = Instant::now();
@@ -140,7 +140,7 @@ async fn launch(master: &FakeMaster, count: usize, program: &[&str]) {
     wait_all(master, count, TaskRunning).await;
 }
 
-/// Waits until as many tasks were in this state. No update is looked at twice: that would take processor time from the agent.
+/// Waits until `count` tasks have reached `state`. Each update is read once, to leave CPU time to the agent.
 async fn wait_all(master: &FakeMaster, count: usize, state: TaskState) {
     let (mut seen, mut ids) = (0, BTreeSet::new());
     let probe = |received: &Received| {
@@ -153,7 +153,7 @@ async fn wait_all(master: &FakeMaster, count: usize, state: TaskState) {
     master.wait_for("all tasks", probe).await;
 }
 
-/// What containers cost that only run, and how soon the next agent knows them.
+/// Measures the cost of idle containers and the time to recover them.
 async fn idle() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, mut agent) = connected(work.path(), &[]).await;
@@ -164,10 +164,10 @@ async fn idle() {
         .filter_map(|container| private_kilobytes(shim_of(&container.path())?))
         .collect();
     let mean = memory.iter().sum::<u64>() / memory.len().max(1) as u64;
-    report(&format!("memory of a shim that nobody else has: {mean} KiB (of {})", memory.len()));
-    let before = processor_time(&agent);
+    report(&format!("private memory of a shim: {mean} KiB (of {})", memory.len()));
+    let before = cpu_time(&agent);
     tokio::time::sleep(IDLE_TIME).await;
-    let used = processor_time(&agent).saturating_sub(before);
+    let used = cpu_time(&agent).saturating_sub(before);
     let share = used.as_secs_f64() / IDLE_TIME.as_secs_f64() * 100.0;
     report(&format!("processor time of an agent with 500 idle containers: {share:.2} %"));
     let started = Instant::now();
@@ -182,12 +182,12 @@ async fn idle() {
     report_time("of that, to find the containers again:", Duration::from_secs_f64(recovery));
 }
 
-/// That of the agent itself, without its shims and containers.
-fn processor_time(agent: &AgentProcess) -> Duration {
+/// Returns the CPU time of the agent, without its shims and containers.
+fn cpu_time(agent: &AgentProcess) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", agent.pid()));
     let stat = stat.expect("a running agent");
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split(' ').collect();
-    // A tick is 10 ms on every Linux that we know.
+    // A clock tick is 10 ms on all common Linux builds.
     let ticks = fields.iter().skip(12).take(2).filter_map(|field| field.parse::<u64>().ok());
     Duration::from_millis(ticks.sum::<u64>() * 10)
 }
@@ -198,7 +198,7 @@ fn private_kilobytes(pid: i32) -> Option<u64> {
     Some(private.filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok()).sum())
 }
 
-/// The median, the fastest and the slowest.
+/// Prints the median, minimum and maximum.
 fn report_times(what: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     let [first, .., last] = times[..] else { return };

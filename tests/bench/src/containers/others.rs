@@ -17,11 +17,11 @@ use super::support::oci::{Bundle, runtimes};
 use super::support::{FakeMaster, task};
 use super::{connected, report, wait_all};
 
-/// Containers that each runtime makes in a round.
+/// Containers per runtime and round.
 const COUNT: usize = 200;
-/// Rounds, in which all take their turn: the machine may have others to serve meanwhile.
+/// Rounds. The runtimes alternate, so that background load affects them equally.
 const ROUNDS: usize = 7;
-/// How many at a time: as many as an agent starts.
+/// Concurrent starts, the same as the agent's.
 const AT_A_TIME: usize = 16;
 
 pub(super) async fn compare(isolation: &str) {
@@ -37,7 +37,7 @@ pub(super) async fn compare(isolation: &str) {
     save(&images.path().join("tiny:1.tar"), |_| ());
     let registry = format!("--docker_registry={}", images.path().display());
     let (master, _agent) = connected(work.path(), &[isolation, &registry]).await;
-    // the first one brings the image
+    // The first container pulls the image.
     run(&master, 0..1).await;
     let mut rates = vec![Vec::new(); 1 + runtimes.len()];
     for round in 0..ROUNDS {
@@ -45,24 +45,24 @@ pub(super) async fn compare(isolation: &str) {
         run(&master, 1 + round * COUNT..1 + (round + 1) * COUNT).await;
         rates[0].push(rate(started));
         for (rates, runtime) in rates[1..].iter_mut().zip(&runtimes) {
-            rates.push(theirs(runtime));
+            rates.push(measure_runtime(runtime));
         }
     }
-    for (who, mut rates) in std::iter::once("this agent").chain(runtimes).zip(rates) {
+    for (name, mut rates) in std::iter::once("this agent").chain(runtimes).zip(rates) {
         rates.sort_by(f64::total_cmp);
-        let [first, middle, last] = [0, ROUNDS / 2, ROUNDS - 1].map(|place| rates[place]);
+        let [first, middle, last] = [0, ROUNDS / 2, ROUNDS - 1].map(|position| rates[position]);
         report(&format!(
-            "containers from their launch to their end, by {who}: {middle:.0}/s ({first:.0} - {last:.0})"
+            "containers from their launch to their end, by {name}: {middle:.0}/s ({first:.0} - {last:.0})"
         ));
     }
 }
 
-/// Containers in a second.
+/// Returns containers per second.
 fn rate(started: Instant) -> f64 {
     COUNT as f64 / started.elapsed().as_secs_f64()
 }
 
-/// Runs containers with these numbers, after all with lower ones.
+/// Runs the numbered containers. All lower numbers must have finished.
 async fn run(master: &FakeMaster, numbers: Range<usize>) {
     let mut container = image("tiny:1");
     container["hostname"] = json!("bench");
@@ -72,8 +72,9 @@ async fn run(master: &FakeMaster, numbers: Range<usize>) {
     wait_all(master, numbers.end, TaskFinished).await;
 }
 
-/// Each container gets a root of its own from the same files, as ours do; making and removing that takes no process more.
-fn theirs(runtime: &str) -> f64 {
+/// Measures another runtime. Each container gets its own overlay root, as with the agent, mounted without an extra
+/// process.
+fn measure_runtime(runtime: &str) -> f64 {
     let bundle = Bundle::new(runtime, &["/bin/sh", "-c", "exit 0"], |config| {
         let linux = &mut config["linux"];
         let namespaces = linux["namespaces"].as_array_mut().expect("namespaces");
@@ -98,12 +99,12 @@ fn theirs(runtime: &str) -> f64 {
     rate(started)
 }
 
-/// Gives this thread, and what it starts, mounts that nobody else sees.
+/// Moves this thread and its children to a new mount namespace.
 fn enter_namespace() {
     let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS).expect("a namespace");
     mount(none, "/", none, MsFlags::MS_SLAVE | MsFlags::MS_REC, none).expect("kept apart");
-    // crun refuses machines that have cgroups of both kinds
+    // crun rejects hosts with hybrid cgroups.
     let _ = umount2("/sys/fs/cgroup/unified", MntFlags::MNT_DETACH);
 }
 

@@ -11,26 +11,26 @@ use statemachine::{
 };
 
 const AGENTS: usize = 100;
-/// Tasks that one ACCEPT launches.
-const TOGETHER: u64 = 5;
-/// Tasks that run at a time.
+/// Tasks per ACCEPT.
+const TASKS_PER_ACCEPT: u64 = 5;
+/// Number of concurrently running tasks.
 const RUNNING: usize = 2_000;
-/// What a small task's description, and a status, take as protobuf.
+/// Typical protobuf sizes of a small `TaskInfo` and of a status.
 const DESCRIPTION_BYTES: usize = 200;
 const STATUS_BYTES: usize = 100;
 
-/// The cluster, and what its tasks are about to do.
+/// The cluster state and the pending commands.
 pub(crate) struct Cluster {
     state: State,
     now: Time,
-    /// How many tasks there were.
+    /// Total number of tasks so far.
     pub(crate) tasks: u64,
-    /// How many events there were.
+    /// Total number of events so far.
     pub(crate) events: u64,
     launched: Vec<u64>,
     running: VecDeque<u64>,
-    /// Tasks with a state that is not acknowledged.
-    told: Vec<u64>,
+    /// Tasks with an unacknowledged update.
+    unacknowledged: Vec<u64>,
     waiting: VecDeque<Command>,
     seed: u64,
 }
@@ -44,7 +44,7 @@ impl Default for Cluster {
             events: 0,
             launched: Vec::new(),
             running: VecDeque::new(),
-            told: Vec::new(),
+            unacknowledged: Vec::new(),
             waiting: VecDeque::new(),
             seed: 1,
         };
@@ -62,24 +62,24 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// The id of a task.
+    /// Returns the id of a task.
     pub(crate) fn task(number: u64) -> String {
         format!("job-{number}")
     }
 
-    /// What the leader decides in its next turn.
+    /// Returns the leader's next batch.
     pub(crate) fn next(&mut self) -> Batch {
         loop {
             self.now.0 += 5;
             let mut records = Vec::new();
-            // a turn takes what has come in since the last, some of it alone and some together
+            // A loop iteration handles between one and eight pending commands.
             let commands = 1 + self.random() % 8;
             for _ in 0..commands {
                 let Some(command) = self.waiting.pop_front() else { break };
                 records.extend(self.decide(&command));
             }
             if self.waiting.is_empty() {
-                self.go_on();
+                self.advance();
             }
             if !records.is_empty() {
                 return Batch { at: self.now, records };
@@ -91,7 +91,7 @@ impl Cluster {
         let settings = Arc::new(Settings::default());
         let seed = self.random();
         let context = Context { now: self.now, seed, principal: None, settings };
-        let decision = decide(&mut self.state, &context, command).expect("not refused");
+        let decision = decide(&mut self.state, &context, command).expect("accepted");
         self.events += decision.events.len() as u64;
         let record = Record {
             cause: command.name().into(),
@@ -102,22 +102,22 @@ impl Cluster {
         (!record.events.is_empty()).then_some(record)
     }
 
-    /// Offers lead to tasks; tasks run, finish once enough others do, and are acknowledged each time.
-    fn go_on(&mut self) {
-        for number in std::mem::take(&mut self.told) {
+    /// Queues the next commands: offers lead to launches, the oldest tasks finish, and each update is acknowledged.
+    fn advance(&mut self) {
+        for number in std::mem::take(&mut self.unacknowledged) {
             self.waiting.extend(self.acknowledge(number));
         }
         for number in std::mem::take(&mut self.launched) {
-            self.tell(number, TaskState::Running);
+            self.report(number, TaskState::Running);
             self.running.push_back(number);
         }
         while self.running.len() > RUNNING {
             let Some(oldest) = self.running.pop_front() else { break };
-            self.tell(oldest, TaskState::Finished);
+            self.report(oldest, TaskState::Finished);
         }
         let offers: Vec<_> = self.state.offers.values().cloned().collect();
         for offer in offers {
-            let ids = self.tasks..self.tasks + TOGETHER;
+            let ids = self.tasks..self.tasks + TASKS_PER_ACCEPT;
             self.tasks = ids.end;
             let specs = ids.clone().map(|number| {
                 let mut spec = command_task(&Self::task(number), offer.agent, "cpus:0.5;mem:256");
@@ -140,8 +140,8 @@ impl Cluster {
         TaskKey { framework: FrameworkId(0), task: Self::task(number).as_str().into() }
     }
 
-    /// An agent reports a task's state.
-    fn tell(&mut self, number: u64, told: TaskState) {
+    /// Queues a status update from the task's agent.
+    fn report(&mut self, number: u64, state: TaskState) {
         let mut update = [0; 16];
         update[..8].copy_from_slice(&self.random().to_le_bytes());
         update[8..].copy_from_slice(&self.random().to_le_bytes());
@@ -151,14 +151,14 @@ impl Cluster {
         let status = Status {
             update: Some(UpdateId(update)),
             payload: payload(number, STATUS_BYTES).into(),
-            ..Status::by_master(told, statemachine::Reason(0), "", self.now)
+            ..Status::by_master(state, statemachine::Reason(0), "", self.now)
         };
         let (framework, task) = ("c-0000".into(), key.task);
         let (executor, status) = (None, Arc::new(status));
         let update =
-            task::Update { agent, session, framework, task, executor, status, latest: told };
+            task::Update { agent, session, framework, task, executor, status, latest: state };
         self.waiting.push_back(update.into());
-        self.told.push(number);
+        self.unacknowledged.push(number);
     }
 
     fn acknowledge(&self, number: u64) -> Option<Command> {
@@ -169,7 +169,7 @@ impl Cluster {
         Some(task::Acknowledge { framework, agent, task: key.task, update }.into())
     }
 
-    /// xorshift: the same history each time.
+    /// Returns the next xorshift value, so that the history is reproducible.
     fn random(&mut self) -> u64 {
         self.seed ^= self.seed << 13;
         self.seed ^= self.seed >> 7;
@@ -178,7 +178,7 @@ impl Cluster {
     }
 }
 
-/// Text of which most is the same for all tasks, as commands and ids of containers are.
+/// Returns a payload that is mostly the same for all tasks, like real commands and container ids.
 fn payload(number: u64, bytes: usize) -> Vec<u8> {
     let digest = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let text = format!("/usr/bin/work --part {number} --of nightly {digest:016x} ");

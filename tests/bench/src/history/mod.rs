@@ -1,8 +1,8 @@
 //! Measures the disk cost of history and the latency of queries, on a single-member journal.
 
-mod ask;
 mod cluster;
 mod idle;
+mod queries;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use replay::Journal;
 
-use ask::{ask, milliseconds, timed};
 use cluster::Cluster;
 pub(crate) use idle::Idle;
+use queries::{milliseconds, timed};
 use writer::Writer;
 
-/// How many batches are written in one go while it is measured what readers cost.
+/// Batches per write in the measurement of reader interference.
 const BATCHES: usize = 1000;
 const ROUNDS: usize = 15;
 
@@ -27,7 +27,7 @@ pub(crate) fn run(events: u64, dir: Option<PathBuf>) {
     }
     let (journal, open) = timed(|| Journal::open_with(&dir, &[]).expect("a journal"));
     println!("{:36} {:.1} ms", "opened in", milliseconds(open));
-    ask(journal);
+    queries::run(journal);
 }
 
 fn write(events: u64, dir: &Path) {
@@ -41,13 +41,13 @@ fn write(events: u64, dir: &Path) {
     });
     let (events, entries) = (cluster.events, writer.written());
     println!("{events} events in {entries} entries, written in {:.0} s", time.as_secs_f64());
-    slowed(&mut cluster, &mut writer, dir);
+    reader_interference(&mut cluster, &mut writer, dir);
     writer.close();
     sizes(dir, cluster.events);
 }
 
-/// How much longer writing takes while somebody reads all of the history, again and again.
-fn slowed(cluster: &mut Cluster, writer: &mut Writer, dir: &Path) {
+/// Measures how much a continuous full-history reader slows writes.
+fn reader_interference(cluster: &mut Cluster, writer: &mut Writer, dir: &Path) {
     let mut ratios = Vec::new();
     for _ in 0..ROUNDS {
         let mut write = || {
@@ -57,20 +57,20 @@ fn slowed(cluster: &mut Cluster, writer: &mut Writer, dir: &Path) {
         let alone = write();
         let journal = &Journal::open(dir).expect("a live journal opens");
         let reading = &AtomicBool::new(true);
-        let beside = std::thread::scope(|scope| {
+        let with_reader = std::thread::scope(|scope| {
             scope.spawn(move || {
-                // as `mesolith replay` does
+                // Lowers the priority, as `mesolith replay` does.
                 replay::stand_back();
                 while reading.load(Ordering::Relaxed) {
                     let log = replay::log(journal, 0..=u64::MAX).expect("readable");
                     log.take(10_000).for_each(drop);
                 }
             });
-            let beside = write();
+            let with_reader = write();
             reading.store(false, Ordering::Relaxed);
-            beside
+            with_reader
         });
-        ratios.push(beside / alone);
+        ratios.push(with_reader / alone);
     }
     ratios.sort_by(f64::total_cmp);
     let middle = ratios[ROUNDS / 2];
@@ -81,7 +81,7 @@ fn slowed(cluster: &mut Cluster, writer: &mut Writer, dir: &Path) {
     );
 }
 
-/// Bytes for each event, by kind of file.
+/// Prints bytes per event, by kind of file.
 fn sizes(dir: &Path, events: u64) {
     let mut all = 0;
     for kind in ["history-", "snapshot-", "tail"] {

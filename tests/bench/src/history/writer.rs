@@ -38,14 +38,14 @@ impl Writer {
         Self { runtime, journal, term }
     }
 
-    /// Returns once all of them are durable.
+    /// Returns once all batches are durable.
     pub(crate) fn write(&mut self, batches: Vec<Batch>) {
         let (done, mut committed) = mpsc::unbounded_channel();
         let count = batches.len();
         for batch in batches {
             let done = done.clone();
             self.journal.propose(self.term, batch.encode().into(), move |outcome| {
-                done.send(outcome).expect("somebody waits");
+                done.send(outcome).expect("a receiver");
             });
         }
         for _ in 0..count {
@@ -54,7 +54,7 @@ impl Writer {
         }
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub(crate) fn written(&self) -> u64 {
         self.journal.status().last_index
     }

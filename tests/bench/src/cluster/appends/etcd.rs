@@ -15,14 +15,14 @@ use tonic_prost::ProstCodec;
 
 /// Connections that writers share.
 pub(super) const CONNECTIONS: usize = 16;
-/// How long to wait before a member is asked again.
+/// Pause between status requests.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A quorum of etcd. Its processes and files go with it.
+/// An etcd cluster. Dropping it removes its processes and files.
 #[derive(Debug)]
 pub(crate) struct Etcd {
     members: Vec<Child>,
-    /// To the one that leads.
+    /// Connections to the leader.
     connections: Vec<Channel>,
     _dir: TempDir,
 }
@@ -36,7 +36,7 @@ pub(super) struct PutRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Nothing {}
+pub(super) struct Empty {}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Member {
@@ -53,7 +53,7 @@ struct Header {
 }
 
 impl Etcd {
-    /// None if it is not installed.
+    /// Starts the cluster. Returns `None` if etcd is not installed.
     pub(crate) async fn start(members: u64) -> Option<Self> {
         Command::new("etcd").arg("--version").stdout(Stdio::null()).status().ok()?;
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -66,7 +66,7 @@ impl Etcd {
         let named = peers.iter().enumerate().map(|(name, peer)| format!("{name}=http://{peer}"));
         let cluster = named.collect::<Vec<_>>().join(",");
         let members = clients.iter().zip(peers).enumerate().map(|(name, (client, peer))| {
-            // with this process it goes as well, however that ends
+            // The member is killed when this process exits for any reason.
             let mut command = Command::new("setpriv");
             command.args([
                 "--pdeathsig",
@@ -94,11 +94,11 @@ impl Etcd {
         Some(Self { members, connections, _dir: dir })
     }
 
-    /// Returns once it is durable on a majority's disks.
+    /// Returns once the value is durable on a majority of the members.
     pub(crate) async fn put(self: Arc<Self>, writer: usize, value: Vec<u8>) {
         let request = PutRequest { key: writer.to_string().into_bytes(), value };
         let channel = self.connections[writer % CONNECTIONS].clone();
-        let put: Result<Nothing, _> = ask(channel, "/etcdserverpb.KV/Put", request).await;
+        let put: Result<Empty, _> = unary(channel, "/etcdserverpb.KV/Put", request).await;
         put.expect("etcd takes it");
     }
 }
@@ -106,21 +106,21 @@ impl Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for member in &mut self.members {
-            // one that is dead already is fine, too
+            // The member may have exited already.
             let _ = member.kill();
             let _ = member.wait();
         }
     }
 }
 
-/// The address of the one that leads, once one does.
+/// Waits for a leader and returns its address.
 async fn leader(clients: &[String]) -> String {
     loop {
         for address in clients {
             let channel =
                 rpc::channel(address, &rpc::ConnectOptions::default()).expect("an address");
-            let told = ask(channel, "/etcdserverpb.Maintenance/Status", Nothing {}).await;
-            if let Ok(Member { header: Some(Header { member }), leader }) = told
+            let status = unary(channel, "/etcdserverpb.Maintenance/Status", Empty {}).await;
+            if let Ok(Member { header: Some(Header { member }), leader }) = status
                 && member == leader
             {
                 return address.clone();
@@ -130,10 +130,10 @@ async fn leader(clients: &[String]) -> String {
     }
 }
 
-pub(super) async fn ask<Q, A>(
+pub(super) async fn unary<Q, A>(
     channel: Channel,
     path: &'static str,
-    question: Q,
+    request: Q,
 ) -> Result<A, Status>
 where
     Q: prost::Message + Send + Sync + 'static,
@@ -142,6 +142,6 @@ where
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let codec = ProstCodec::<Q, A>::default();
-    let answer = client.unary(Request::new(question), PathAndQuery::from_static(path), codec);
-    Ok(answer.await?.into_inner())
+    let response = client.unary(Request::new(request), PathAndQuery::from_static(path), codec);
+    Ok(response.await?.into_inner())
 }

@@ -19,7 +19,7 @@ use tonic::server::{Grpc, UnaryService};
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use super::etcd::{Nothing, PutRequest};
+use super::etcd::{Empty, PutRequest};
 
 #[derive(Debug, Args)]
 pub(crate) struct JournalMember {
@@ -60,9 +60,7 @@ async fn serve(listener: TcpListener, journal: Journal) {
             let put = Put(journal.clone());
             async move {
                 Ok::<_, Infallible>(
-                    Grpc::new(ProstCodec::<Nothing, PutRequest>::default())
-                        .unary(put, request)
-                        .await,
+                    Grpc::new(ProstCodec::<Empty, PutRequest>::default()).unary(put, request).await,
                 )
             }
         });
@@ -76,8 +74,8 @@ async fn serve(listener: TcpListener, journal: Journal) {
 struct Put(Journal);
 
 impl UnaryService<PutRequest> for Put {
-    type Response = Nothing;
-    type Future = BoxFuture<'static, Result<Response<Nothing>, Status>>;
+    type Response = Empty;
+    type Future = BoxFuture<'static, Result<Response<Empty>, Status>>;
 
     fn call(&mut self, request: Request<PutRequest>) -> Self::Future {
         let (sender, outcome) = oneshot::channel();
@@ -88,7 +86,7 @@ impl UnaryService<PutRequest> for Put {
         }
         Box::pin(async {
             match outcome.await {
-                Ok(Outcome::Committed { .. }) => Ok(Response::new(Nothing {})),
+                Ok(Outcome::Committed { .. }) => Ok(Response::new(Empty {})),
                 other => Err(Status::unavailable(format!("not committed: {other:?}"))),
             }
         })

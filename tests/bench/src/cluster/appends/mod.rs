@@ -2,7 +2,7 @@
 
 mod etcd;
 mod member;
-mod ours;
+mod quorum;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,13 +13,13 @@ use tokio::task::JoinSet;
 use crate::cluster::spread::{spread, sync_ms};
 use etcd::Etcd;
 pub(crate) use member::JournalMember;
-use ours::Quorum;
+use quorum::Quorum;
 
 /// Members of each quorum.
 const MEMBERS: u64 = 3;
-/// How many wait for their append at a time.
+/// Numbers of concurrent writers.
 const WRITERS: [usize; 3] = [1, 64, 1024];
-/// As the leader's loop makes them of 1,024 that wait: so many batches in flight, with so many appends each.
+/// How the leader loop batches 1,024 writers: batches in flight, and appends per batch.
 const BATCHES: (usize, usize) = (8, 128);
 
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(crate) struct Appends {
     /// Bytes of an append
     #[arg(long, default_value_t = 256)]
     bytes: usize,
-    /// Rounds of each, in turns
+    /// Number of alternating rounds
     #[arg(long, default_value_t = 7)]
     rounds: usize,
     /// Seconds of a round
@@ -52,7 +52,7 @@ impl Appends {
         self.compare(&what, (&ours, batches, appends), (etcd.as_ref(), writers)).await;
     }
 
-    /// Rounds of ours, with so many entries in flight and so many appends in each, and of etcd with so many writers.
+    /// Alternates between the journal, with `entries` in flight of `appends` each, and etcd with `writers`.
     async fn compare(
         &self,
         what: &str,
@@ -82,7 +82,7 @@ impl Appends {
         println!("  ms of one fdatasync meanwhile: {}", spread(syncs));
     }
 
-    /// How many appends a second are durable, when each writer waits for its last one.
+    /// Returns durable appends per second, with one append in flight per writer.
     async fn rate<F: Future<Output = ()> + Send>(
         &self,
         writers: usize,

@@ -11,7 +11,7 @@ use protocol::rpc::{self, Channel, ConnectOptions};
 use tempfile::TempDir;
 use tonic::Status;
 
-use super::etcd::{CONNECTIONS, Nothing, PutRequest, ask};
+use super::etcd::{CONNECTIONS, Empty, PutRequest, unary};
 
 /// Attempts to find the leader.
 const ATTEMPTS: usize = 600;
@@ -58,9 +58,9 @@ impl Quorum {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a process");
         let mut output = BufReader::new(child.stdout.take().expect("piped"));
         self.members.push(child);
-        let mut line = String::new();
-        output.read_line(&mut line).expect("the member starts");
-        serde_json::from_str(&line).expect("its addresses")
+        let mut connection = String::new();
+        output.read_line(&mut connection).expect("the member starts");
+        serde_json::from_str(&connection).expect("its addresses")
     }
 
     /// Returns once the entry is durable on a majority's disks.
@@ -80,7 +80,11 @@ impl Drop for Quorum {
     }
 }
 
-async fn put(channel: Channel, writer: usize, value: Vec<u8>) -> Result<Nothing, Status> {
-    ask(channel, "/etcdserverpb.KV/Put", PutRequest { key: writer.to_string().into_bytes(), value })
-        .await
+async fn put(channel: Channel, writer: usize, value: Vec<u8>) -> Result<Empty, Status> {
+    unary(
+        channel,
+        "/etcdserverpb.KV/Put",
+        PutRequest { key: writer.to_string().into_bytes(), value },
+    )
+    .await
 }

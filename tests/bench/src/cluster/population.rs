@@ -6,51 +6,51 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cluster::players::{Schedulers, join};
-use crate::cluster::scheduler::Seen;
+use crate::cluster::emulation::{Schedulers, join};
+use crate::cluster::scheduler::Progress;
 
-/// How long to wait before tasks are counted again.
+/// Pause between task counts.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How many there are.
+/// The size of the cluster.
 #[derive(Debug, Args)]
-pub(crate) struct Crowd {
+pub(crate) struct Population {
     /// Agents
     #[arg(long, default_value_t = 10_000)]
     pub(crate) agents: u32,
-    /// Tasks that run on each
+    /// Running tasks per agent
     #[arg(long, default_value_t = 10)]
     running: u64,
-    /// Tasks of each that are over
+    /// Completed tasks per agent
     #[arg(long, default_value_t = 10)]
     over: u64,
     #[command(flatten)]
     schedulers: Schedulers,
 }
 
-impl Crowd {
-    /// How many tasks there are once all are launched.
+impl Population {
+    /// Returns the total number of tasks.
     pub(crate) fn tasks(&self) -> u64 {
         u64::from(self.agents) * (self.running + self.over)
     }
 
-    /// Flags that make masters retain every completed task, however the schedulers divide them.
+    /// Returns flags that make masters retain every completed task, however the schedulers divide them.
     pub(crate) fn flags(&self) -> [String; 2] {
         let each = u64::from(self.agents) * self.over;
         ["--max-completed-tasks-per-framework".to_owned(), each.to_string()]
     }
 
-    /// All agents join.
+    /// Registers all agents.
     pub(crate) async fn join(&self, leader: &str) {
         join(leader, 0..self.agents, self.running, self.over).await;
     }
 
-    /// All tasks are launched, and returns when none has anything left to do.
-    pub(crate) async fn launch(&self, leader: &str) -> Arc<Seen> {
-        let seen = self.schedulers.play(leader);
-        while seen.started.load(Ordering::Relaxed) < self.tasks() {
+    /// Launches all tasks and waits until each is acknowledged as running.
+    pub(crate) async fn launch(&self, leader: &str) -> Arc<Progress> {
+        let progress = self.schedulers.emulate(leader);
+        while progress.started.load(Ordering::Relaxed) < self.tasks() {
             tokio::time::sleep(PAUSE).await;
         }
-        seen
+        progress
     }
 }
