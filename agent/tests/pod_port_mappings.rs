@@ -118,7 +118,7 @@ async fn a_port_mapping_follows_the_task_that_owns_the_port() {
     pod.master.launch_group_on(pod.executor.clone(), vec![again]).await;
     pod.check(port, Some("pod"));
     pod.check(kept, Some("pod"));
-    pod.end("again").await;
+    pod.wait_terminal("again").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn a_port_released_while_the_agent_was_down_is_unmapped() {
     pod.master.launch(in_container(next, &mapping(port, "tcp"))).await;
     pod.check(port, Some("next"));
     pod.check(kept, Some("pod"));
-    pod.end("next").await;
+    pod.wait_terminal("next").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,7 +167,7 @@ async fn an_interrupted_mapping_update_is_completed_after_a_restart() {
     pod.agent.restart();
     pod.check(kept, Some("pod"));
     pod.check(port, Some("pod"));
-    pod.end("again").await;
+    pod.wait_terminal("again").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

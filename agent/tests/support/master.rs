@@ -59,7 +59,7 @@ impl Agents for Service {
         &self,
         request: Request<Streaming<FromAgent>>,
     ) -> Result<Response<Outbound>, Status> {
-        let (sender, receiver) = mpsc::channel(100_000);
+        let (sender, outbound) = mpsc::channel(100_000);
         let received = Arc::clone(&self.0);
         let mut inbound = request.into_inner();
         tokio::spawn(async move {
@@ -71,7 +71,7 @@ impl Agents for Service {
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(outbound))))
     }
 }
 
