@@ -57,4 +57,6 @@ pub mod framework {
     pub const RESERVATION_REFINEMENT: i32 = 7;
     /// Takes offers of remote regions.
     pub const REGION_AWARE: i32 = 8;
+    /// Stops its own tasks on a draining agent. It has no v1 number, and only the built-in scheduler has it.
+    pub const EVACUATES_TASKS: i32 = 63;
 }

@@ -38,6 +38,8 @@ pub(crate) const FILE: &str = "identity";
 
 /// The format of a directory whose entries may be unreadable to a version that only accepts [`FORMAT`].
 const FENCED_FORMAT: u32 = 3;
+/// The format of a directory whose entries and snapshots may have parts that earlier versions would skip.
+const EXTENDED_FORMAT: u32 = 5;
 /// Entries that filesystems create, which a data directory may hold before its identity is written.
 const IGNORED: [&str; 1] = ["lost+found"];
 
@@ -87,7 +89,7 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        if ![FORMAT, FENCED_FORMAT, COMPACT_FORMAT].contains(&identity.format) {
+        if ![FORMAT, FENCED_FORMAT, COMPACT_FORMAT, EXTENDED_FORMAT].contains(&identity.format) {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {
@@ -132,6 +134,14 @@ impl Identity {
     /// When the identity cannot be read or written.
     pub fn allow_compact_segments(dir: &Path) -> Result<(), OpenError> {
         Self::raise_format(dir, COMPACT_FORMAT)
+    }
+
+    /// Marks `dir` so that versions that would skip parts of its entries refuse to open it.
+    ///
+    /// # Errors
+    /// When the identity cannot be read or written.
+    pub fn allow_extended_entries(dir: &Path) -> Result<(), OpenError> {
+        Self::raise_format(dir, EXTENDED_FORMAT)
     }
 
     fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {

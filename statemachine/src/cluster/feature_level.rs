@@ -27,8 +27,10 @@ impl FeatureLevel {
     pub const ADOPTION: Self = Self(2);
     /// Adds framed snapshots and compact segments.
     pub const COMPACT_STORAGE: Self = Self(3);
+    /// Adds the built-in scheduler's events and state.
+    pub const SCHEDULER: Self = Self(4);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::COMPACT_STORAGE;
+    pub const LATEST: Self = Self::SCHEDULER;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

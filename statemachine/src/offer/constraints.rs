@@ -124,7 +124,7 @@ impl Pattern {
 
     /// Whether the whole text matches. What is not valid, which a journal of another version could
     /// hold, matches nothing.
-    fn matches(&self, text: &str) -> bool {
+    pub fn is_match(&self, text: &str) -> bool {
         let compiled = self.compiled.get_or_init(|| compile(&self.text).ok());
         compiled.as_ref().is_some_and(|program| program.0.is_match(text))
     }
@@ -253,8 +253,8 @@ impl Constraint {
             (Predicate::TextEquals(_) | Predicate::TextMatches(_), Found::Nothing) => false,
             (Predicate::TextEquals(wanted), Found::Text(text)) => **wanted == *text,
             (Predicate::TextNotEquals(unwanted), Found::Text(text)) => **unwanted != *text,
-            (Predicate::TextMatches(pattern), Found::Text(text)) => pattern.matches(text),
-            (Predicate::TextNotMatches(pattern), Found::Text(text)) => !pattern.matches(text),
+            (Predicate::TextMatches(pattern), Found::Text(text)) => pattern.is_match(text),
+            (Predicate::TextNotMatches(pattern), Found::Text(text)) => !pattern.is_match(text),
         }
     }
 }
@@ -363,7 +363,7 @@ mod tests {
         Pattern::new(r"[a-z0-9._-]{1,63}(\.example\.com)?").expect("what Mesos takes");
         let deep = format!("{}{}", "(".repeat(100), ")".repeat(100));
         assert!(Pattern::new(&deep).is_err());
-        assert!(!Pattern::from(Arc::from("(")).matches("("), "nothing breaks");
+        assert!(!Pattern::from(Arc::from("(")).is_match("("), "nothing breaks");
     }
 
     #[test]

@@ -72,7 +72,13 @@ impl State {
     pub(crate) fn kill_directive(&self, task: &Task) -> Option<Directive> {
         let agent = self.agents.get(&task.agent);
         let drain = agent.and_then(|agent| agent.drain.as_ref()).filter(|drain| drain.runs());
-        if task.kill.is_none() && drain.is_none() {
+        let evacuates = || {
+            self.frameworks.get(&task.key.framework).is_some_and(|framework| {
+                let capabilities = framework.description.capabilities;
+                capabilities.has(crate::framework_capability::EVACUATES_TASKS)
+            })
+        };
+        if task.kill.is_none() && (drain.is_none() || evacuates()) {
             return None;
         }
         let given = task.kill.as_ref().map(|kill| kill.policy.clone());
