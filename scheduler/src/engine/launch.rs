@@ -1,0 +1,120 @@
+//! Accepts an offer, and records the launched instances in the same entry.
+
+use std::sync::Arc;
+
+use statemachine::offer::{Accept, Offer, OfferReference, Operation};
+use statemachine::{Reason, Status, TaskId, TaskState};
+
+use super::Step;
+use crate::event::Event;
+use crate::host::Launch;
+use crate::model::{Instance, InstanceTask, Path, Uuid, Version};
+use crate::placement::Allocation;
+
+/// An instance that was matched with an offer.
+pub(super) struct Placement {
+    pub(super) service: Path,
+    pub(super) version: Arc<Version>,
+    pub(super) allocation: Allocation,
+    /// The stateful instance, if it returns to its reservation.
+    pub(super) pinned: Option<Uuid>,
+}
+
+impl Step<'_> {
+    pub(super) fn accept(&mut self, offer: &Offer, placements: Vec<Placement>) {
+        let (mut operations, mut launched) = (Vec::new(), Vec::new());
+        for placement in placements {
+            let service = placement.service.clone();
+            let (instance, error) = self.prepare(offer, placement, &mut operations);
+            launched.push((service, Arc::new(instance), error));
+        }
+        let text = self.host.view().cluster.offer_text(offer.id).into();
+        let offers = vec![OfferReference { id: Some(offer.id), text }];
+        let accept =
+            Accept { framework: offer.framework, offers, operations, refuse_seconds: Some(0.0) };
+        let (events, rejection) = match self.call(accept) {
+            Ok((_, events)) => (events, None),
+            Err(rejection) => (Vec::new(), Some(rejection.to_string())),
+        };
+        for (service, instance, error) in launched {
+            self.record(&Event::InstanceLaunched { service, instance: instance.clone() });
+            for task in instance.tasks.iter().map(|it| &it.id) {
+                if self.scheduler.state.task(self.host.view().cluster, task).is_none() {
+                    let cause = error.as_deref().or(rejection.as_deref()).unwrap_or_default();
+                    let status = self.rejection_of(task, &events, cause);
+                    self.end_task(task, &status);
+                }
+            }
+        }
+    }
+
+    fn rejection_of(
+        &self,
+        task: &TaskId,
+        events: &[statemachine::Event],
+        cause: &str,
+    ) -> Arc<Status> {
+        let recorded = events.iter().find_map(|event| match event {
+            statemachine::Event::TaskRefused(it) if it.task == *task => Some(it.status.clone()),
+            _ => None,
+        });
+        let status =
+            || Status::by_master(TaskState::Error, Reason::TASK_INVALID, cause, self.now());
+        recorded.unwrap_or_else(|| Arc::new(status()))
+    }
+
+    /// Appends an instance's operations, or returns why its definition cannot be launched.
+    fn prepare(
+        &mut self,
+        offer: &Offer,
+        placement: Placement,
+        operations: &mut Vec<Operation>,
+    ) -> (Instance, Option<String>) {
+        let Placement { service, version, mut allocation, pinned } = placement;
+        let (seed, view) = (self.host.random(), self.host.view());
+        let earlier =
+            pinned.and_then(|id| self.scheduler.state.services.get(&service)?.instances.get(&id));
+        let id = pinned.unwrap_or_else(|| Uuid::new(seed, view.now));
+        let incarnation = earlier.map_or(1, |it| it.incarnation.saturating_add(1));
+        let (spec, name) = (&version.spec, format!("{}{id}", service.task_prefix()));
+        let mut reservation = earlier.and_then(|it| it.reservation.clone());
+        let mut conversions = Vec::new();
+        if spec.needs.is_stateful() && reservation.is_none() {
+            let framework =
+                view.cluster.frameworks.get(&offer.framework).map_or("", |it| &it.wire_id);
+            let labels = view.wire.reservation_labels(framework, &service, id);
+            let (reserved, volumes) = allocation.reserve(&spec.needs, &labels, &name);
+            conversions = vec![Operation::reserve(Ok(reserved)), Operation::create(Ok(volumes))];
+            reservation = Some(labels);
+        }
+        allocation.attach_volumes();
+        let task = |name| InstanceTask { id: TaskId::from(name), health: None, ended: None };
+        let instance = Instance {
+            id,
+            incarnation,
+            version: version.at,
+            agent: offer.agent,
+            launched_at: view.now,
+            tasks: spec
+                .tasks
+                .iter()
+                .map(|it| task(format!("{name}.{}.{incarnation}", it.name)))
+                .collect(),
+            ports: allocation.ports,
+            ready_at: None,
+            stopping: None,
+            reservation,
+        };
+        let launch = Launch {
+            framework: offer.framework,
+            service: &service,
+            version: &version,
+            instance: &instance,
+            tasks: &allocation.tasks,
+            executor: allocation.executor.as_ref(),
+        };
+        let rendered = view.wire.launch(view.cluster, &launch);
+        let error = rendered.map(|it| operations.extend(conversions.into_iter().chain([it]))).err();
+        (instance, error)
+    }
+}

@@ -1,0 +1,196 @@
+//! The scheduler as the leader runs it: the working state, and what must be reconsidered.
+//!
+//! Only the state is replicated. A new leader starts by reconsidering everything.
+
+mod agenda;
+mod launch;
+mod offers;
+mod reservations;
+mod search;
+mod subscription;
+mod supervise;
+mod updates;
+
+use std::sync::Arc;
+
+use statemachine::cluster::FeatureLevel;
+use statemachine::framework::Framework;
+use statemachine::{Session, Time};
+
+use self::agenda::Agenda;
+use crate::event::{Event, apply};
+use crate::host::Host;
+use crate::model::State;
+use crate::services::{self, Command, Rejection, Reply};
+
+/// The session of the scheduler's framework. No stream has it, so the master drops its messages.
+pub const SESSION: Session = Session(u64::MAX);
+
+/// The maximum number of planning and launching rounds in one step.
+const ROUNDS_MAX: usize = 4;
+
+/// The master flags that affect the scheduler.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// The name of its framework.
+    pub framework_name: Arc<str>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { framework_name: "marathon".into() }
+    }
+}
+
+/// The scheduler of one leader. Its state runs ahead of the journal.
+#[derive(Debug, Default)]
+pub struct Scheduler {
+    state: State,
+    options: Options,
+    agenda: Agenda,
+}
+
+impl Scheduler {
+    /// Continues from a committed state.
+    pub fn new(state: State, options: Options) -> Self {
+        Self { agenda: Agenda::everything(&state), state, options }
+    }
+
+    /// Returns the working state.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Decides a request, and records its events.
+    pub fn decide(&mut self, host: &mut dyn Host, command: &Command) -> Result<Reply, Rejection> {
+        let (seed, view) = (host.random(), host.view());
+        if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
+            return Err(Rejection::FeatureLevel);
+        }
+        let decision = services::decide(&self.state, view.now, seed, command)?;
+        let mut step = Step { scheduler: self, host };
+        decision.events.iter().for_each(|event| step.record(event));
+        Ok(decision.reply)
+    }
+
+    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use.
+    pub fn protect(
+        &self,
+        cluster: &statemachine::State,
+        command: &statemachine::Command,
+    ) -> Result<(), statemachine::Rejection> {
+        use statemachine::{Command, Rejection};
+        let Some(own) = self.framework(cluster) else { return Ok(()) };
+        match command {
+            Command::Guarded(guarded) => self.protect(cluster, &guarded.command),
+            Command::Subscribe(it) if it.wire_id.as_ref() == Some(&own.wire_id) => {
+                Err(Rejection::FrameworkInvalid(
+                    "the framework id belongs to the built-in scheduler".into(),
+                ))
+            }
+            Command::Teardown(it) if it.framework == own.id && self.has_workloads() => {
+                let cause = "cannot tear down the built-in scheduler: remove its services first";
+                Err(Rejection::Conflict(cause.into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes what the events of a decision change for the scheduler. `cluster` includes them.
+    pub fn observe(&mut self, cluster: &statemachine::State, events: &[statemachine::Event]) {
+        if !self.state.is_unused() {
+            for event in events {
+                self.agenda.note_cluster_event(&self.state, cluster, event);
+            }
+        }
+    }
+
+    /// Returns whether [`Self::step`] has work to do.
+    pub fn is_due(&self, cluster: &statemachine::State, now: Time) -> bool {
+        self.agenda.is_due(now)
+            || self.framework(cluster).is_some_and(|own| {
+                !own.offers.is_empty()
+                    || cluster.maintenance.offers.values().any(|it| it.1 == own.id)
+            })
+    }
+
+    /// Processes updates, advances deployments, and launches what waits, until the entry is full.
+    pub fn step(&mut self, host: &mut dyn Host) {
+        let mut step = Step { scheduler: self, host };
+        for _ in 0..ROUNDS_MAX {
+            let view = step.host.view();
+            if !step.scheduler.is_due(view.cluster, view.now) || step.host.is_full() {
+                return;
+            }
+            step.round();
+        }
+    }
+
+    fn framework<'a>(&self, cluster: &'a statemachine::State) -> Option<&'a Arc<Framework>> {
+        cluster.frameworks.get(&self.state.framework?)
+    }
+
+    fn has_workloads(&self) -> bool {
+        !self.state.services.is_empty()
+    }
+}
+
+/// The scheduler while it adds to one journal entry.
+struct Step<'a> {
+    scheduler: &'a mut Scheduler,
+    host: &'a mut dyn Host,
+}
+
+impl Step<'_> {
+    fn round(&mut self) {
+        let now = self.now();
+        self.scheduler.agenda.fire_timers(now);
+        self.subscribe();
+        while !self.host.is_full() {
+            let agenda = &mut self.scheduler.agenda;
+            if let Some(task) = agenda.tasks.pop_first() {
+                self.process_update(&task);
+            } else if let Some(deployment) = agenda.deployments.pop_first() {
+                self.advance_deployment(deployment);
+            } else if let Some(service) = agenda.services.pop_first() {
+                self.supervise(&service);
+            } else {
+                let agents = std::mem::take(&mut agenda.agents);
+                self.release_reservations(&agents);
+                self.request_offers(&agents);
+                self.use_offers();
+                return;
+            }
+        }
+    }
+
+    fn now(&self) -> Time {
+        self.host.view().now
+    }
+
+    fn framework(&self) -> Option<Arc<Framework>> {
+        self.scheduler.framework(self.host.view().cluster).cloned()
+    }
+
+    fn record(&mut self, event: &Event) {
+        let now = self.now();
+        self.scheduler.agenda.note_event(&self.scheduler.state, event);
+        apply(&mut self.scheduler.state, now, event);
+        self.host.record(event);
+    }
+
+    fn call(
+        &mut self,
+        command: impl Into<statemachine::Command>,
+    ) -> Result<(statemachine::Reply, Vec<statemachine::Event>), statemachine::Rejection> {
+        let (reply, events) = self.host.call(command.into())?;
+        self.scheduler.observe(self.host.view().cluster, &events);
+        Ok((reply, events))
+    }
+
+    /// Makes a call whose result is read from the cluster's state later.
+    fn send(&mut self, command: impl Into<statemachine::Command>) {
+        let _ = self.call(command);
+    }
+}

@@ -1,0 +1,182 @@
+//! Executes the plan of a service, and advances deployments.
+
+use std::fmt::Write;
+
+use bytes::Bytes;
+use statemachine::task::Kill;
+use statemachine::{TaskId, TaskKey, Time};
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, Uuid};
+use crate::services::{Hold, Plan, plan, reverse, status, withdrawal};
+
+impl Step<'_> {
+    pub(super) fn advance_deployment(&mut self, id: Uuid) {
+        let deployment = self.scheduler.state.deployments.get(&id);
+        let Some(deployment) = deployment.filter(|it| it.pending.is_empty()) else { return };
+        let event = if deployment.started_steps < deployment.steps.len() {
+            Event::DeploymentAdvanced { deployment: id }
+        } else {
+            Event::DeploymentEnded { deployment: id, outcome: Outcome::Succeeded }
+        };
+        self.record(&event);
+    }
+
+    pub(super) fn supervise(&mut self, id: &Path) {
+        let now = self.now();
+        let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
+        let Some(service) = state.services.get(id).cloned() else {
+            agenda.set_waiting(id, None, now);
+            agenda.set_timer(id, None);
+            agenda.per_agent.remove(id);
+            return;
+        };
+        if service.is_removed && service.instances.is_empty() {
+            self.kill_orphans(id);
+            return self.record(&Event::ServiceTerminated { service: id.clone() });
+        }
+        if service.target().is_some_and(|it| it.scale == Scale::PerAgent) {
+            agenda.per_agent.insert(id.clone());
+        } else {
+            agenda.per_agent.remove(id);
+        }
+        let is_blocked = agenda.waiting.get(id).is_some_and(|it| it.is_blocked);
+        let mut plan = plan(state, self.host.view(), &service, is_blocked);
+        agenda.set_waiting(id, plan.launch.take(), now);
+        self.stop_instances(&service, &plan);
+        let deadline =
+            service.active_rollout().and_then(|it| self.follow_rollout(&service, it, &plan));
+        self.scheduler.agenda.set_timer(id, plan.wake.into_iter().chain(deadline).min());
+        if plan.is_converged {
+            self.kill_orphans(id);
+        }
+    }
+
+    fn stop_instances(&mut self, service: &Service, plan: &Plan) {
+        for (id, cause) in &plan.withdraw {
+            if let Some(instance) = service.instances.get(id) {
+                self.record(&withdrawal(service, instance, *cause, self.now()));
+            }
+        }
+        for instance in
+            plan.kill.iter().chain(&plan.expunge).filter_map(|id| service.instances.get(id))
+        {
+            self.kill_instance(instance);
+        }
+        for instance in &plan.expunge {
+            self.record(&Event::InstanceRemoved {
+                service: service.id.clone(),
+                instance: *instance,
+            });
+        }
+    }
+
+    fn kill_instance(&mut self, instance: &Instance) {
+        instance.tasks.iter().for_each(|task| self.kill(&task.id));
+    }
+
+    /// Requests a kill once. The master repeats it until the task is terminal.
+    pub(super) fn kill(&mut self, id: &TaskId) {
+        let task = self.scheduler.state.task(self.host.view().cluster, id);
+        if let Some(task) = task.filter(|it| it.kill.is_none() && !it.state.is_terminal()) {
+            let framework = task.key.framework;
+            self.send(Kill { framework, task: id.clone(), agent: None, policy: Bytes::new() });
+        }
+    }
+
+    /// Kills a service's tasks that belong to no instance. They were adopted after a restore from a backup.
+    fn kill_orphans(&mut self, service: &Path) {
+        let state = &self.scheduler.state;
+        let Some(framework) = state.framework else { return };
+        let prefix = service.task_prefix();
+        let tasks = self
+            .host
+            .view()
+            .cluster
+            .tasks
+            .range(TaskKey { framework, task: prefix.as_str().into() }..);
+        let own = tasks
+            .map(|(key, _)| key)
+            .take_while(|it| it.framework == framework && it.task.starts_with(&prefix));
+        let orphans: Vec<TaskId> =
+            own.map(|it| &it.task).filter(|it| !state.owners.contains_key(*it)).cloned().collect();
+        for task in &orphans {
+            self.kill(task);
+        }
+    }
+
+    /// Records a rollout's progress, completion or failure. Returns its deadline, if one runs.
+    fn follow_rollout(
+        &mut self,
+        service: &Service,
+        rollout: &Rollout,
+        plan: &Plan,
+    ) -> Option<Time> {
+        let (deployment, id, healthy) = (rollout.deployment, service.id.clone(), plan.healthy);
+        if service.is_removed {
+            return None;
+        }
+        if plan.is_converged {
+            self.record(&Event::RolloutFinished { deployment, service: id });
+            return None;
+        }
+        let deadline_ms = service.current.spec.update.deadline_ms?;
+        if healthy > rollout.healthy {
+            self.record(&Event::RolloutProgressed { deployment, service: id, healthy });
+            return None;
+        }
+        if plan.hold == Some(Hold::Promotion) || healthy >= plan.desired {
+            return None;
+        }
+        let deadline = rollout.progress_at.after_ms(deadline_ms);
+        if deadline > self.now() {
+            return Some(deadline);
+        }
+        self.fail_deployment(service, deployment, deadline_ms);
+        None
+    }
+
+    fn fail_deployment(&mut self, service: &Service, id: Uuid, deadline_ms: u64) {
+        let seed = self.host.random();
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let Some(deployment) = state.deployments.get(&id) else { return };
+        let status = status(state, view, service);
+        let seconds = deadline_ms as f64 / 1000.0;
+        let mut cause = format!(
+            "{} of {} instances are healthy after {seconds} s without progress",
+            status.healthy, status.desired
+        );
+        let failure = service.last_failure.as_ref().filter(|it| Some(it.version) == service.target);
+        let tasks = service
+            .instances
+            .values()
+            .filter(|it| Some(it.version) == service.target)
+            .flat_map(|it| &it.tasks);
+        let unhealthy = tasks
+            .filter(|it| it.health_failures() > 0)
+            .find_map(|it| it.health.as_ref()?.cause.as_deref());
+        let detail = status.demand.as_ref().and_then(|_| status.reason(view));
+        if let Some(detail) = detail.as_deref().or(failure.map(|it| &*it.message)).or(unhealthy) {
+            let _ = write!(cause, ": {detail}");
+        }
+        let failed = |rollback| Outcome::Failed {
+            service: service.id.clone(),
+            cause: cause.as_str().into(),
+            rollback,
+        };
+        let is_reversible = service.current.spec.update.rolls_back
+            && deployment.rollback_of.is_none()
+            && deployment.actions().any(|action| action.previous.is_some());
+        // An automatic rollback keeps new services, because deleting them would destroy their volumes.
+        let reversed = is_reversible
+            .then(|| reverse(state, view.now, seed, deployment, false, |it| failed(Some(it))));
+        let events = match reversed {
+            Some(Ok(decision)) => decision.events,
+            _ => vec![Event::DeploymentEnded { deployment: id, outcome: failed(None) }],
+        };
+        for event in &events {
+            self.record(event);
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Records what status updates mean for instances, and acknowledges them in the same entry.
+
+use std::sync::Arc;
+
+use statemachine::task::Acknowledge;
+use statemachine::{Reason, Status, TaskId, TaskState};
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping};
+use crate::placement::reserved_by;
+use crate::services::{Condition, condition};
+
+/// The minimum delay after the master rejected a launch. Without it, one step would retry forever.
+const REJECTION_DELAY_MS: u64 = 1000;
+/// Longer messages of agents are truncated.
+const MESSAGE_CHARS_MAX: usize = 1000;
+
+impl Step<'_> {
+    pub(super) fn process_update(&mut self, id: &TaskId) {
+        let task = self.scheduler.state.task(self.host.view().cluster, id).cloned();
+        let pending = task.as_ref().and_then(|task| task.pending.clone());
+        match (&task, &pending) {
+            (None, _) => self.end_completed_task(id),
+            (Some(_), Some(status)) if status.state.is_terminal() => self.end_task(id, status),
+            (Some(_), _) => {
+                if let Some(status) = &pending {
+                    self.record_health(id, status);
+                }
+                self.check_readiness(id);
+            }
+        }
+        if let (Some(task), Some(update)) = (task, pending.and_then(|status| status.update)) {
+            let (framework, agent) = (task.key.framework, Some(task.agent));
+            self.send(Acknowledge { framework, agent, task: id.clone(), update });
+        }
+    }
+
+    fn instance_of(&self, task: &TaskId) -> Option<(Arc<Service>, Arc<Instance>)> {
+        self.scheduler.state.instance_of(task).map(|(service, it)| (service.clone(), it.clone()))
+    }
+
+    fn record_health(&mut self, task: &TaskId, status: &Status) {
+        let Some((service, instance)) = self.scheduler.state.instance_of(task) else { return };
+        let health =
+            instance.tasks.iter().find(|it| it.id == *task).and_then(|it| it.health.as_ref());
+        // Other updates repeat the latest result, and must not count as another failure.
+        let is_new = match status.healthy {
+            Some(true) => health.is_none_or(|it| it.failures > 0),
+            Some(false) => status.reason == Some(Reason::TASK_HEALTH_CHECK_STATUS_UPDATED),
+            None => false,
+        };
+        if is_new {
+            let is_healthy = status.healthy == Some(true);
+            let cause = status.message.as_deref().filter(|_| !is_healthy).map(truncated);
+            let (service, instance, task) = (service.id.clone(), instance.id, task.clone());
+            self.record(&Event::HealthReported { service, instance, task, is_healthy, cause });
+        }
+    }
+
+    fn check_readiness(&mut self, task: &TaskId) {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let Some((service, instance)) = state.instance_of(task) else { return };
+        let spec = &service.version_of(instance).spec;
+        let is_healthy = instance.tasks.iter().zip(&spec.tasks).all(|(task, policy)| {
+            policy.max_health_failures.is_none()
+                || task.ended.is_some()
+                || task.health.as_ref().is_some_and(|it| it.failures == 0)
+        });
+        let mut tasks = instance.tasks.iter().filter_map(|it| state.task(view.cluster, &it.id));
+        let is_ready = instance.ready_at.is_none()
+            && instance.stopping.is_none()
+            && is_healthy
+            && condition(state, view.cluster, instance) == Condition::Running
+            && (!spec.has_readiness_check || tasks.any(|task| view.wire.is_ready(spec, task)));
+        let (service, instance) = (service.id.clone(), instance.id);
+        if is_ready {
+            self.record(&Event::InstanceReady { service, instance });
+        } else {
+            self.scheduler.agenda.services.insert(service);
+        }
+    }
+
+    /// Ends a task whose terminal state the master reported itself, which needs no acknowledgement.
+    fn end_completed_task(&mut self, id: &TaskId) {
+        let completed = self.framework().and_then(|own| {
+            own.completed.iter().rev().find(|it| it.key.task == *id)?.statuses.last().cloned()
+        });
+        let unknown = Status::by_master(
+            TaskState::Gone,
+            Reason::RECONCILIATION,
+            "Task is unknown",
+            self.now(),
+        );
+        self.end_task(id, completed.as_deref().unwrap_or(&unknown));
+    }
+
+    pub(super) fn end_task(&mut self, id: &TaskId, status: &Status) {
+        let Some((owner, instance)) = self.instance_of(id) else { return };
+        if instance.tasks.iter().any(|it| it.id == *id && it.ended.is_some()) {
+            return;
+        }
+        let is_last = instance.tasks.iter().all(|it| it.id == *id || it.ended.is_some());
+        let is_unexpected =
+            instance.stopping.is_none() && (is_last || status.state != TaskState::Finished);
+        if is_unexpected || instance.stopping.is_some_and(|it| it.cause == StopCause::Unhealthy) {
+            self.record_failure(&owner, &instance, id, status);
+        }
+        let (service, key) = (owner.id.clone(), instance.id);
+        if is_last {
+            let event = if self.has_volumes(&instance) {
+                Event::InstanceStopped { service, instance: key }
+            } else {
+                Event::InstanceRemoved { service, instance: key }
+            };
+            return self.record(&event);
+        }
+        let (task, state) = (id.clone(), status.state);
+        self.record(&Event::InstanceTaskEnded {
+            service: service.clone(),
+            instance: key,
+            task,
+            state,
+        });
+        if is_unexpected {
+            let stopping = Stopping { cause: StopCause::TaskFailed, kill_at: self.now() };
+            self.record(&Event::InstanceWithdrawn { service, instance: key, stopping });
+        } else {
+            self.check_readiness(id);
+        }
+    }
+
+    /// Returns whether an instance may have data. Only a rejected first launch is certain to have none.
+    fn has_volumes(&self, instance: &Instance) -> bool {
+        let Some(labels) = &instance.reservation else { return false };
+        let agent = self.host.view().cluster.agents.get(&instance.agent);
+        instance.incarnation > 1
+            || instance.launched_at != self.now()
+            || agent.is_none_or(|it| {
+                it.total.iter().any(|it| it.volume_id().is_some() && reserved_by(it, labels))
+            })
+    }
+
+    fn record_failure(
+        &mut self,
+        service: &Service,
+        instance: &Instance,
+        task: &TaskId,
+        status: &Status,
+    ) {
+        let now = self.now();
+        let health =
+            instance.tasks.iter().find(|it| it.id == *task).and_then(|it| it.health.as_ref());
+        let unhealthy =
+            health.filter(|it| it.failures > 0 && instance.stopping.is_some()).map(|it| {
+                let cause = it.cause.as_deref().unwrap_or("no cause was reported");
+                format!("Killed after {} failed health checks: {cause}", it.failures)
+            });
+        let state = status.state;
+        if state == TaskState::Killed && unhealthy.is_none() {
+            return;
+        }
+        let message =
+            truncated(unhealthy.as_deref().or(status.message.as_deref()).unwrap_or_default());
+        let (task, agent, version, reason) =
+            (task.clone(), instance.agent, instance.version, status.reason);
+        let failure = Arc::new(Failure { task, agent, version, state, reason, message, at: now });
+        self.record(&Event::FailureRecorded { service: service.id.clone(), failure });
+
+        let is_rejected = instance.launched_at == now && status.update.is_none();
+        let is_own_fault =
+            !matches!(state, TaskState::Killed | TaskState::Gone | TaskState::GoneByOperator);
+        let is_current = service.target().is_some_and(|it| !service.is_outdated(instance, it));
+        // Instances that fail together count as one failure.
+        let is_delayed = service.backoff.is_some_and(|it| it.pending(now).is_some());
+        if is_delayed || !(is_rejected || is_own_fault && is_current) {
+            return;
+        }
+        let policy = service.current.spec.backoff;
+        let recent = service
+            .backoff
+            .filter(|it| now.since_ms(it.since) < it.delay_ms.saturating_add(policy.maximum_ms));
+        let grown = recent
+            .map(|it| it.delay_ms.saturating_mul(policy.factor_permille.into()).div_ceil(1000));
+        let delay_ms = grown.unwrap_or(policy.initial_ms).min(policy.maximum_ms);
+        let delay_ms = delay_ms.max(if is_rejected { REJECTION_DELAY_MS } else { 0 });
+        if delay_ms > 0 {
+            let backoff = Some(Backoff { since: now, delay_ms });
+            self.record(&Event::BackoffChanged { service: service.id.clone(), backoff });
+        }
+    }
+}
+
+fn truncated(message: &str) -> Arc<str> {
+    message.char_indices().nth(MESSAGE_CHARS_MAX).map_or(message, |(end, _)| &message[..end]).into()
+}

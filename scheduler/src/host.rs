@@ -1,0 +1,84 @@
+//! What the scheduler requires of the master.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use statemachine::agent::Agent;
+use statemachine::framework::Description;
+use statemachine::offer::Operation;
+use statemachine::resources::Resources;
+use statemachine::task::Task;
+use statemachine::{AgentId, Command, FrameworkId, Rejection, Reply, Role, Settings, Time};
+
+use crate::event::Event;
+use crate::model::{Instance, Path, Spec, Uuid, Version};
+
+/// The cluster at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub cluster: &'a statemachine::State,
+    pub settings: &'a Settings,
+    pub now: Time,
+    pub wire: &'a dyn Wire,
+}
+
+/// The leader, while it builds one journal entry.
+pub trait Host {
+    /// Returns the working state, with the results of all calls so far.
+    fn view(&self) -> View<'_>;
+
+    /// Returns a fresh random number.
+    fn random(&mut self) -> u64;
+
+    /// Decides a command in this entry. The events are passed to [`observe`](crate::Scheduler::observe) by the
+    /// scheduler itself.
+    fn call(&mut self, command: Command) -> Result<(Reply, Vec<statemachine::Event>), Rejection>;
+
+    /// Adds a scheduler event to this entry.
+    fn record(&mut self, event: &Event);
+
+    /// Runs the allocator on some agents in this entry, unless an allocator module runs the cycles.
+    fn allocate(&mut self, agents: Vec<AgentId>);
+
+    /// Requests an allocation of all agents before the allocation interval ends.
+    fn request_allocation(&mut self);
+
+    /// Returns whether the entry is large enough that further work must wait for the next.
+    fn is_full(&self) -> bool;
+}
+
+/// Reads and writes the Mesos messages that cross the state machines as opaque bytes.
+pub trait Wire: Debug + Sync {
+    /// Describes the scheduler's framework.
+    fn framework(&self, name: &str, user: &str, roles: &[Role]) -> Description;
+
+    /// Formats an attribute of an agent whose value is not text.
+    fn attribute(&self, agent: &Agent, name: &str) -> Option<String>;
+
+    /// Encodes the labels that identify a stateful instance's reservation.
+    fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes;
+
+    /// Builds the LAUNCH or `LAUNCH_GROUP` of an instance, or returns why its definition is unusable.
+    fn launch(
+        &self,
+        cluster: &statemachine::State,
+        launch: &Launch<'_>,
+    ) -> Result<Operation, String>;
+
+    /// Returns whether a task's latest status passes the readiness check of `spec`.
+    fn is_ready(&self, spec: &Spec, task: &Task) -> bool;
+}
+
+/// An instance that is about to be launched.
+#[derive(Clone, Copy, Debug)]
+pub struct Launch<'a> {
+    pub framework: FrameworkId,
+    pub service: &'a Path,
+    pub version: &'a Version,
+    /// Has the task ids, the agent and the host ports.
+    pub instance: &'a Instance,
+    /// The resources of each task.
+    pub tasks: &'a [Resources],
+    /// The resources of the executor, if the definition has one.
+    pub executor: Option<&'a Resources>,
+}

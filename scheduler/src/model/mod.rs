@@ -1,0 +1,21 @@
+//! The scheduler's replicated state.
+//!
+//! Every type here is a stored format. A new field needs `#[serde(default)]`, and a new feature level once the current
+//! one is released.
+
+mod deployment;
+mod id;
+mod needs;
+mod service;
+mod spec;
+mod state;
+
+pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
+pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid};
+pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
+pub use service::{
+    Backoff, Failure, Health, Instance, InstanceTask, Service, StopCause, Stopping, VERSIONS_MAX,
+    Version,
+};
+pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy};
+pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};

@@ -1,0 +1,152 @@
+//! The root of the scheduler's state, and its indexes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::{OrdMap, Vector};
+use serde::{Deserialize, Serialize};
+use statemachine::task::Task;
+use statemachine::{AgentId, FrameworkId, TaskId, TaskKey, Time};
+
+use super::deployment::Deployment;
+use super::id::{Path, Uuid};
+use super::service::{Instance, Service};
+
+/// The number of ended deployments whose outcome is retained.
+pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
+
+/// Everything that the scheduler has decided. Clones share their contents.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct State {
+    /// The scheduler's framework, once it has subscribed.
+    pub framework: Option<FrameworkId>,
+    /// The latest version that was assigned.
+    pub version: Time,
+    /// Includes [removed](Service::is_removed) services.
+    pub services: OrdMap<Path, Arc<Service>>,
+    /// Includes the groups that were created implicitly.
+    pub groups: OrdMap<Path, Group>,
+    /// The running deployments.
+    pub deployments: OrdMap<Uuid, Arc<Deployment>>,
+    /// The ended deployments, oldest first.
+    pub finished: Vector<Arc<Deployment>>,
+    /// The reservations of removed instances that still exist on their agents.
+    pub releases: OrdMap<Uuid, Release>,
+    /// The owner of each task. Derived.
+    #[serde(skip)]
+    pub owners: OrdMap<TaskId, Owner>,
+    /// The number of uses of each service port. Derived.
+    #[serde(skip)]
+    pub service_ports: OrdMap<u16, u32>,
+}
+
+/// A folder of services.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    /// The services and groups that are deployed before its members.
+    pub dependencies: Vec<Path>,
+    /// The version of the latest change within it.
+    pub version: Time,
+}
+
+/// The workload that a task belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    Instance(Path, Uuid),
+}
+
+/// A reservation whose volumes must be destroyed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    pub agent: AgentId,
+    /// The encoded labels that identify it.
+    pub labels: Bytes,
+}
+
+impl State {
+    /// Returns whether the scheduler was never used.
+    pub fn is_unused(&self) -> bool {
+        self.framework.is_none() && self.version == Time(0)
+    }
+
+    /// Returns a service unless it is removed.
+    pub fn service(&self, id: &Path) -> Option<&Arc<Service>> {
+        self.services.get(id).filter(|service| !service.is_removed)
+    }
+
+    /// Iterates over the services below a group that are not removed.
+    pub fn services_in<'a>(
+        &'a self,
+        group: &Path,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        below(&self.services, group).map(|(_, it)| it).filter(|service| !service.is_removed)
+    }
+
+    /// Iterates over the groups below a group, at any depth.
+    pub fn groups_in<'a>(
+        &'a self,
+        group: &Path,
+    ) -> impl Iterator<Item = (&'a Path, &'a Group)> + use<'a> {
+        below(&self.groups, group).filter(|(id, _)| !id.is_root())
+    }
+
+    /// Finds a running or retained deployment.
+    pub fn deployment(&self, id: Uuid) -> Option<&Arc<Deployment>> {
+        self.deployments.get(&id).or_else(|| self.finished.iter().rev().find(|it| it.id == id))
+    }
+
+    /// Finds the instance that a task of the scheduler's framework belongs to.
+    pub fn instance_of(&self, task: &TaskId) -> Option<(&Arc<Service>, &Arc<Instance>)> {
+        let Owner::Instance(service, instance) = self.owners.get(task)?;
+        let service = self.services.get(service)?;
+        Some((service, service.instances.get(instance)?))
+    }
+
+    /// Returns whether a task belongs to an instance that must not receive traffic.
+    pub fn withholds(&self, task: &TaskKey) -> bool {
+        self.framework == Some(task.framework)
+            && self.instance_of(&task.task).is_some_and(|(_, it)| !it.accepts_traffic())
+    }
+
+    /// Looks up one of the scheduler's tasks that is not completed.
+    pub fn task<'a>(&self, cluster: &'a statemachine::State, id: &TaskId) -> Option<&'a Arc<Task>> {
+        cluster.tasks.get(&TaskKey { framework: self.framework?, task: id.clone() })
+    }
+
+    /// Rebuilds the derived fields after decoding.
+    pub(crate) fn reindex(&mut self) {
+        for service in self.services.clone().values() {
+            self.count_ports(service, true);
+            for instance in service.instances.values() {
+                self.index_tasks(&service.id, instance);
+            }
+        }
+    }
+
+    pub(crate) fn index_tasks(&mut self, service: &Path, instance: &Instance) {
+        for task in &instance.tasks {
+            self.owners.insert(task.id.clone(), Owner::Instance(service.clone(), instance.id));
+        }
+    }
+
+    /// Adds the ports of a service's current version to the index, or removes them.
+    pub(crate) fn count_ports(&mut self, service: &Service, is_added: bool) {
+        for port in &service.current.spec.service_ports {
+            let uses = self.service_ports.get(port).copied().unwrap_or(0);
+            match if is_added { uses + 1 } else { uses.saturating_sub(1) } {
+                0 => self.service_ports.remove(port),
+                uses => self.service_ports.insert(*port, uses),
+            };
+        }
+    }
+}
+
+fn below<'a, V>(
+    map: &'a OrdMap<Path, V>,
+    group: &Path,
+) -> impl Iterator<Item = (&'a Path, &'a V)> + use<'a, V> {
+    let prefix = group.children_prefix();
+    map.range(prefix.clone()..).take_while(move |(id, _)| id.as_str().starts_with(prefix.as_str()))
+}

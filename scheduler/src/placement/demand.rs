@@ -1,0 +1,177 @@
+//! The instances of one workload that wait for an agent.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use statemachine::agent::Agent;
+use statemachine::resources::{Name, Quantities, Resources};
+use statemachine::{AgentId, Time};
+
+use super::fit::{Allocation, Shortage, Source};
+use super::spread::Spread;
+use crate::host::View;
+use crate::model::{Constraint, Field, Needs, Uuid};
+
+/// Instances leave an agent this long before its maintenance window starts.
+pub const MAINTENANCE_LEAD_MS: u64 = 10 * 60_000;
+
+/// Instances with the same needs that wait for an agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Demand {
+    pub needs: Arc<Needs>,
+    pub priority: i32,
+    /// The number of new instances.
+    pub count: usize,
+    /// If set, each new instance goes to a different one of these agents.
+    pub agents: Option<BTreeSet<AgentId>>,
+    /// Stateful instances that return to their reservation.
+    pub pinned: Vec<Pinned>,
+    pub spread: Spread,
+}
+
+/// A stopped stateful instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pinned {
+    pub instance: Uuid,
+    pub agent: AgentId,
+    pub labels: Bytes,
+    pub ports: Vec<u16>,
+}
+
+/// Why an agent cannot take an instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// It is disconnected, unreachable or unknown.
+    Disconnected,
+    /// It is deactivated, draining, or not in `--whitelist`.
+    Inactive,
+    Maintenance,
+    /// It is in another region than the masters, and no constraint names `@region`.
+    RemoteRegion,
+    Constraint(Constraint),
+    Shortage(Shortage),
+}
+
+impl Demand {
+    /// Creates a demand for `count` instances on any agents.
+    pub fn new(needs: Arc<Needs>, priority: i32, count: usize) -> Self {
+        Self { needs, priority, count, agents: None, pinned: Vec::new(), spread: Spread::default() }
+    }
+
+    /// Returns the number of waiting instances.
+    pub fn len(&self) -> usize {
+        self.count + self.pinned.len()
+    }
+
+    /// Returns whether no instance waits.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns whether any waiting instance may go to an agent, whatever its properties.
+    pub(crate) fn concerns(&self, agent: AgentId) -> bool {
+        self.takes_new(agent) || self.pinned.iter().any(|it| it.agent == agent)
+    }
+
+    fn takes_new(&self, agent: AgentId) -> bool {
+        self.count > 0 && self.agents.as_ref().is_none_or(|agents| agents.contains(&agent))
+    }
+
+    /// Rules out most pools that are too small, without allocating.
+    pub(crate) fn may_fit(&self, pool: &Quantities) -> bool {
+        self.needs.total().named().all(|(name, needed)| pool.get(&name) >= needed)
+    }
+
+    /// Ranks an agent for the next instance, lowest first: it spreads instances over agents, and leaves agents with
+    /// GPUs to those that need them.
+    pub(crate) fn penalty(&self, agent: &Agent) -> u32 {
+        let wastes_gpus = agent.total.scalar(&Name::Gpus).0 > 0 && self.needs.total().gpus.0 == 0;
+        self.spread.on(agent.id) * 2 + u32::from(wastes_gpus)
+    }
+
+    /// Selects resources from `pool` for one waiting instance. Returns them, the rest of the pool, and the stateful
+    /// instance if it is one that returns.
+    pub(crate) fn fit(
+        &self,
+        view: View<'_>,
+        agent: &Agent,
+        pool: &Resources,
+        seed: u64,
+    ) -> Result<(Allocation, Resources, Option<Uuid>), Obstacle> {
+        if !agent.connection.is_connected() || !agent.is_reachable() {
+            return Err(Obstacle::Disconnected);
+        }
+        if !agent.is_active() || !view.settings.is_whitelisted(agent) {
+            return Err(Obstacle::Inactive);
+        }
+        let mut obstacle = Obstacle::Inactive;
+        for pinned in self.pinned.iter().filter(|it| it.agent == agent.id) {
+            match Source::Reservation(&pinned.labels, &pinned.ports).take(&self.needs, pool, seed) {
+                Ok((allocation, rest)) => return Ok((allocation, rest, Some(pinned.instance))),
+                Err(shortage) => obstacle = Obstacle::Shortage(shortage),
+            }
+        }
+        if !self.takes_new(agent.id) {
+            return Err(obstacle);
+        }
+        self.admits(view, agent)?;
+        let taken = Source::Common.take(&self.needs, pool, seed);
+        taken.map(|(allocation, rest)| (allocation, rest, None)).map_err(Obstacle::Shortage)
+    }
+
+    /// Checks the conditions for a new instance that do not depend on resources.
+    pub(crate) fn admits(&self, view: View<'_>, agent: &Agent) -> Result<(), Obstacle> {
+        // A per-agent service belongs on a machine for as long as the machine is up.
+        if self.agents.is_none()
+            && maintenance_period(view, agent.id).is_some_and(|it| it.contains(&view.now))
+        {
+            return Err(Obstacle::Maintenance);
+        }
+        let constraints = &self.needs.constraints;
+        let region = agent.description.domain.as_ref().map(|domain| &domain.region);
+        if view.settings.region.as_ref().zip(region).is_some_and(|(local, own)| local != own)
+            && self.agents.is_none()
+            && !constraints.iter().any(|it| it.field == Field::Region)
+        {
+            return Err(Obstacle::RemoteRegion);
+        }
+        let violated = self.spread.violated(view, constraints, agent);
+        violated.map_or(Ok(()), |it| Err(Obstacle::Constraint(it.clone())))
+    }
+
+    /// Counts a result of [`Self::fit`] as placed.
+    pub(crate) fn place(&mut self, view: View<'_>, agent: AgentId, pinned: Option<Uuid>) {
+        if let Some(instance) = pinned {
+            self.pinned.retain(|it| it.instance != instance);
+            return;
+        }
+        self.count = self.count.saturating_sub(1);
+        self.spread.add(view, &self.needs.constraints, agent, false);
+        if let Some(agents) = &mut self.agents {
+            agents.remove(&agent);
+        }
+    }
+}
+
+/// Returns the resources of an agent that no task uses, including those on offer.
+pub(crate) fn available(agent: &Agent) -> Resources {
+    agent.total.without(&agent.used)
+}
+
+/// Sums the scalars of [`available`].
+pub(crate) fn available_quantities(agent: &Agent) -> Quantities {
+    let mut quantities = Quantities::of(&agent.total);
+    agent.used.iter().filter(|it| !it.shared).for_each(|it| quantities.remove(it));
+    quantities
+}
+
+/// Returns the period in which instances avoid an agent because of its maintenance window.
+pub(crate) fn maintenance_period(view: View<'_>, agent: AgentId) -> Option<Range<Time>> {
+    let window = view.cluster.unavailability(agent)?;
+    let milliseconds = |nanoseconds: i64| u64::try_from(nanoseconds / 1_000_000).unwrap_or(0);
+    let start = Time(milliseconds(window.start_ns));
+    let end = start.after_ms(window.duration_ns.map_or(u64::MAX, milliseconds));
+    Some(Time(start.0.saturating_sub(MAINTENANCE_LEAD_MS))..end)
+}

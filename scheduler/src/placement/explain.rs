@@ -1,0 +1,186 @@
+//! Explains why instances wait, and predicts how many would fit.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use statemachine::resources::{Name, Quantities, Resources, Scalar};
+use statemachine::{AgentId, Role};
+
+use super::demand::{Demand, Obstacle, available};
+use super::fit::Shortage;
+use crate::host::View;
+
+/// Why the instances of a [`Demand`] are not placed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Explanation {
+    /// The number of agents that were considered.
+    pub agents: usize,
+    /// The number of agents with enough unused resources.
+    pub suitable: usize,
+    /// The number of suitable agents whose resources are offered to other frameworks.
+    pub offered_elsewhere: usize,
+    /// The other agents by their first obstacle, most frequent first.
+    pub rejected: Vec<Rejected>,
+    /// The quota limit that one more instance would exceed.
+    pub limit: Option<Limit>,
+}
+
+/// Agents with the same obstacle. A shortage has the largest amount that any of them has available.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejected {
+    pub obstacle: Obstacle,
+    pub agents: usize,
+    /// The host name of one of them.
+    pub example: String,
+}
+
+/// An exhausted quota limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limit {
+    pub role: Role,
+    pub name: Name,
+    pub limit: Scalar,
+    pub consumed: Scalar,
+    pub needed: Scalar,
+}
+
+/// Evaluates every agent for the next instance of a demand.
+pub fn explain(view: View<'_>, demand: &Demand) -> Explanation {
+    let mut explanation =
+        Explanation { limit: exceeded_limit(view, demand, 1), ..Explanation::default() };
+    for agent in view.cluster.agents.values().filter(|agent| demand.concerns(agent.id)) {
+        explanation.agents += 1;
+        match demand.fit(view, agent, &available(agent), 0) {
+            Ok(_) => {
+                explanation.suitable += 1;
+                explanation.offered_elsewhere +=
+                    usize::from(demand.fit(view, agent, &agent.free(), 0).is_err());
+            }
+            Err(obstacle) => explanation.reject(obstacle, &agent.description.hostname),
+        }
+    }
+    for pinned in demand.pinned.iter().filter(|it| !view.cluster.agents.contains_key(&it.agent)) {
+        explanation.agents += 1;
+        explanation.reject(Obstacle::Disconnected, &view.cluster.agent_text(pinned.agent));
+    }
+    explanation.rejected.sort_by_key(|it| std::cmp::Reverse(it.agents));
+    explanation
+}
+
+impl Explanation {
+    fn reject(&mut self, obstacle: Obstacle, hostname: &str) {
+        let amount = |obstacle: &Obstacle| match obstacle {
+            Obstacle::Shortage(Shortage::Amount { name, available, .. }) => {
+                Some((name.clone(), *available))
+            }
+            _ => None,
+        };
+        let name = |obstacle: &Obstacle| amount(obstacle).map(|(name, _)| name);
+        let is_alike = |it: &&mut Rejected| {
+            it.obstacle == obstacle
+                || name(&obstacle).is_some() && name(&it.obstacle) == name(&obstacle)
+        };
+        let Some(alike) = self.rejected.iter_mut().find(is_alike) else {
+            return self.rejected.push(Rejected { obstacle, agents: 1, example: hostname.into() });
+        };
+        alike.agents += 1;
+        if amount(&obstacle) > amount(&alike.obstacle) {
+            (alike.obstacle, alike.example) = (obstacle, hostname.into());
+        }
+    }
+}
+
+/// Finds a quota limit that `count` new instances would exceed.
+pub(crate) fn exceeded_limit(view: View<'_>, demand: &Demand, count: usize) -> Option<Limit> {
+    if view.cluster.quotas.is_empty() || demand.count == 0 {
+        return None;
+    }
+    let (own, consumption) = (&demand.needs.role, view.cluster.consumption());
+    let none = Quantities::default();
+    own.ancestors().chain([own.clone()]).find_map(|role| {
+        let limits = &view.cluster.quotas.get(&role)?.limits;
+        let consumed = consumption.get(&*role).unwrap_or(&none);
+        demand.needs.total().named().find_map(|(name, needed)| {
+            let (limit, consumed) = (*limits.get(&name)?, consumed.get(&name));
+            let total = consumed.0.saturating_add(needed.0.saturating_mul(count as i64));
+            (total > limit.0).then(|| Limit { role: role.clone(), name, limit, consumed, needed })
+        })
+    })
+}
+
+/// Places as many instances of a demand as the unused resources and the role's quota allow, without any effect on the
+/// cluster. `pools` carries the remaining resources from one demand to the next. Returns the number placed.
+pub fn simulate(
+    view: View<'_>,
+    demand: &mut Demand,
+    pools: &mut BTreeMap<AgentId, Resources>,
+) -> usize {
+    let counts: Vec<usize> = (1..=demand.count).collect();
+    let allowed = counts.partition_point(|it| exceeded_limit(view, demand, *it).is_none());
+    let (before, over_quota) = (demand.len(), demand.count - allowed);
+    demand.count = allowed;
+    let mut remaining = usize::MAX;
+    while !demand.is_empty() && demand.len() < remaining {
+        remaining = demand.len();
+        for agent in view.cluster.agents.values() {
+            if demand.is_empty() {
+                break;
+            }
+            let pool = pools.entry(agent.id).or_insert_with(|| available(agent));
+            if let Ok((_, rest, pinned)) = demand.fit(view, agent, pool, 0) {
+                *pool = rest;
+                demand.place(view, agent.id, pinned);
+            }
+        }
+    }
+    demand.count += over_quota;
+    before - demand.len()
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(Limit { role, name, limit, consumed, needed }) = &self.limit {
+            return write!(
+                f,
+                "the quota of role '{role}' limits {name} to {limit}; {consumed} is used, and an \
+                 instance needs {needed}"
+            );
+        }
+        match (self.agents, self.suitable) {
+            (0, _) => return f.write_str("no agent is registered"),
+            (agents, 0) => write!(f, "none of {agents} agents is suitable")?,
+            (agents, suitable) => {
+                return write!(
+                    f,
+                    "waiting for an offer: {suitable} of {agents} agents are suitable, and {} of \
+                     them are offered to other frameworks",
+                    self.offered_elsewhere
+                );
+            }
+        }
+        for (position, it) in self.rejected.iter().enumerate() {
+            let separator = if position == 0 { ":" } else { ";" };
+            write!(f, "{separator} {} {} (such as {})", it.agents, it.obstacle, it.example)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Disconnected => f.write_str("disconnected"),
+            Self::Inactive => f.write_str("deactivated or draining"),
+            Self::Maintenance => f.write_str("scheduled for maintenance"),
+            Self::RemoteRegion => f.write_str("in a remote region"),
+            Self::Constraint(constraint) => write!(f, "excluded by constraint {constraint}"),
+            Self::Shortage(Shortage::Amount { name, needed, available }) => {
+                write!(f, "short of {name}, with at most {available} free of {needed} needed")
+            }
+            Self::Shortage(Shortage::Port(port)) => write!(f, "without free port {port}"),
+            Self::Shortage(Shortage::Volume(name)) => {
+                write!(f, "without a free disk for volume '{name}'")
+            }
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Selects the resources of one instance from those that are available on an agent.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use statemachine::resources::{
+    Disk, DiskKind, Name, Persistence, Ranges, Reservation, ReservationKind, Resource, Resources,
+    Scalar, Value, amount_of,
+};
+
+use crate::model::{Amounts, DiskType, Needs, Volume};
+
+/// A resource that an agent lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    /// Less than the required amount is available.
+    Amount { name: Name, needed: Scalar, available: Scalar },
+    /// A required host port is in use or outside the agent's range.
+    Port(u16),
+    /// No disk of the required type and size is available.
+    Volume(Arc<str>),
+}
+
+/// The resources that an instance may use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source<'a> {
+    /// Those that its role accepts. A stateful instance uses only unreserved ones, because it reserves them.
+    Common,
+    /// The reservation with these labels, including these host ports.
+    Reservation(&'a Bytes, &'a [u16]),
+}
+
+/// The resources of one instance.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Allocation {
+    pub(crate) tasks: Vec<Resources>,
+    pub(crate) executor: Option<Resources>,
+    pub(crate) ports: Vec<u16>,
+    /// The persistent volumes or, before they are created, their disk space.
+    pub(crate) volumes: Vec<Resource>,
+}
+
+/// Returns whether the innermost reservation of a resource has these labels.
+pub(crate) fn reserved_by(resource: &Resource, labels: &Bytes) -> bool {
+    resource.dynamic_reservation().is_some_and(|it| it.labels == *labels)
+}
+
+impl Source<'_> {
+    fn includes(self, needs: &Needs, resource: &Resource) -> bool {
+        if resource.revocable || resource.shared || resource.volume_id().is_some() {
+            return false;
+        }
+        match (self, resource.reservations.last()) {
+            (Self::Reservation(labels, _), _) => reserved_by(resource, labels),
+            (Self::Common, None) => needs.accepts_unreserved,
+            // A reservation with labels belongs to the instance or framework that made it.
+            (Self::Common, Some(reservation)) => {
+                needs.accepts_reserved
+                    && !needs.is_stateful()
+                    && reservation.labels.is_empty()
+                    && needs.role.is_within(&reservation.role)
+            }
+        }
+    }
+
+    /// Checks the scalar amounts, which is cheap and rules out most agents.
+    fn check_amounts(self, needs: &Needs, pool: &Resources) -> Result<(), Shortage> {
+        let ports = Scalar(needs.ports.len() as i64 * 1000);
+        for (name, needed) in needs.total().named().chain([(Name::Ports, ports)]) {
+            let usable = pool.iter().filter(|it| it.disk.is_none() && self.includes(needs, it));
+            let available = amount_of(usable, &name);
+            if available < needed {
+                return Err(Shortage::Amount { name, needed, available });
+            }
+        }
+        Ok(())
+    }
+
+    /// Selects an instance's resources, and returns them with the rest of `pool`. `seed` selects the host ports.
+    pub(crate) fn take(
+        self,
+        needs: &Needs,
+        pool: &Resources,
+        seed: u64,
+    ) -> Result<(Allocation, Resources), Shortage> {
+        self.check_amounts(needs, pool)?;
+        let mut taking = Taking { source: self, needs, pool: pool.clone() };
+        let mut allocation = Allocation { volumes: taking.volumes()?, ..Allocation::default() };
+        for amounts in &needs.tasks {
+            allocation.tasks.push(taking.amounts(*amounts)?);
+        }
+        allocation.executor = needs.executor.map(|it| taking.amounts(it)).transpose()?;
+        let fixed = |index: usize| match self {
+            Self::Reservation(_, ports) => ports.get(index).copied(),
+            Self::Common => needs.ports[index].fixed,
+        };
+        // Fixed ports come first, so that a random one cannot take their place.
+        let mut order: Vec<usize> = (0..needs.ports.len()).collect();
+        order.sort_by_key(|index| fixed(*index).is_none());
+        allocation.ports = vec![0; order.len()];
+        for index in order {
+            let (port, resource) = taking.port(fixed(index), seed)?;
+            allocation.ports[index] = port;
+            if let Some(task) = allocation.tasks.get_mut(needs.ports[index].task) {
+                task.add(&resource);
+            }
+        }
+        Ok((allocation, taking.pool))
+    }
+}
+
+struct Taking<'a> {
+    source: Source<'a>,
+    needs: &'a Needs,
+    pool: Resources,
+}
+
+impl Taking<'_> {
+    /// Lists the usable resources of one name, reserved ones first.
+    fn usable(&self, name: &Name) -> Vec<Resource> {
+        let named = self.pool.iter().rev().filter(|it| it.name == *name);
+        named.filter(|it| self.source.includes(self.needs, it)).cloned().collect()
+    }
+
+    fn amounts(&mut self, amounts: Amounts) -> Result<Resources, Shortage> {
+        let mut taken = Resources::default();
+        for (name, needed) in amounts.named() {
+            let mut missing = needed.0;
+            for resource in self.usable(&name).into_iter().filter(|it| it.disk.is_none()) {
+                let amount = size(&resource).0.min(missing);
+                let part = Resource { value: Value::Scalar(Scalar(amount)), ..resource };
+                self.pool.take(&part);
+                taken.add(&part);
+                missing -= amount;
+            }
+            if missing > 0 {
+                let available = Scalar(needed.0 - missing);
+                return Err(Shortage::Amount { name, needed, available });
+            }
+        }
+        Ok(taken)
+    }
+
+    fn port(&mut self, fixed: Option<u16>, seed: u64) -> Result<(u16, Resource), Shortage> {
+        for resource in self.usable(&Name::Ports) {
+            let Value::Ranges(ranges) = &resource.value else { continue };
+            let Some(port) = fixed.or_else(|| random_port(ranges, seed)) else { continue };
+            let value = Value::Ranges(Ranges::new([(port.into(), port.into())]));
+            let taken = Resource { value, ..resource };
+            if self.pool.take(&taken) {
+                return Ok((port, taken));
+            }
+        }
+        let (needed, available) = (Scalar(self.needs.ports.len() as i64 * 1000), Scalar(0));
+        Err(fixed.map_or(Shortage::Amount { name: Name::Ports, needed, available }, Shortage::Port))
+    }
+
+    fn volumes(&mut self) -> Result<Vec<Resource>, Shortage> {
+        let needs = self.needs;
+        if let Source::Reservation(labels, _) = self.source {
+            let volumes =
+                self.pool.filtered(|it| it.volume_id().is_some() && reserved_by(it, labels));
+            if let Some(missing) = needs.volumes.get(volumes.len()) {
+                return Err(Shortage::Volume(missing.name.clone()));
+            }
+            self.pool.remove_all(&volumes);
+            return Ok(volumes.iter().cloned().collect());
+        }
+        needs.volumes.iter().map(|volume| self.disk_for(volume)).collect()
+    }
+
+    /// Takes space on the smallest disk that suits a volume.
+    fn disk_for(&mut self, volume: &Volume) -> Result<Resource, Shortage> {
+        let suits = |disk: &Resource| {
+            let kind = disk.disk.as_ref().and_then(|it| it.source.as_ref()).map(|it| it.kind);
+            size(disk) >= volume.size
+                && match volume.disk {
+                    DiskType::Root => kind.is_none(),
+                    DiskType::Path => kind == Some(DiskKind::Path),
+                    DiskType::Mount => {
+                        kind == Some(DiskKind::Mount)
+                            && volume.max_size.is_none_or(|maximum| size(disk) <= maximum)
+                    }
+                }
+        };
+        let disk = self.usable(&Name::Disk).into_iter().filter(suits).min_by_key(size);
+        let mut disk = disk.ok_or_else(|| Shortage::Volume(volume.name.clone()))?;
+        if !disk.is_indivisible() {
+            disk.value = Value::Scalar(volume.size);
+        }
+        self.pool.take(&disk);
+        Ok(disk)
+    }
+}
+
+fn size(resource: &Resource) -> Scalar {
+    if let Value::Scalar(size) = resource.value { size } else { Scalar(0) }
+}
+
+/// Chooses at random, so that a load balancer with a stale address rarely reaches another service.
+fn random_port(ranges: &Ranges, seed: u64) -> Option<u16> {
+    let valid = || ranges.iter().map(|(begin, end)| begin.max(1)..end.min(u16::MAX.into()) + 1);
+    let count: u64 = valid().map(|range| range.end.saturating_sub(range.start)).sum();
+    let mut position = seed.checked_rem(count)?;
+    for range in valid().filter(|range| !range.is_empty()) {
+        match position.checked_sub(range.end - range.start) {
+            Some(rest) => position = rest,
+            None => return u16::try_from(range.start + position).ok(),
+        }
+    }
+    None
+}
+
+impl Allocation {
+    /// Reserves everything under `labels`, and turns the disk space into volumes. Returns the arguments of RESERVE
+    /// and CREATE.
+    pub(crate) fn reserve(
+        &mut self,
+        needs: &Needs,
+        labels: &Bytes,
+        id: &str,
+    ) -> (Resources, Resources) {
+        let reservations: Arc<[Reservation]> = Arc::new([Reservation {
+            kind: ReservationKind::Dynamic,
+            role: needs.role.clone(),
+            principal: None,
+            labels: labels.clone(),
+        }]);
+        let reserve = |it: &Resource| Resource { reservations: reservations.clone(), ..it.clone() };
+        let mut reserved = Resources::default();
+        for resources in self.tasks.iter_mut().chain(&mut self.executor) {
+            *resources = resources.iter().map(reserve).collect();
+            reserved.add_all(resources);
+        }
+        for (space, volume) in self.volumes.iter_mut().zip(&needs.volumes) {
+            *space = reserve(space);
+            reserved.add(space);
+            let id = format!("{id}#{}", volume.name).into();
+            space.disk = Some(Arc::new(Disk {
+                source: space.disk.as_ref().and_then(|disk| disk.source.clone()),
+                persistence: Some(Persistence { id, principal: None }),
+                volume: volume.mount.clone(),
+            }));
+        }
+        (reserved, self.volumes.iter().cloned().collect())
+    }
+
+    /// Moves the volumes to the executor, or to the first task.
+    pub(crate) fn attach_volumes(&mut self) {
+        if let Some(user) = self.executor.as_mut().or(self.tasks.first_mut()) {
+            self.volumes.drain(..).for_each(|volume| user.add(&volume));
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! Finds agents for instances: constraints, resource matching, and the reasons when there is none.
+
+mod demand;
+mod explain;
+mod fit;
+mod spread;
+
+pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
+pub(crate) use demand::{available, available_quantities, maintenance_period};
+pub(crate) use explain::exceeded_limit;
+pub use explain::{Explanation, Limit, Rejected, explain, simulate};
+pub use fit::Shortage;
+pub(crate) use fit::{Allocation, reserved_by};
+pub use spread::Spread;
+pub(crate) use spread::{field_value, is_eligible};

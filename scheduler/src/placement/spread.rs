@@ -1,0 +1,102 @@
+//! Evaluates placement constraints against the instances that exist.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use statemachine::AgentId;
+use statemachine::agent::Agent;
+
+use crate::host::View;
+use crate::model::{Constraint, Field, Operator};
+
+/// Where the instances of one workload are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Spread {
+    /// For each constraint, the number of instances per value.
+    values: Vec<BTreeMap<String, u32>>,
+    agents: BTreeMap<AgentId, u32>,
+}
+
+impl Spread {
+    /// Counts an instance. One that is `leaving` still occupies its place, but does not affect the balance.
+    pub fn add(
+        &mut self,
+        view: View<'_>,
+        constraints: &[Constraint],
+        agent: AgentId,
+        leaving: bool,
+    ) {
+        *self.agents.entry(agent).or_default() += u32::from(!leaving);
+        let Some(agent) = view.cluster.agents.get(&agent) else { return };
+        self.values.resize_with(constraints.len(), BTreeMap::new);
+        for (constraint, values) in constraints.iter().zip(&mut self.values) {
+            let counts = match constraint.operator {
+                Operator::MaxPer(_) | Operator::Cluster => true,
+                Operator::GroupBy(_) => !leaving,
+                Operator::Is(_) | Operator::Like(_) | Operator::Unlike(_) => false,
+            };
+            if counts && let Some(value) = field_value(view, agent, &constraint.field) {
+                *values.entry(value.into_owned()).or_default() += 1;
+            }
+        }
+    }
+
+    /// Returns the number of instances on an agent.
+    pub fn on(&self, agent: AgentId) -> u32 {
+        self.agents.get(&agent).copied().unwrap_or(0)
+    }
+
+    /// Returns the first constraint that one more instance on `agent` would violate.
+    pub fn violated<'c>(
+        &self,
+        view: View<'_>,
+        constraints: &'c [Constraint],
+        agent: &Agent,
+    ) -> Option<&'c Constraint> {
+        let none = BTreeMap::new();
+        let holds = |index: usize, constraint: &Constraint| {
+            let value = field_value(view, agent, &constraint.field);
+            holds(&constraint.operator, value.as_deref(), self.values.get(index).unwrap_or(&none))
+        };
+        constraints.iter().enumerate().find(|(index, it)| !holds(*index, it)).map(|(_, it)| it)
+    }
+}
+
+/// Returns whether an agent satisfies the constraints when no instance exists.
+pub(crate) fn is_eligible(view: View<'_>, constraints: &[Constraint], agent: &Agent) -> bool {
+    Spread::default().violated(view, constraints, agent).is_none()
+}
+
+fn holds(operator: &Operator, value: Option<&str>, counts: &BTreeMap<String, u32>) -> bool {
+    let Some(value) = value else { return matches!(operator, Operator::Unlike(_)) };
+    let count = counts.get(value).copied().unwrap_or(0);
+    match operator {
+        Operator::MaxPer(maximum) => count < *maximum,
+        Operator::Cluster => counts.is_empty() || count > 0,
+        Operator::GroupBy(groups) => {
+            count == 0 || counts.len() >= *groups as usize && counts.values().all(|it| *it >= count)
+        }
+        Operator::Is(expected) => **expected == *value,
+        Operator::Like(pattern) => pattern.is_match(value),
+        Operator::Unlike(pattern) => !pattern.is_match(value),
+    }
+}
+
+pub(crate) fn field_value<'a>(
+    view: View<'_>,
+    agent: &'a Agent,
+    field: &Field,
+) -> Option<Cow<'a, str>> {
+    let description = &*agent.description;
+    Some(Cow::Borrowed(match field {
+        Field::Hostname => &description.hostname,
+        Field::Region => &description.domain.as_ref()?.region,
+        Field::Zone => &description.domain.as_ref()?.zone,
+        Field::Attribute(name) => {
+            match &description.attributes.iter().find(|it| it.name == *name)?.text {
+                Some(text) => text,
+                None => return view.wire.attribute(agent, name).map(Cow::Owned),
+            }
+        }
+    }))
+}

@@ -1,0 +1,267 @@
+//! Validates changes to services, and turns them into deployments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use super::command::{Change, Decision, Definition, Rejection, Reply};
+use super::order::depths;
+use super::stop::{find, stop};
+use crate::event::{Event, apply};
+use crate::model::{
+    Action, ActionKind, Deployment, Instance, Needs, Outcome, Path, Scale, Service, Spec, State,
+    StopCause, Uuid,
+};
+
+/// The maximum number of services, and of groups.
+pub const SERVICES_MAX: usize = 100_000;
+/// The maximum number of instances of one service.
+pub const INSTANCES_MAX: u32 = 100_000;
+/// The maximum size of the definitions in one change, which must fit into one journal entry.
+pub const CHANGE_BYTES_MAX: usize = 16 << 20;
+/// An upper estimate of what the events of one service or group add to its definition.
+const EVENT_BYTES: usize = 1024;
+
+pub(super) fn deploy(
+    state: &State,
+    now: Time,
+    seed: u64,
+    change: &Change,
+) -> Result<Decision, Rejection> {
+    Builder::new(state, now, seed).change(change)
+}
+
+/// Ends a deployment with `outcome`, and starts one that restores the earlier versions. The services that it
+/// created are deleted only if `deletes_new`.
+pub(crate) fn reverse(
+    state: &State,
+    now: Time,
+    seed: u64,
+    deployment: &Deployment,
+    deletes_new: bool,
+    outcome: impl FnOnce(Uuid) -> Outcome,
+) -> Result<Decision, Rejection> {
+    let mut builder = Builder::new(state, now, seed);
+    for action in deployment.actions() {
+        let existing = state.services.get(&action.service);
+        // After a deletion, another deployment may have reused the name.
+        if existing.is_some_and(|it| it.rollout.is_none_or(|it| it.deployment != deployment.id)) {
+            continue;
+        }
+        match &action.previous {
+            Some(it) => builder.define(&action.service, &it.spec, it.scale, it.restarted_at)?,
+            None if deletes_new => builder.delete(&action.service),
+            None => {}
+        }
+    }
+    let ended = Event::DeploymentEnded { deployment: deployment.id, outcome: outcome(builder.id) };
+    builder.finish(Some(deployment.id), vec![ended])
+}
+
+/// Assembles one deployment.
+struct Builder<'a> {
+    state: &'a State,
+    now: Time,
+    id: Uuid,
+    version: Time,
+    actions: BTreeMap<Path, Action>,
+    /// The changes to services and groups.
+    events: Vec<Event>,
+    bytes: usize,
+}
+
+impl<'a> Builder<'a> {
+    fn new(state: &'a State, now: Time, seed: u64) -> Self {
+        let version = now.max(state.version.after_ms(1));
+        let (actions, events) = (BTreeMap::new(), Vec::new());
+        Self { state, now, id: Uuid::new(seed, version), version, actions, events, bytes: 0 }
+    }
+
+    fn change(mut self, change: &Change) -> Result<Decision, Rejection> {
+        let (state, version) = (self.state, self.version);
+        for id in &change.deleted {
+            self.delete(&find(state, id)?.id);
+        }
+        for group in &change.deleted_groups {
+            state.services_in(group).for_each(|service| self.delete(&service.id));
+            self.events.push(Event::GroupDeleted { group: group.clone(), version });
+        }
+        for (group, dependencies) in change.groups.iter().cloned() {
+            self.bytes += dependencies.iter().map(|it| it.as_str().len() + 2).sum::<usize>();
+            self.events.push(Event::GroupDefined { group, version, dependencies });
+        }
+        let mut ids = BTreeSet::new();
+        for definition in &change.services {
+            let id = &definition.id;
+            if !ids.insert(id) || self.actions.contains_key(id) {
+                return Err(invalid(id, "id", "occurs more than once in the request"));
+            }
+            self.redefine(definition)?;
+        }
+        self.events.extend(stop(state, self.now, &change.stopped, StopCause::Surplus)?);
+        let services = self.actions.keys().filter_map(|id| state.services.get(id));
+        let locks: BTreeSet<Uuid> =
+            services.filter_map(|it| Some(it.rollout?.deployment)).collect();
+        if !locks.is_empty() && !change.force {
+            return Err(Rejection::Locked(locks.into_iter().collect()));
+        }
+        let outcome = Outcome::Superseded(self.id);
+        let ended = |deployment| Event::DeploymentEnded { deployment, outcome: outcome.clone() };
+        self.finish(None, locks.into_iter().map(ended).collect())
+    }
+
+    /// Adds a definition, unless the service already runs it.
+    fn redefine(
+        &mut self,
+        Definition { id, spec, scale, restart }: &Definition,
+    ) -> Result<(), Rejection> {
+        let existing = self.state.services.get(id);
+        let is_deployed = |it: &Arc<Service>| {
+            !it.is_removed
+                && it.stable == Some(it.current.at)
+                && it.current.spec == *spec
+                && it.current.scale == *scale
+        };
+        if !restart && existing.is_some_and(is_deployed) {
+            return Ok(());
+        }
+        let earlier = existing.map_or(Time(0), |it| it.current.restarted_at);
+        self.define(id, spec, *scale, if *restart { self.version } else { earlier })
+    }
+
+    fn define(
+        &mut self,
+        id: &Path,
+        spec: &Arc<Spec>,
+        scale: Scale,
+        restarted_at: Time,
+    ) -> Result<(), Rejection> {
+        let existing = self.state.services.get(id);
+        check_definition(id, spec, scale, existing.map(AsRef::as_ref))?;
+        let is_outdated = |service: &Service, it: &Instance| {
+            it.version < restarted_at || service.version_of(it).spec.fingerprint != spec.fingerprint
+        };
+        let kind = match self.state.service(id) {
+            None => ActionKind::Start,
+            Some(service) if service.instances.values().any(|it| is_outdated(service, it)) => {
+                ActionKind::Restart
+            }
+            Some(_) => ActionKind::Scale,
+        };
+        let action = Action { service: id.clone(), service_kind: spec.kind, kind, previous: None };
+        self.actions.insert(id.clone(), action);
+        let spec =
+            Some(spec.clone()).filter(|_| existing.is_none_or(|it| it.current.spec != *spec));
+        // The scheduler's fields repeat parts of the definition.
+        self.bytes += spec.as_ref().map_or(0, |spec| 2 * spec.definition.len());
+        let (service, deployment) = (id.clone(), self.id);
+        self.events.push(Event::ServiceDefined { service, deployment, spec, scale, restarted_at });
+        Ok(())
+    }
+
+    fn delete(&mut self, id: &Path) {
+        let Some(service) = self.state.service(id) else { return };
+        let (service_kind, kind) = (service.current.spec.kind, ActionKind::Stop);
+        let action = Action { service: id.clone(), service_kind, kind, previous: None };
+        if self.actions.insert(id.clone(), action).is_none() {
+            self.events.push(Event::ServiceDeleted { service: id.clone(), version: self.version });
+        }
+    }
+
+    /// Orders the actions. `ended` ends the deployments whose services this one takes over.
+    fn finish(self, rollback_of: Option<Uuid>, ended: Vec<Event>) -> Result<Decision, Rejection> {
+        let Self { state, now, id, version, actions, events, bytes } = self;
+        if bytes + events.len() * EVENT_BYTES > CHANGE_BYTES_MAX {
+            let cause =
+                "the change is too large for one journal entry; split it into several requests";
+            return Err(Rejection::Conflict(cause.into()));
+        }
+        let started =
+            |steps| Event::DeploymentStarted { deployment: id, version, steps, rollback_of };
+        let mut after = state.clone();
+        [started(Vec::new())].iter().chain(&events).for_each(|event| apply(&mut after, now, event));
+        let groups = events.iter().filter_map(|event| match event {
+            Event::GroupDefined { group, .. } => Some(group),
+            _ => None,
+        });
+        let changed: Vec<&Path> = actions.keys().chain(groups).collect();
+        changed.iter().try_for_each(|id| check_tree(&after, id))?;
+        let depths = depths(&after, changed.iter().copied()).map_err(|cycle| {
+            let names: Vec<&str> = cycle.iter().map(Path::as_str).collect();
+            let id = changed.iter().copied().find(|id| cycle.contains(id)).unwrap_or(&cycle[0]);
+            invalid(id, "dependencies", format!("form a cycle: {}", names.join(" -> ")))
+        })?;
+        let mut steps: BTreeMap<Option<usize>, Vec<Action>> = BTreeMap::new();
+        for (service, action) in &actions {
+            let depth = depths.get(service).filter(|_| action.kind != ActionKind::Stop);
+            steps.entry(depth.copied()).or_default().push(action.clone());
+        }
+        let started = started(steps.into_values().collect());
+        let events = [started].into_iter().chain(ended).chain(events).collect();
+        Ok(Decision { events, reply: Reply::Deployment { id, version } })
+    }
+}
+
+fn invalid(id: &Path, field: &'static str, cause: impl Into<String>) -> Rejection {
+    Rejection::Invalid { id: id.clone(), field, cause: cause.into() }
+}
+
+fn check_definition(
+    id: &Path,
+    spec: &Spec,
+    scale: Scale,
+    existing: Option<&Service>,
+) -> Result<(), Rejection> {
+    let needs = &spec.needs;
+    match scale {
+        Scale::Count(count) if count > INSTANCES_MAX => {
+            return Err(invalid(id, "instances", format!("must be at most {INSTANCES_MAX}")));
+        }
+        Scale::PerAgent if needs.is_stateful() => {
+            return Err(invalid(
+                id,
+                "volumes",
+                "a per-agent service cannot have persistent volumes",
+            ));
+        }
+        _ => {}
+    }
+    let Some(existing) = existing else { return Ok(()) };
+    if existing.current.spec.kind != spec.kind {
+        return Err(invalid(id, "id", "an app and a pod cannot have the same id"));
+    }
+    let before = &existing.current.spec.needs;
+    let reservation = |it: &Needs| Needs { constraints: Vec::new(), ..it.clone() };
+    if (before.is_stateful() || needs.is_stateful())
+        && !existing.instances.is_empty()
+        && reservation(before) != reservation(needs)
+    {
+        let cause = "the role, resources, host ports and persistent volumes of a stateful service \
+                     cannot change while it has instances";
+        return Err(invalid(id, "volumes", cause));
+    }
+    Ok(())
+}
+
+/// Checks that no path names both a service and a group with members.
+fn check_tree(state: &State, id: &Path) -> Result<(), Rejection> {
+    if state.services.len().max(state.groups.len()) > SERVICES_MAX && state.service(id).is_some() {
+        return Err(invalid(
+            id,
+            "id",
+            format!("exceeds the limit of {SERVICES_MAX} services or groups"),
+        ));
+    }
+    let is_service = state.service(id).is_some();
+    if !is_service && !state.groups.contains_key(id) {
+        return Ok(());
+    }
+    if let Some(other) = id.ancestors().find(|it| state.service(it).is_some()) {
+        return Err(invalid(id, "id", format!("{other} is a service, and cannot contain others")));
+    }
+    if is_service && (id.is_root() || state.services_in(id).next().is_some()) {
+        return Err(invalid(id, "id", "is the id of a group"));
+    }
+    Ok(())
+}

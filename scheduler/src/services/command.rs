@@ -1,0 +1,98 @@
+//! The requests that change services, and their results.
+
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use crate::event::Event;
+use crate::model::{Path, Scale, Spec, Uuid};
+
+/// A request about services.
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// Starts a deployment.
+    Change(Change),
+    /// Replaces a running deployment with one that restores the earlier versions.
+    Rollback(Uuid),
+    /// Ends a deployment without undoing it.
+    Cancel(Uuid),
+    /// Lets a deployment proceed beyond the canaries of its current step.
+    Promote(Uuid),
+    /// Stops instances, which are then replaced. `wipe` also destroys their volumes.
+    Kill { instances: Vec<(Path, Uuid)>, wipe: bool },
+    /// Ends a service's launch delay.
+    ResetBackoff(Path),
+}
+
+/// Changes that are deployed together.
+#[derive(Clone, Debug, Default)]
+pub struct Change {
+    pub services: Vec<Definition>,
+    /// The services to delete. Their volumes are destroyed.
+    pub deleted: Vec<Path>,
+    /// The groups to create or change, with their dependencies.
+    pub groups: Vec<(Path, Vec<Path>)>,
+    /// The groups to delete, with all their services.
+    pub deleted_groups: Vec<Path>,
+    /// The instances to stop first when scaling down.
+    pub stopped: Vec<(Path, Uuid)>,
+    /// Whether to supersede deployments that lock any of the services.
+    pub force: bool,
+}
+
+/// The complete new definition of a service.
+#[derive(Clone, Debug)]
+pub struct Definition {
+    pub id: Path,
+    pub spec: Arc<Spec>,
+    pub scale: Scale,
+    /// Whether to replace the instances even if the definition is unchanged.
+    pub restart: bool,
+}
+
+/// The result of a [`Command`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Done,
+    Deployment { id: Uuid, version: Time },
+}
+
+/// Why a [`Command`] changed nothing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    #[error("{0} does not exist")]
+    NotFound(String),
+    /// These deployments lock services of the change.
+    #[error("a running deployment locks the service; wait for it, or override it with force")]
+    Locked(Vec<Uuid>),
+    /// `field` of the service or group `id` conflicts with the state.
+    #[error("invalid {field} of {id}: {cause}")]
+    Invalid { id: Path, field: &'static str, cause: String },
+    /// The request does not apply in the current state.
+    #[error("{0}")]
+    Conflict(String),
+    /// The cluster's feature level is too low.
+    #[error("the built-in scheduler requires feature level 4; finish upgrading the masters")]
+    FeatureLevel,
+}
+
+/// The events that a command causes, not yet applied, and its reply.
+#[derive(Clone, Debug)]
+pub struct Decision {
+    pub events: Vec<Event>,
+    pub reply: Reply,
+}
+
+impl Command {
+    /// Returns the name that the journal records as the cause.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Change(_) => "ChangeServices",
+            Self::Rollback(_) => "RollBackDeployment",
+            Self::Cancel(_) => "CancelDeployment",
+            Self::Promote(_) => "PromoteDeployment",
+            Self::Kill { .. } => "KillInstances",
+            Self::ResetBackoff(_) => "ResetBackoff",
+        }
+    }
+}

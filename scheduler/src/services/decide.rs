@@ -1,0 +1,58 @@
+//! Decides the commands about services.
+
+use statemachine::Time;
+
+use super::change::{deploy, reverse};
+use super::command::{Command, Decision, Rejection, Reply};
+use super::stop::{find, stop};
+use crate::event::Event;
+use crate::model::{Deployment, Outcome, State, StopCause, Uuid};
+
+/// Decides a command without changing the state, so a dry run can use it too.
+pub fn decide(
+    state: &State,
+    now: Time,
+    seed: u64,
+    command: &Command,
+) -> Result<Decision, Rejection> {
+    let running = |id: &Uuid| {
+        state.deployments.get(id).ok_or_else(|| Rejection::NotFound(format!("deployment {id}")))
+    };
+    let events = match command {
+        Command::Change(change) => return deploy(state, now, seed, change),
+        Command::Rollback(id) => {
+            return reverse(state, now, seed, running(id)?, true, Outcome::RolledBack);
+        }
+        Command::Cancel(id) => {
+            vec![Event::DeploymentEnded {
+                deployment: running(id)?.id,
+                outcome: Outcome::Cancelled,
+            }]
+        }
+        Command::Promote(id) => promote(state, running(id)?)?,
+        Command::Kill { instances, wipe } => stop(
+            state,
+            now,
+            instances,
+            if *wipe { StopCause::Wiped } else { StopCause::Requested },
+        )?,
+        Command::ResetBackoff(id) => {
+            vec![Event::BackoffChanged { service: find(state, id)?.id.clone(), backoff: None }]
+        }
+    };
+    Ok(Decision { events, reply: Reply::Done })
+}
+
+fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejection> {
+    let services = deployment.pending.iter().filter_map(|id| state.service(id));
+    let events: Vec<Event> = services
+        .filter(|it| it.current.spec.update.canaries > 0)
+        .filter(|it| it.rollout.is_some_and(|rollout| !rollout.is_promoted))
+        .map(|it| Event::CanariesPromoted { deployment: deployment.id, service: it.id.clone() })
+        .collect();
+    if events.is_empty() {
+        let cause = format!("deployment {} has no canaries to promote", deployment.id);
+        return Err(Rejection::Conflict(cause));
+    }
+    Ok(events)
+}

@@ -1,0 +1,21 @@
+//! Long-running services: the commands that change them, and the plan that moves each towards its definition.
+
+mod change;
+mod command;
+mod decide;
+mod order;
+mod plan;
+mod status;
+mod stop;
+mod surplus;
+mod survey;
+
+pub(crate) use change::reverse;
+pub use change::{CHANGE_BYTES_MAX, INSTANCES_MAX, SERVICES_MAX};
+pub use command::{Change, Command, Decision, Definition, Rejection, Reply};
+pub use decide::decide;
+pub use plan::Hold;
+pub(crate) use plan::{Plan, plan};
+pub use status::{Forecast, Status, forecast, status};
+pub(crate) use stop::withdrawal;
+pub use survey::{Condition, condition};

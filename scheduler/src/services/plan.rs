@@ -1,0 +1,373 @@
+//! Derives the next steps for one service from its definition and its instances.
+//!
+//! The plan depends only on the replicated state, so a new leader continues exactly where the old one stopped.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use statemachine::{AgentId, Time};
+
+use super::surplus::sort_for_stopping;
+use super::survey::{Condition, Member, Standing, Timer, is_replaced_in_place, survey};
+use crate::host::View;
+use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
+use crate::placement::{Demand, Pinned, is_eligible};
+
+/// The next steps for one service.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// The instances to launch, with their version.
+    pub(crate) launch: Option<(Arc<Version>, Demand)>,
+    pub(crate) withdraw: Vec<(Uuid, StopCause)>,
+    /// The withdrawn instances whose delay has passed.
+    pub(crate) kill: Vec<Uuid>,
+    /// The instances to forget, killing any tasks that return.
+    pub(crate) expunge: Vec<Uuid>,
+    pub(crate) hold: Option<Hold>,
+    pub(crate) desired: usize,
+    /// The number of healthy instances that count towards `desired`.
+    pub(crate) healthy: usize,
+    /// The number of instances that wait for an agent or for the launch delay.
+    pub(crate) waiting: usize,
+    /// The number of instances that must leave their agent.
+    pub(crate) evacuating: usize,
+    pub(crate) is_converged: bool,
+    /// When the plan may change without any event.
+    pub(crate) wake: Option<Time>,
+}
+
+/// Why a service does not launch instances that it lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// The deployment has not finished its dependencies.
+    Dependencies,
+    /// The launch delay runs until this time.
+    Backoff(Time),
+    /// The canaries are healthy, and wait for promotion.
+    Promotion,
+    /// The service has the maximum number of instances that an update allows.
+    Ceiling(usize),
+}
+
+/// Plans one service. `is_blocked` says that no agent can take its waiting instances.
+pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked: bool) -> Plan {
+    let target = match service.target() {
+        Some(target) => target,
+        None if service.is_removed => &service.current,
+        None => return Plan { hold: Some(Hold::Dependencies), ..Plan::default() },
+    };
+    let mut timer = Timer { now: view.now, next: None };
+    let members = survey(state, view, service, target, &mut timer);
+    let mut planner =
+        Planner { view, service, target, is_blocked, timer, members, plan: Plan::default() };
+    if service.is_removed {
+        let running =
+            planner.select(|it| it.instance.stopping.is_none() && it.standing != Standing::Stopped);
+        planner.withdraw(&running, StopCause::Removed);
+    } else {
+        planner.converge();
+    }
+    planner.finish_stopping();
+    Plan { wake: planner.timer.next, ..planner.plan }
+}
+
+struct Planner<'a> {
+    view: View<'a>,
+    service: &'a Service,
+    target: &'a Arc<Version>,
+    is_blocked: bool,
+    timer: Timer,
+    members: Vec<Member<'a>>,
+    plan: Plan,
+}
+
+impl<'a> Planner<'a> {
+    fn count(&self, filter: impl Fn(&Member<'a>) -> bool) -> usize {
+        self.members.iter().filter(|it| filter(it)).count()
+    }
+
+    fn standing(&self, standing: Standing) -> usize {
+        self.count(|it| it.standing == standing)
+    }
+
+    /// Returns the matching instances in the order in which they are stopped.
+    fn select(&self, filter: impl Fn(&Member<'a>) -> bool) -> Vec<Member<'a>> {
+        let mut selected: Vec<_> = self.members.iter().filter(|it| filter(it)).copied().collect();
+        sort_for_stopping(self.view, &self.target.spec, &mut selected);
+        selected
+    }
+
+    fn withdraw(&mut self, members: &[Member<'a>], cause: StopCause) {
+        for withdrawn in members {
+            let id = withdrawn.instance.id;
+            self.plan.withdraw.push((id, cause));
+            if let Ok(index) = self.members.binary_search_by_key(&id, |it| it.instance.id) {
+                let (standing, is_serving, is_healthy) = (Standing::Leaving, false, false);
+                self.members[index] = Member { standing, is_serving, is_healthy, ..*withdrawn };
+            }
+        }
+    }
+
+    fn converge(&mut self) {
+        let (desired, vacant) = match self.target.scale {
+            Scale::Count(count) => (count as usize, None),
+            Scale::PerAgent => self.cover_agents(),
+        };
+        let in_place = is_replaced_in_place(self.target);
+        let (floor, ceiling) = self.target.spec.update.limits(desired, in_place);
+        let surplus = self.standing(Standing::Current).saturating_sub(desired);
+        if surplus > 0 {
+            let current = self.select(|it| it.standing == Standing::Current);
+            self.withdraw(&current[..surplus], StopCause::Surplus);
+        }
+        let canaries = self.canaries(desired);
+        self.replace_outdated(floor, canaries);
+        self.plan_launches(desired, ceiling, canaries, vacant);
+        self.replace_displaced(desired, floor);
+
+        self.plan.desired = desired;
+        self.plan.healthy = self.count(|it| it.standing == Standing::Current && it.is_healthy);
+        if canaries.is_some_and(|canaries| self.plan.healthy >= canaries) {
+            self.plan.hold.get_or_insert(Hold::Promotion);
+        }
+        // An unreachable instance of a per-agent service cannot be replaced, so it delays no deployment.
+        let is_excused = |it: &Member<'_>| {
+            self.target.scale == Scale::PerAgent
+                && matches!(it.condition, Condition::Unreachable(_))
+        };
+        let is_settled = |it: &Member<'_>| match it.standing {
+            Standing::Current => it.is_healthy,
+            Standing::Evacuating(_) => it.is_new && it.is_healthy,
+            Standing::Lost | Standing::Stopped => true,
+            Standing::Outdated | Standing::Unhealthy | Standing::Leaving => false,
+        };
+        let present = self.count(|it| it.is_healthy || is_excused(it));
+        self.plan.is_converged =
+            present >= desired && self.members.iter().all(|it| is_settled(it) || is_excused(it));
+    }
+
+    /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
+    /// instances, and the agents that have none.
+    fn cover_agents(&mut self) -> (usize, Option<BTreeSet<AgentId>>) {
+        let (view, constraints) = (self.view, &self.target.spec.needs.constraints);
+        let mut covered = BTreeSet::new();
+        let mut misplaced = Vec::new();
+        for member in self.members.iter().filter(|it| it.standing != Standing::Leaving) {
+            let agent = view.cluster.agents.get(&member.instance.agent);
+            let is_eligible = agent.is_none_or(|agent| is_eligible(view, constraints, agent));
+            if !is_eligible || !covered.insert(member.instance.agent) {
+                misplaced.push(*member);
+            }
+        }
+        self.withdraw(&misplaced, StopCause::Surplus);
+        let active = view.cluster.agents.values().filter(|agent| {
+            agent.is_active()
+                && view.settings.is_whitelisted(agent)
+                && is_eligible(view, constraints, agent)
+        });
+        let mut vacant: BTreeSet<AgentId> = active.map(|agent| agent.id).collect();
+        let desired = covered.union(&vacant).count();
+        for member in &self.members {
+            vacant.remove(&member.instance.agent);
+        }
+        (desired, Some(vacant))
+    }
+
+    /// Returns the number of new instances at which the update pauses, if it does.
+    fn canaries(&self, desired: usize) -> Option<usize> {
+        let rollout = self.service.active_rollout().filter(|it| !it.is_promoted)?;
+        let previous = self.service.versions.get(&rollout.previous?)?;
+        let is_update = previous.spec.fingerprint != self.target.spec.fingerprint
+            && previous.scale != Scale::Count(0);
+        let canaries = (self.target.spec.update.canaries as usize).min(desired);
+        (is_update && canaries > 0).then_some(canaries)
+    }
+
+    fn replace_outdated(&mut self, floor: usize, canaries: Option<usize>) {
+        let mut allowed = match canaries {
+            None => usize::MAX,
+            Some(canaries) if is_replaced_in_place(self.target) => {
+                let old = self.count(|it| {
+                    !it.is_new && !matches!(it.standing, Standing::Leaving | Standing::Stopped)
+                });
+                let all = self.count(|it| {
+                    it.instance.stopping.is_none_or(|it| it.cause != StopCause::Surplus)
+                });
+                canaries.saturating_sub(all.saturating_sub(old))
+            }
+            // Canaries run beside the old instances.
+            Some(_) => 0,
+        };
+        let mut spare = self.count(|it| it.is_healthy).saturating_sub(floor);
+        for member in self.select(|it| it.standing == Standing::Outdated) {
+            if allowed == 0 || member.is_healthy && spare == 0 {
+                break;
+            }
+            allowed -= 1;
+            spare -= usize::from(member.is_healthy);
+            self.withdraw(&[member], StopCause::Outdated);
+        }
+    }
+
+    /// Stops unhealthy and evacuating instances once their replacements exist, or cannot exist.
+    fn replace_displaced(&mut self, desired: usize, floor: usize) {
+        let in_place = is_replaced_in_place(self.target);
+        if in_place || self.is_blocked || self.plan.launch.is_none() {
+            let unhealthy = self.select(|it| it.standing == Standing::Unhealthy);
+            self.withdraw(&unhealthy, StopCause::Unhealthy);
+        }
+        let minimum = if self.is_blocked { floor } else { desired };
+        let mut spare = self.count(|it| it.is_healthy).saturating_sub(minimum);
+        for member in self.select(|it| matches!(it.standing, Standing::Evacuating(_))) {
+            let Standing::Evacuating(deadline) = member.standing else { continue };
+            if in_place || !member.is_serving || spare > 0 || self.timer.reached(deadline) {
+                spare = spare.saturating_sub(usize::from(member.is_healthy));
+                self.withdraw(&[member], StopCause::Evacuated);
+            } else {
+                self.plan.evacuating += 1;
+            }
+        }
+    }
+
+    fn plan_launches(
+        &mut self,
+        desired: usize,
+        ceiling: usize,
+        canaries: Option<usize>,
+        vacant: Option<BTreeSet<AgentId>>,
+    ) {
+        let (current, outdated) =
+            (self.standing(Standing::Current), self.standing(Standing::Outdated));
+        let existing = self.count(|it| !matches!(it.standing, Standing::Lost | Standing::Stopped));
+        let previous =
+            canaries.and_then(|_| self.service.versions.get(&self.service.rollout?.previous?));
+        let mut version = self.target;
+        let missing = if is_replaced_in_place(self.target) {
+            let missing = vacant.as_ref().map_or(desired.saturating_sub(existing), BTreeSet::len);
+            match canaries.zip(previous) {
+                Some((canaries, _)) if current < canaries => missing.min(canaries - current),
+                Some((_, previous)) => {
+                    version = previous;
+                    missing
+                }
+                None => missing,
+            }
+        } else if let Some((canaries, previous)) = canaries.zip(previous) {
+            // Until the promotion, the previous version keeps its capacity.
+            let kept = if let Scale::Count(count) = previous.scale {
+                desired.min(count as usize)
+            } else {
+                desired
+            };
+            if outdated < kept {
+                version = previous;
+                kept - outdated
+            } else {
+                canaries.saturating_sub(current)
+            }
+        } else {
+            let missing = desired.saturating_sub(current);
+            let is_evacuating =
+                self.members.iter().any(|it| matches!(it.standing, Standing::Evacuating(_)));
+            let ceiling = match (self.service.active_rollout(), is_evacuating) {
+                (Some(_), _) => ceiling,
+                (None, true) => ceiling.max(desired + 1),
+                (None, false) => usize::MAX,
+            };
+            if missing > 0 && existing >= ceiling {
+                self.plan.hold = Some(Hold::Ceiling(ceiling));
+            }
+            missing.min(ceiling.saturating_sub(existing))
+        };
+        self.plan.waiting = missing;
+        if missing == 0 {
+            return;
+        }
+        if let Some(until) = self.service.backoff.and_then(|it| it.pending(self.view.now)) {
+            self.timer.reached(until);
+            self.plan.hold = Some(Hold::Backoff(until));
+            return;
+        }
+        self.plan.launch = Some((version.clone(), self.demand(version, missing, vacant)));
+    }
+
+    fn demand(
+        &self,
+        version: &Version,
+        missing: usize,
+        agents: Option<BTreeSet<AgentId>>,
+    ) -> Demand {
+        let needs = &version.spec.needs;
+        // Instances that were scaled down return last, so that the service keeps its most recent data.
+        let mut stopped: Vec<_> = self
+            .members
+            .iter()
+            .filter(|it| it.standing == Standing::Stopped && !self.is_discarded(it))
+            .collect();
+        stopped.sort_by_key(|it| {
+            let was_surplus = it.instance.stopping.filter(|it| it.cause == StopCause::Surplus);
+            (was_surplus.map(|it| std::cmp::Reverse(it.kill_at)), it.instance.launched_at)
+        });
+        let pinned = stopped.iter().take(missing).filter_map(|it| {
+            let (agent, ports) = (it.instance.agent, it.instance.ports.clone());
+            Some(Pinned {
+                instance: it.instance.id,
+                agent,
+                labels: it.instance.reservation.clone()?,
+                ports,
+            })
+        });
+        let pinned: Vec<Pinned> = pinned.collect();
+        let mut demand = Demand::new(needs.clone(), version.spec.priority, missing - pinned.len());
+        (demand.pinned, demand.agents) = (pinned, agents);
+        // As in Marathon, instances of other definitions do not constrain the placement.
+        let peers = self.members.iter().filter(|it| {
+            it.standing != Standing::Lost
+                && (needs.is_stateful() || !self.service.is_outdated(it.instance, version))
+        });
+        for peer in peers.filter(|_| version.scale != Scale::PerAgent) {
+            let leaving = !matches!(
+                peer.standing,
+                Standing::Current | Standing::Outdated | Standing::Stopped
+            );
+            demand.spread.add(self.view, &needs.constraints, peer.instance.agent, leaving);
+        }
+        demand
+    }
+
+    /// Returns whether a stateful instance will never run again.
+    fn is_discarded(&self, member: &Member<'_>) -> bool {
+        self.service.is_removed
+            || member.instance.stopping.is_some_and(|it| it.cause == StopCause::Wiped)
+            || self.view.cluster.gone_agents.contains_key(&member.instance.agent)
+    }
+
+    /// Kills the instances that were withdrawn earlier, and forgets those that will not report a terminal state.
+    fn finish_stopping(&mut self) {
+        let policy = self.target.spec.unreachable.filter(|_| !is_replaced_in_place(self.target));
+        let longest_delay = self.view.now.after_ms(self.service.current.spec.withdrawal_ms);
+        for member in &self.members {
+            let instance = member.instance;
+            let is_expunged = match member.condition {
+                Condition::Stopped => self.is_discarded(member),
+                Condition::Unreachable(_) if instance.reservation.is_some() => {
+                    self.is_discarded(member)
+                }
+                Condition::Unreachable(since) => {
+                    instance.stopping.is_some()
+                        || policy.is_some_and(|it| {
+                            self.timer.reached(since.after_ms(it.expunge_after_ms))
+                        })
+                }
+                _ => false,
+            };
+            // A later time than any delay allows was recorded before the clock was set back.
+            let is_due = |at: Time, timer: &mut Timer| at > longest_delay || timer.reached(at);
+            if is_expunged {
+                self.plan.expunge.push(instance.id);
+            } else if instance.stopping.is_some_and(|it| is_due(it.kill_at, &mut self.timer)) {
+                self.plan.kill.push(instance.id);
+            }
+        }
+    }
+}

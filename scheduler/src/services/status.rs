@@ -1,0 +1,142 @@
+//! Reports what a service waits for, and predicts whether a change would fit.
+
+use std::collections::BTreeMap;
+
+use super::plan::{Hold, plan};
+use crate::event::{Event, apply};
+use crate::host::View;
+use crate::model::{Path, Service, State};
+use crate::placement::{Demand, Explanation, explain, simulate};
+
+/// The progress of a service towards its definition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// For a per-agent service, the number of matching agents.
+    pub desired: usize,
+    /// The number of healthy instances that count towards `desired`.
+    pub healthy: usize,
+    /// The number of instances that wait for an agent or for the launch delay.
+    pub waiting: usize,
+    /// The number of instances that delay a drain or maintenance window until they are replaced.
+    pub evacuating: usize,
+    pub hold: Option<Hold>,
+    /// The instances that wait for an agent.
+    pub demand: Option<Demand>,
+}
+
+/// Returns the progress of a service.
+pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
+    let plan = plan(state, view, service, false);
+    Status {
+        desired: plan.desired,
+        healthy: plan.healthy,
+        waiting: plan.waiting,
+        evacuating: plan.evacuating,
+        hold: plan.hold,
+        demand: plan.launch.map(|(_, demand)| demand),
+    }
+}
+
+impl Status {
+    /// Describes what the service waits for, unless it only waits for instances to become healthy. If instances
+    /// wait for an agent, it evaluates every agent.
+    pub fn reason(&self, view: View<'_>) -> Option<String> {
+        if let Some(demand) = &self.demand {
+            return Some(explain(view, demand).to_string());
+        }
+        Some(match self.hold? {
+            Hold::Dependencies => "its dependencies are not deployed yet".into(),
+            Hold::Backoff(until) => {
+                format!(
+                    "backing off for {:.1} s after a failure",
+                    until.since_ms(view.now) as f64 / 1000.0
+                )
+            }
+            Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
+            Hold::Ceiling(ceiling) => {
+                format!("the update allows at most {ceiling} instances at a time")
+            }
+        })
+    }
+}
+
+/// Whether the first launches of a changed service fit beside everything that runs now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forecast {
+    pub service: Path,
+    pub desired: usize,
+    /// The number of instances that the deployment launches at once.
+    pub launches: usize,
+    /// The number of those that fit into the unused resources and those of the instances that it stops at once.
+    pub fitting: usize,
+    /// The number of instances that it stops at once.
+    pub stops: usize,
+    /// Why the others do not fit.
+    pub explanation: Option<Explanation>,
+}
+
+/// Predicts the first steps of the deployment that `events` start, in its order. Nothing is changed.
+pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast> {
+    let Some(Event::DeploymentStarted { deployment, steps, .. }) = events.first() else {
+        return Vec::new();
+    };
+    let (mut state, mut cluster) = (state.clone(), view.cluster.clone());
+    let advances = steps.iter().map(|_| Event::DeploymentAdvanced { deployment: *deployment });
+    for event in events.iter().cloned().chain(advances) {
+        apply(&mut state, view.now, &event);
+    }
+    let mut forecasts = Vec::new();
+    for action in steps.iter().flatten() {
+        let id = &action.service;
+        let stops = stop_withdrawn(&mut state, &mut cluster, view, id);
+        let Some(service) = state.services.get(id) else { continue };
+        let before = View { cluster: &cluster, ..view };
+        let plan = plan(&state, before, service, false);
+        let (service, desired) = (id.clone(), plan.desired);
+        let mut forecast =
+            Forecast { service, desired, launches: 0, fitting: 0, stops, explanation: None };
+        if let Some((_, mut demand)) = plan.launch {
+            let mut pools = BTreeMap::new();
+            forecast.launches = demand.len();
+            forecast.fitting = simulate(before, &mut demand, &mut pools);
+            let limit = crate::placement::exceeded_limit(before, &demand, forecast.fitting + 1);
+            for (agent, pool) in pools {
+                if let Some(agent) = cluster.agents.get_mut(&agent).map(std::sync::Arc::make_mut) {
+                    agent.used = agent.total.without(&pool);
+                }
+            }
+            if !demand.is_empty() {
+                let explanation = explain(View { cluster: &cluster, ..view }, &demand);
+                forecast.explanation = Some(Explanation { limit, ..explanation });
+            }
+        }
+        forecasts.push(forecast);
+    }
+    forecasts
+}
+
+/// Treats the instances that the plan withdraws as terminated, in private copies of both states.
+fn stop_withdrawn(
+    state: &mut State,
+    cluster: &mut statemachine::State,
+    view: View<'_>,
+    id: &Path,
+) -> usize {
+    let Some(service) = state.services.get(id).cloned() else { return 0 };
+    let withdrawn = plan(state, View { cluster: &*cluster, ..view }, &service, false).withdraw;
+    for instance in withdrawn.iter().filter_map(|(id, _)| service.instances.get(id)) {
+        for task in instance.tasks.iter().filter_map(|it| state.task(view.cluster, &it.id)) {
+            if let Some(agent) = cluster.agents.get_mut(&task.agent).map(std::sync::Arc::make_mut) {
+                agent.used.remove_all(&task.resources);
+            }
+        }
+        let (service, is_stateful) = (id.clone(), instance.reservation.is_some());
+        let event = if is_stateful {
+            Event::InstanceStopped { service, instance: instance.id }
+        } else {
+            Event::InstanceRemoved { service, instance: instance.id }
+        };
+        apply(state, view.now, &event);
+    }
+    withdrawn.len()
+}

@@ -1,0 +1,45 @@
+//! Builds the events that stop instances.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use super::command::Rejection;
+use crate::event::Event;
+use crate::model::{Instance, Path, Service, State, StopCause, Stopping, Uuid};
+
+pub(super) fn find<'a>(state: &'a State, id: &Path) -> Result<&'a Arc<Service>, Rejection> {
+    state.service(id).ok_or_else(|| Rejection::NotFound(format!("service {id}")))
+}
+
+pub(super) fn stop(
+    state: &State,
+    now: Time,
+    instances: &[(Path, Uuid)],
+    cause: StopCause,
+) -> Result<Vec<Event>, Rejection> {
+    let mut events = Vec::new();
+    for (service, id) in instances.iter().collect::<BTreeSet<_>>() {
+        let service = find(state, service)?;
+        let instance = service.instances.get(id);
+        let instance = instance.ok_or_else(|| Rejection::NotFound(format!("instance {id}")))?;
+        if instance.stopping.is_none() || cause == StopCause::Wiped {
+            events.push(withdrawal(service, instance, cause, now));
+        }
+    }
+    Ok(events)
+}
+
+/// Withdraws an instance. Only one that receives traffic waits before it is killed.
+pub(crate) fn withdrawal(
+    service: &Service,
+    instance: &Instance,
+    cause: StopCause,
+    now: Time,
+) -> Event {
+    let delay_ms = if instance.accepts_traffic() { service.current.spec.withdrawal_ms } else { 0 };
+    let kill_at = instance.stopping.map_or(now.after_ms(delay_ms), |it| it.kill_at);
+    let stopping = Stopping { cause, kill_at };
+    Event::InstanceWithdrawn { service: service.id.clone(), instance: instance.id, stopping }
+}

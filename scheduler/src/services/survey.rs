@@ -1,0 +1,164 @@
+//! Classifies the instances of a service by the state of their tasks and agents.
+
+use statemachine::{TaskState, Time};
+
+use crate::host::View;
+use crate::model::{Instance, Scale, Service, State, Version};
+use crate::placement::maintenance_period;
+
+/// The least advanced state among an instance's tasks. Instances are stopped in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// A stateful instance without tasks.
+    Stopped,
+    /// Its agent has been unreachable since this time.
+    Unreachable(Time),
+    /// A task is being killed, or its terminal update is on its way.
+    Terminating,
+    Staging,
+    Starting,
+    Running,
+}
+
+/// Returns the condition of an instance.
+pub fn condition(state: &State, cluster: &statemachine::State, instance: &Instance) -> Condition {
+    let conditions = instance.tasks.iter().filter(|it| it.ended.is_none()).map(|it| {
+        let Some(task) = state.task(cluster, &it.id) else { return Condition::Terminating };
+        match task.state {
+            TaskState::Unreachable => {
+                let agent = cluster.agents.get(&task.agent);
+                Condition::Unreachable(
+                    agent.and_then(|it| it.unreachable_since).unwrap_or_default(),
+                )
+            }
+            _ if task.kill.is_some() => Condition::Terminating,
+            TaskState::Staging => Condition::Staging,
+            TaskState::Starting => Condition::Starting,
+            TaskState::Running => Condition::Running,
+            _ => Condition::Terminating,
+        }
+    });
+    conditions.min().unwrap_or(Condition::Stopped)
+}
+
+/// What the plan must do about an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// It counts towards the desired number.
+    Current,
+    /// The running deployment replaces it.
+    Outdated,
+    /// It must leave its agent, at the latest at this time.
+    Evacuating(Time),
+    /// It failed too many health checks.
+    Unhealthy,
+    /// It is withdrawn or terminating, and still occupies resources.
+    Leaving,
+    /// It has been unreachable for long enough to be replaced.
+    Lost,
+    Stopped,
+}
+
+/// One instance, classified.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Member<'a> {
+    pub(super) instance: &'a Instance,
+    pub(super) condition: Condition,
+    pub(super) standing: Standing,
+    /// Whether it runs the target's definition.
+    pub(super) is_new: bool,
+    /// Whether it receives traffic.
+    pub(super) is_serving: bool,
+    /// Whether it counts towards the minimum. A new instance must have been ready for a while.
+    pub(super) is_healthy: bool,
+}
+
+/// The earliest future time at which a plan may change by itself.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timer {
+    pub(super) now: Time,
+    pub(super) next: Option<Time>,
+}
+
+impl Timer {
+    /// Returns whether `at` has passed, and otherwise schedules it.
+    pub(super) fn reached(&mut self, at: Time) -> bool {
+        if at > self.now && at != Time(u64::MAX) {
+            self.next = Some(self.next.map_or(at, |next| next.min(at)));
+        }
+        at <= self.now
+    }
+}
+
+/// Returns whether an old instance must stop before its successor can start.
+pub(super) fn is_replaced_in_place(version: &Version) -> bool {
+    version.spec.needs.is_stateful() || version.scale == Scale::PerAgent
+}
+
+pub(super) fn survey<'a>(
+    state: &State,
+    view: View<'_>,
+    service: &'a Service,
+    target: &Version,
+    timer: &mut Timer,
+) -> Vec<Member<'a>> {
+    let is_deploying = service.active_rollout().is_some();
+    let in_place = is_replaced_in_place(target);
+    let unreachable = target.spec.unreachable.filter(|_| !in_place);
+    let member = |instance: &'a Instance| {
+        let condition = condition(state, view.cluster, instance);
+        let is_new = !service.is_outdated(instance, target);
+        let is_lost = matches!(condition, Condition::Unreachable(since)
+            if unreachable.is_some_and(|it| timer.reached(since.after_ms(it.replace_after_ms))));
+        let standing = if condition == Condition::Stopped {
+            Standing::Stopped
+        } else if is_lost {
+            Standing::Lost
+        } else if instance.stopping.is_some() {
+            Standing::Leaving
+        } else if exceeds_health_failures(service, instance) {
+            Standing::Unhealthy
+        } else if let Some(deadline) = evacuation(view, instance, in_place, timer) {
+            Standing::Evacuating(deadline)
+        } else if is_deploying && !is_new {
+            Standing::Outdated
+        } else {
+            Standing::Current
+        };
+        let is_serving = condition == Condition::Running && instance.accepts_traffic();
+        let delay_ms = target.spec.update.minimum_ready_ms;
+        let is_healthy = is_serving
+            && (!is_deploying
+                || !is_new
+                || instance
+                    .ready_at
+                    .is_some_and(|at| at > timer.now || timer.reached(at.after_ms(delay_ms))));
+        Member { instance, condition, standing, is_new, is_serving, is_healthy }
+    };
+    service.instances.values().map(AsRef::as_ref).map(member).collect()
+}
+
+fn exceeds_health_failures(service: &Service, instance: &Instance) -> bool {
+    let policies = &service.version_of(instance).spec.tasks;
+    instance.tasks.iter().zip(policies).any(|(task, policy)| {
+        let maximum = policy.max_health_failures.filter(|it| *it > 0 && task.ended.is_none());
+        maximum.is_some_and(|maximum| task.health_failures() >= maximum)
+    })
+}
+
+/// Returns the deadline of an instance that must leave its agent.
+fn evacuation(
+    view: View<'_>,
+    instance: &Instance,
+    in_place: bool,
+    timer: &mut Timer,
+) -> Option<Time> {
+    let agent = view.cluster.agents.get(&instance.agent)?;
+    if let Some(drain) = agent.drain.as_ref().filter(|drain| drain.runs()) {
+        let limit_ms = drain.max_grace_ns.map_or(u64::MAX, |it| it / 1_000_000);
+        return Some(drain.started_at.after_ms(limit_ms));
+    }
+    // An instance that cannot move keeps running until the machine goes down.
+    let period = maintenance_period(view, agent.id).filter(|_| !in_place)?;
+    (timer.reached(period.start) && !timer.reached(period.end)).then_some(Time(u64::MAX))
+}

@@ -1,0 +1,372 @@
+//! A cluster with a scheduler and cooperative agents, for tests.
+//!
+//! After every entry it checks that a replica which decodes the entry reaches the same states.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use statemachine::agent::Agent;
+use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
+use statemachine::framework::Description;
+use statemachine::offer::Operation;
+use statemachine::resources::{Resources, Scalar};
+use statemachine::task::{ExecutorSpec, GroupSpec, Task, TaskSpec, Update};
+use statemachine::testing::World;
+use statemachine::{
+    AgentId, Batch, Capabilities, Command, EventNumber, Reason, Role, Source, Status, TaskId,
+    TaskState, UpdateId, framework_capability,
+};
+
+use crate::model::{
+    Amounts, BackoffPolicy, Instance, Kind, Needs, Path, Scale, Spec, TaskPolicy,
+    UnreachablePolicy, UpdatePolicy, Uuid,
+};
+use crate::services::{self, Change, Definition, Rejection, Reply};
+use crate::{
+    Entry, EntryWriter, Event, Host, Launch, Options, Record, Scheduler, State, View, Wire,
+};
+
+/// Renders tasks without any payload.
+#[derive(Debug)]
+pub struct PlainWire;
+
+impl Wire for PlainWire {
+    fn framework(&self, _name: &str, user: &str, roles: &[Role]) -> Description {
+        let capabilities = [
+            framework_capability::PARTITION_AWARE,
+            framework_capability::MULTI_ROLE,
+            framework_capability::GPU_RESOURCES,
+            framework_capability::EVACUATES_TASKS,
+        ];
+        Description {
+            principal: None,
+            user: user.into(),
+            roles: roles.into(),
+            capabilities: capabilities
+                .into_iter()
+                .fold(Capabilities::default(), Capabilities::with),
+            checkpoint: true,
+            minimums: std::collections::BTreeMap::new(),
+            failover_timeout_ms: 604_800_000,
+            payload: Bytes::new(),
+        }
+    }
+
+    fn attribute(&self, _agent: &Agent, _name: &str) -> Option<String> {
+        None
+    }
+
+    fn reservation_labels(&self, _framework: &str, _service: &Path, instance: Uuid) -> Bytes {
+        instance.to_string().into()
+    }
+
+    fn launch(
+        &self,
+        _cluster: &statemachine::State,
+        launch: &Launch<'_>,
+    ) -> Result<Operation, String> {
+        let instance = launch.instance;
+        let task = |(id, resources): (&TaskId, &Resources)| TaskSpec {
+            id: id.clone(),
+            agent: Some(instance.agent),
+            resources: resources.clone(),
+            executor: None,
+            payload: Bytes::new(),
+            fault: None,
+        };
+        let tasks = instance.tasks.iter().map(|it| &it.id).zip(launch.tasks).map(task).collect();
+        let Some(resources) = launch.executor.cloned() else { return Ok(Operation::Launch(tasks)) };
+        let id = format!("{}.{}", instance.id, instance.incarnation).into();
+        let executor = ExecutorSpec { id, resources, payload: Bytes::new() };
+        Ok(Operation::LaunchGroup(GroupSpec { executor, tasks, fault: None }))
+    }
+
+    fn is_ready(&self, _spec: &Spec, task: &Task) -> bool {
+        task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
+    }
+}
+
+/// The cluster's side of a [`Harness`].
+#[derive(Debug)]
+pub struct TestHost {
+    pub world: World,
+    /// All scheduler events so far.
+    pub events: Vec<Event>,
+    writer: EntryWriter,
+    counter: u64,
+}
+
+impl Host for TestHost {
+    fn view(&self) -> View<'_> {
+        let World { state, settings, now, .. } = &self.world;
+        View { cluster: state, settings, now: *now, wire: &PlainWire }
+    }
+
+    fn random(&mut self) -> u64 {
+        self.counter += 1;
+        self.counter.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 8
+    }
+
+    fn call(
+        &mut self,
+        command: Command,
+    ) -> Result<(statemachine::Reply, Vec<statemachine::Event>), statemachine::Rejection> {
+        let before = self.world.events.len();
+        let reply = self.world.ask(command)?;
+        Ok((reply, self.world.events[before..].to_vec()))
+    }
+
+    fn record(&mut self, event: &Event) {
+        self.writer.push(event);
+        self.events.push(event.clone());
+    }
+
+    fn allocate(&mut self, agents: Vec<AgentId>) {
+        self.world.must(statemachine::allocator::Allocate::of(agents));
+    }
+
+    fn request_allocation(&mut self) {}
+
+    fn is_full(&self) -> bool {
+        false
+    }
+}
+
+/// A cluster, its scheduler, and a replica of the scheduler's state.
+#[derive(Debug)]
+pub struct Harness {
+    pub host: TestHost,
+    pub scheduler: Scheduler,
+    replica: State,
+}
+
+impl Harness {
+    /// Creates a cluster with one agent per entry of `agents`, such as `cpus:4;mem:4096`.
+    pub fn new(agents: &[&str]) -> Self {
+        let mut world = World::new();
+        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        let host =
+            TestHost { world, events: Vec::new(), writer: EntryWriter::default(), counter: 0 };
+        let mut harness = Self { host, scheduler: Scheduler::default(), replica: State::default() };
+        for resources in agents {
+            harness.add_agent(resources, &[]);
+        }
+        harness
+    }
+
+    /// Registers an agent named `node-N`.
+    pub fn add_agent(&mut self, resources: &str, attributes: &[(&str, &str)]) -> AgentId {
+        let id = AgentId(self.cluster().cluster.agents);
+        let mut register = self.host.world.hello(None, resources);
+        register.description.hostname = format!("node-{}", id.0).into();
+        let attribute = |(name, text): &(&str, &str)| statemachine::agent::Attribute {
+            name: (*name).into(),
+            text: Some((*text).into()),
+        };
+        register.description.attributes = attributes.iter().map(attribute).collect();
+        self.call(register);
+        id
+    }
+
+    /// Returns the cluster's state.
+    pub fn cluster(&self) -> &statemachine::State {
+        &self.host.world.state
+    }
+
+    /// Returns the scheduler's state.
+    pub fn state(&self) -> &State {
+        self.scheduler.state()
+    }
+
+    /// Decides a cluster command, and lets the scheduler react.
+    ///
+    /// # Panics
+    /// If the command is rejected.
+    pub fn call(&mut self, command: impl Into<Command>) {
+        let (_, events) = self.host.call(command.into()).expect("the command is accepted");
+        self.scheduler.observe(&self.host.world.state, &events);
+        self.commit(|_, _| ());
+    }
+
+    /// Decides a scheduler command, and lets the scheduler react.
+    pub fn request(&mut self, command: &services::Command) -> Result<Reply, Rejection> {
+        self.commit(|scheduler, host| scheduler.decide(host, command))
+    }
+
+    /// Runs `request` and the scheduler in one entry.
+    ///
+    /// # Panics
+    /// If the scheduler does not become idle, or a replica or snapshot would differ.
+    pub fn commit<R>(&mut self, request: impl FnOnce(&mut Scheduler, &mut TestHost) -> R) -> R {
+        self.host.writer.begin(Record {
+            cause: "Test".into(),
+            principal: None,
+            origin: None,
+            events: Vec::new(),
+        });
+        let result = request(&mut self.scheduler, &mut self.host);
+        let now = self.host.world.now;
+        let is_idle = (0..100).any(|_| {
+            self.scheduler.step(&mut self.host);
+            !self.scheduler.is_due(&self.host.world.state, now)
+        });
+        assert!(is_idle, "the scheduler does not become idle");
+        let bytes = std::mem::take(&mut self.host.writer).finish(Batch::join(now, &[]));
+        self.replica
+            .apply_records(now, &Entry::decode(&bytes).expect("the entry decodes").scheduler);
+        assert_eq!(&self.replica, self.state(), "a replica differs");
+        assert_eq!(
+            State::decode(&self.replica.encode()).as_ref(),
+            Ok(self.state()),
+            "a snapshot differs"
+        );
+        self.host.world.effects.clear();
+        result
+    }
+
+    /// Defines a service, superseding any deployment. Returns the new deployment.
+    ///
+    /// # Panics
+    /// If the definition is rejected.
+    pub fn deploy(&mut self, id: &str, spec: Spec, scale: Scale) -> Uuid {
+        let change = Change {
+            services: vec![definition(id, spec, scale)],
+            force: true,
+            ..Change::default()
+        };
+        match self.request(&services::Command::Change(change)) {
+            Ok(Reply::Deployment { id, .. }) => id,
+            other => panic!("no deployment started: {other:?}"),
+        }
+    }
+
+    /// Advances the clock, fires the deadlines, and runs a full allocation.
+    pub fn pass_ms(&mut self, milliseconds: u64) {
+        self.host.world.now = self.host.world.now.after_ms(milliseconds);
+        self.call(statemachine::cluster::Tick);
+        self.call(statemachine::allocator::Allocate::default());
+    }
+
+    /// Elects a new leader, which knows only the replicated state. The agents stay as they were.
+    pub fn restart_scheduler(&mut self) {
+        self.scheduler = Scheduler::new(self.replica.clone(), Options::default());
+        self.commit(|_, _| ());
+    }
+
+    /// Sends a status update as the task's agent.
+    ///
+    /// # Panics
+    /// If the task is unknown.
+    pub fn report(&mut self, task: &TaskId, state: TaskState, healthy: Option<bool>) {
+        let reason = healthy.map(|_| Reason::TASK_HEALTH_CHECK_STATUS_UPDATED);
+        let known = self.state().task(self.cluster(), task).expect("the task exists").clone();
+        let status = Status {
+            source: Source::Executor,
+            reason,
+            healthy,
+            update: Some(UpdateId(u128::from(self.host.random()).to_le_bytes())),
+            ..Status::by_master(state, Reason(0), "reported", self.host.world.now)
+        };
+        self.call(Update {
+            agent: known.agent,
+            session: self.cluster().agents[&known.agent].session().unwrap_or_default(),
+            framework: self.cluster().frameworks[&known.key.framework].wire_id.clone(),
+            task: task.clone(),
+            executor: None,
+            status: Arc::new(status),
+            latest: state,
+        });
+    }
+
+    /// Lists the tasks that a cooperative agent would report next, with their next state.
+    pub fn due_reports(&self) -> Vec<(TaskId, TaskState)> {
+        let cluster = self.cluster();
+        let own =
+            cluster.tasks.values().filter(|it| Some(it.key.framework) == self.state().framework);
+        let connected = own.filter(|it| {
+            cluster.agents.get(&it.agent).is_some_and(|it| it.connection.is_connected())
+        });
+        let next = |task: &Arc<Task>| match task.state {
+            _ if task.kill.is_some() => Some((task.key.task.clone(), TaskState::Killed)),
+            TaskState::Staging => Some((task.key.task.clone(), TaskState::Running)),
+            _ => None,
+        };
+        connected.filter_map(next).collect()
+    }
+
+    /// Starts and kills tasks as requested, and lets time pass, for `seconds`. `check` runs after every entry.
+    pub fn run(&mut self, seconds: u64, mut check: impl FnMut(&Self)) {
+        for _ in 0..seconds {
+            while let Some((task, state)) = self.due_reports().pop() {
+                self.report(&task, state, None);
+                check(self);
+            }
+            self.pass_ms(1000);
+            check(self);
+        }
+    }
+
+    /// Returns the instances of a service.
+    pub fn instances(&self, id: &str) -> Vec<Arc<Instance>> {
+        let service = self.state().services.get(&path(id));
+        service.iter().flat_map(|it| it.instances.values().cloned()).collect()
+    }
+
+    /// Counts the instances of a service that receive traffic.
+    pub fn serving(&self, id: &str) -> usize {
+        let is_running = |it: &Instance| {
+            services::condition(self.state(), self.cluster(), it) == services::Condition::Running
+        };
+        self.instances(id).iter().filter(|it| it.accepts_traffic() && is_running(it)).count()
+    }
+}
+
+/// Parses a path.
+///
+/// # Panics
+/// If it is invalid.
+pub fn path(id: &str) -> Path {
+    id.parse().expect("a valid path")
+}
+
+/// Builds a definition.
+pub fn definition(id: &str, spec: Spec, scale: Scale) -> Definition {
+    Definition { id: path(id), spec: Arc::new(spec), scale, restart: false }
+}
+
+/// Builds the spec of an app with 1 CPU and 100 MB, and Marathon's defaults.
+pub fn spec(fingerprint: u64) -> Spec {
+    let amounts = Amounts { cpus: Scalar(1000), mem: Scalar(100_000), ..Amounts::default() };
+    Spec {
+        kind: Kind::App,
+        needs: Arc::new(Needs {
+            role: "svc".into(),
+            accepts_unreserved: true,
+            accepts_reserved: true,
+            tasks: vec![amounts],
+            executor: None,
+            ports: Vec::new(),
+            volumes: Vec::new(),
+            constraints: Vec::new(),
+        }),
+        tasks: vec![TaskPolicy { name: "_app".into(), user: None, max_health_failures: None }],
+        has_readiness_check: false,
+        priority: 0,
+        dependencies: Vec::new(),
+        service_ports: Vec::new(),
+        update: UpdatePolicy {
+            minimum_healthy_ppm: 1_000_000,
+            maximum_surge_ppm: 1_000_000,
+            canaries: 0,
+            minimum_ready_ms: 0,
+            deadline_ms: None,
+            rolls_back: false,
+        },
+        backoff: BackoffPolicy { initial_ms: 1000, factor_permille: 1150, maximum_ms: 300_000 },
+        unreachable: Some(UnreachablePolicy { replace_after_ms: 0, expunge_after_ms: 0 }),
+        stops_oldest_first: false,
+        withdrawal_ms: 2000,
+        fingerprint,
+        definition: Bytes::new(),
+    }
+}

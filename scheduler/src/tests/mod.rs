@@ -1,0 +1,36 @@
+//! Tests of the scheduler on a cluster's state machine.
+
+mod deployments;
+mod placement;
+mod stateful;
+mod supervision;
+
+use std::sync::Arc;
+
+use crate::model::{Needs, Outcome, Spec, Uuid};
+use crate::testing::Harness;
+
+const AGENT: &str = "cpus:8;mem:8192;disk:1000;ports:[31000-31009]";
+
+fn with_needs(mut spec: Spec, change: impl FnOnce(&mut Needs)) -> Spec {
+    change(Arc::make_mut(&mut spec.needs));
+    spec
+}
+
+fn outcome(harness: &Harness, deployment: Uuid) -> Option<Outcome> {
+    let deployment = harness.state().deployment(deployment).expect("the deployment is retained");
+    deployment.outcome.clone().map(|(_, outcome)| outcome)
+}
+
+fn fingerprints(harness: &Harness, id: &str) -> Vec<u64> {
+    let service = &harness.state().services[&crate::testing::path(id)];
+    let mut all: Vec<_> =
+        service.instances.values().map(|it| service.version_of(it).spec.fingerprint).collect();
+    all.sort_unstable();
+    all
+}
+
+fn reason(harness: &Harness, id: &str) -> Option<String> {
+    let (state, view) = (harness.state(), crate::Host::view(&harness.host));
+    crate::services::status(state, view, &state.services[&crate::testing::path(id)]).reason(view)
+}

@@ -1,0 +1,106 @@
+//! Instances with persistent volumes.
+
+use bytes::Bytes;
+use statemachine::TaskState;
+use statemachine::resources::{Resources, Scalar};
+
+use super::{AGENT, fingerprints, with_needs};
+use crate::model::{DiskType, Port, Scale, Spec, Volume};
+use crate::services::{Change, Command, Rejection};
+use crate::testing::{Harness, definition, path, spec};
+
+fn database(fingerprint: u64, megabytes: i64) -> Spec {
+    let size = Scalar(megabytes * 1000);
+    let mount = Bytes::from_static(b"data");
+    with_needs(spec(fingerprint), |it| {
+        it.volumes.push(Volume {
+            name: "data".into(),
+            size,
+            max_size: None,
+            disk: DiskType::Root,
+            mount,
+        });
+        it.ports.push(Port { task: 0, fixed: None });
+    })
+}
+
+fn running(count: u32) -> Harness {
+    let mut harness = Harness::new(&[AGENT; 3]);
+    harness.deploy("db", database(1, 100), Scale::Count(count));
+    harness.run(1, |_| ());
+    harness
+}
+
+fn reserved(harness: &Harness) -> Resources {
+    harness.cluster().agents.values().flat_map(|it| it.total.converted().cloned()).collect()
+}
+
+#[test]
+fn instances_keep_their_volumes_through_failures_updates_and_scaling() {
+    let mut harness = running(2);
+    let (before, volumes) = (harness.instances("db"), reserved(&harness));
+    harness.report(&before[0].tasks[0].id, TaskState::Failed, None);
+    harness.run(3, |_| ());
+    harness.deploy("db", database(2, 100), Scale::Count(2));
+    harness.run(8, |it| assert!(it.serving("db") >= 1 && it.cluster().tasks.len() <= 2));
+    assert_eq!(fingerprints(&harness, "db"), [2, 2]);
+    for count in [0, 2] {
+        harness.deploy("db", database(2, 100), Scale::Count(count));
+        harness.run(4, |_| ());
+        assert_eq!(harness.serving("db"), count as usize);
+    }
+    for (before, after) in before.iter().zip(harness.instances("db")) {
+        assert_eq!((before.id, before.agent, &before.ports), (after.id, after.agent, &after.ports));
+    }
+    assert_eq!(reserved(&harness), volumes);
+}
+
+#[test]
+fn unreachable_instance_is_not_replaced() {
+    let mut harness = running(1);
+    harness.host.world.disconnect(harness.instances("db")[0].agent);
+    harness.pass_ms(600_000);
+    harness.deploy("db", database(2, 100), Scale::Count(1));
+    harness.run(10, |it| assert_eq!((it.instances("db").len(), it.cluster().tasks.len()), (1, 1)));
+}
+
+#[test]
+fn other_services_do_not_use_a_stopped_instances_reservation() {
+    let mut harness = running(1);
+    harness.deploy("db", database(1, 100), Scale::Count(0));
+    harness.deploy("web", spec(1), Scale::Count(24));
+    harness.run(15, |_| ());
+    assert_eq!(harness.serving("web"), 23);
+}
+
+#[test]
+fn wipe_and_deletion_release_the_reservation() {
+    let mut harness = running(1);
+    let (first, volumes) = (harness.instances("db")[0].id, reserved(&harness));
+    harness
+        .request(&Command::Kill { instances: vec![(path("db"), first)], wipe: true })
+        .expect("accepted");
+    harness.run(4, |_| ());
+    assert_ne!(harness.instances("db")[0].id, first);
+    assert_eq!(reserved(&harness).len(), volumes.len());
+    harness
+        .request(&Command::Change(Change { deleted: vec![path("db")], ..Change::default() }))
+        .expect("accepted");
+    harness.run(4, |_| ());
+    assert!(reserved(&harness).is_empty() && harness.state().releases.is_empty());
+}
+
+#[test]
+fn volumes_cannot_change() {
+    let mut harness = running(1);
+    for changed in [database(2, 200), spec(2)] {
+        let change = Change {
+            services: vec![definition("db", changed, Scale::Count(1))],
+            ..Change::default()
+        };
+        assert!(matches!(
+            harness.request(&Command::Change(change)),
+            Err(Rejection::Invalid { .. })
+        ));
+    }
+}
