@@ -1,0 +1,68 @@
+//! Checks a principal against the ACLs that would apply if it ran a framework itself.
+
+use protocol::access::Action;
+use scheduler::Event;
+use scheduler::model::{Path, Spec, StopCause};
+
+use crate::error::Error;
+use crate::views::Context;
+
+/// Authorizes the events of a decision. The principal must be allowed to run both the current and the new definition
+/// of every service that it affects.
+pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Error> {
+    let state = context.state;
+    let current = |id: &Path| state.services.get(id).map(|it| &*it.current.spec);
+    let check = |action, object: &str| {
+        context.permissions.check(action, Some(object)).map_err(Error::Forbidden)
+    };
+    let may_run = |spec: &Spec| {
+        check(Action::RegisterFrameworks, &spec.needs.role)?;
+        context.users(spec).try_for_each(|user| check(Action::RunTasks, user))
+    };
+    // The scheduler has no principal, so its reservations and volumes have none.
+    let may_destroy = |id: &Path| {
+        if current(id).is_some_and(|it| it.needs.is_stateful()) {
+            check(Action::DestroyVolumes, "")?;
+            check(Action::UnreserveResources, "")?;
+        }
+        Ok::<_, Error>(())
+    };
+    for event in events {
+        event.service().and_then(current).map_or(Ok(()), may_run)?;
+        match event {
+            Event::ServiceDefined { service, spec, .. } => {
+                let Some(spec) = spec.as_deref().or(current(service)) else { continue };
+                may_run(spec)?;
+                if !context.view.settings.root_submissions
+                    && context.users(spec).any(|it| matches!(it, "root" | "0"))
+                {
+                    return Err(Error::Forbidden(
+                        "Tasks may not run as root (--root-submissions=false)".into(),
+                    ));
+                }
+                if spec.needs.is_stateful() {
+                    check(Action::ReserveResources, &spec.needs.role)?;
+                    check(Action::CreateVolumes, &spec.needs.role)?;
+                }
+            }
+            Event::ServiceDeleted { service, .. } => may_destroy(service)?,
+            Event::InstanceWithdrawn { service, stopping, .. }
+                if stopping.cause == StopCause::Wiped =>
+            {
+                may_destroy(service)?
+            }
+            Event::DeploymentEnded { deployment, .. } => {
+                let actions =
+                    state.deployments.get(deployment).into_iter().flat_map(|it| it.actions());
+                actions.filter_map(|it| current(&it.service)).try_for_each(may_run)?;
+            }
+            Event::GroupDefined { group, dependencies, .. }
+                if state.groups.get(group).is_some_and(|it| it.dependencies != *dependencies) =>
+            {
+                state.services_in(group).try_for_each(|it| may_run(&it.current.spec))?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! Creates, replaces, scales and deletes groups.
+
+use std::collections::BTreeSet;
+
+use scheduler::model::{Kind, Path, Scale};
+use scheduler::services::Change;
+use serde_json::Value;
+
+use super::write::{Body, Converter, Intent};
+use crate::definition::of_version;
+use crate::error::Error;
+use crate::json::Fields;
+
+const FIELDS: [&str; 8] =
+    ["id", "apps", "groups", "pods", "dependencies", "scaleBy", "version", "enforceRole"];
+
+pub(super) fn define(converter: &mut Converter<'_>, base: &Path) -> Result<Intent, Error> {
+    let (state, body) = (converter.context.state, &converter.request.body);
+    let is_creation = converter.request.method == "POST";
+    // A PUT to a group's own path may repeat its name.
+    let id = match body["id"].as_str().filter(|_| is_creation || base.is_root()) {
+        Some(text) => base.join(text).map_err(|error| Error::invalid("/id", error.to_string()))?,
+        None => base.clone(),
+    };
+    let exists = id.is_root() || state.groups.contains_key(&id);
+    if is_creation && state.services_in(&id).next().is_some() {
+        return Err(Error::Conflict(format!(
+            "Group {id} is already created. Use PUT to change this group."
+        )));
+    }
+    let mut change = Change::default();
+    if let Some(factor) = body.get("scaleBy").filter(|it| !it.is_null()) {
+        let factor = factor
+            .as_f64()
+            .filter(|it| *it >= 0.0)
+            .ok_or_else(|| Error::invalid("/scaleBy", "must be a number of at least 0"))?;
+        if !exists {
+            return Err(Error::NotFound(format!("Group '{id}' does not exist")));
+        }
+        for service in state.services_in(&id) {
+            let Scale::Count(count) = service.current.scale else { continue };
+            let mut definition = of_version(&service.id, &service.current);
+            definition.scale = Scale::Count((f64::from(count) * factor).ceil() as u32);
+            change.services.push(definition);
+        }
+    } else if !body["version"].is_null() && body["apps"].is_null() && body["groups"].is_null() {
+        return Err(Error::invalid(
+            "/version",
+            "is not supported for groups: roll back the deployment or each app",
+        ));
+    } else {
+        replace(converter, &id, body, "", &mut change);
+    }
+    converter.deploy(change, if is_creation { 201 } else { 200 }, Body::Deployment)
+}
+
+/// Replaces the apps, groups and dependencies that a document lists. The length of a path limits the recursion.
+fn replace(
+    converter: &mut Converter<'_>,
+    id: &Path,
+    group: &Value,
+    path: &str,
+    change: &mut Change,
+) {
+    let (state, report) = (converter.context.state, &mut converter.reader.report);
+    if !group.is_object() {
+        return report.error(format!("{path}/"), "must be an object");
+    }
+    for (field, _) in group.entries().filter(|(field, _)| !FIELDS.contains(&field.as_str())) {
+        report.ignore(format!("{path}/{field}"));
+    }
+    for field in ["apps", "groups", "dependencies"]
+        .into_iter()
+        .filter(|it| !group[*it].is_null() && !group[*it].is_array())
+    {
+        report.error(format!("{path}/{field}"), "must be a list");
+    }
+    if group["enforceRole"].flag() {
+        report.error(
+            format!("{path}/enforceRole"),
+            "is not supported: set role in each service, and restrict roles with ACLs",
+        );
+    }
+    let mut dependencies = state
+        .groups
+        .get(id)
+        .filter(|_| group["dependencies"].is_null())
+        .map(|it| it.dependencies.clone())
+        .unwrap_or_default();
+    for (index, text) in group["dependencies"].items().iter().enumerate() {
+        match text.as_str().map(|it| id.parent().unwrap_or_else(Path::root).join(it)) {
+            Some(Ok(dependency)) => dependencies.push(dependency),
+            _ => report.error(
+                format!("{path}/dependencies({index})"),
+                "must be the id of a service or group",
+            ),
+        }
+    }
+    change.groups.push((id.clone(), dependencies));
+
+    let mut listed = BTreeSet::new();
+    for (index, app) in group["apps"].items().iter().enumerate() {
+        let definition =
+            converter.reader.read(Kind::App, app, id, &format!("{path}/apps({index})"));
+        listed.extend(definition.iter().flat_map(|it| it.id.ancestors().chain([it.id.clone()])));
+        change.services.extend(definition);
+    }
+    for (index, child) in group["groups"].items().iter().enumerate() {
+        let path = format!("{path}/groups({index})");
+        match child["id"].as_str().map(|it| id.join(it)) {
+            Some(Ok(own)) if own.ancestors().any(|it| it == *id) => {
+                replace(converter, &own, child, &path, change);
+                listed.extend(own.ancestors().chain([own]));
+            }
+            _ => converter
+                .reader
+                .report
+                .error(format!("{path}/id"), format!("must be a valid id within {id}")),
+        }
+    }
+    let is_omitted =
+        |member: &&Path| member.parent().as_ref() == Some(id) && !listed.contains(*member);
+    if group["apps"].is_array() {
+        let apps = state.services_in(id).filter(|it| it.current.spec.kind == Kind::App);
+        change.deleted.extend(apps.map(|it| &it.id).filter(is_omitted).cloned());
+    }
+    if group["groups"].is_array() {
+        change
+            .deleted_groups
+            .extend(state.groups_in(id).map(|(id, _)| id).filter(is_omitted).cloned());
+    }
+}
+
+pub(super) fn delete(converter: &Converter<'_>, id: Path) -> Result<Intent, Error> {
+    if !id.is_root() && !converter.context.state.groups.contains_key(&id) {
+        return Err(Error::NotFound(format!("Group '{id}' does not exist")));
+    }
+    converter.deploy(
+        Change { deleted_groups: vec![id], ..Change::default() },
+        200,
+        Body::Deployment,
+    )
+}

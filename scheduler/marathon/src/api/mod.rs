@@ -1,0 +1,96 @@
+//! The routes under `/v2`. Reads use the committed state. A write is converted and decided in one step on the leader's
+//! working state, so concurrent partial updates cannot lose each other.
+
+mod access;
+mod groups;
+mod kill;
+mod read;
+mod route;
+mod selector;
+mod services;
+mod write;
+
+use scheduler::model::Uuid;
+use scheduler::services::{Command, Rejection, Reply};
+use serde_json::Value;
+
+pub use self::read::read;
+pub use self::write::write;
+use crate::error::Error;
+use crate::views::Context;
+
+/// An HTTP request.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    pub method: String,
+    /// The decoded path after `/v2`.
+    pub path: String,
+    /// The decoded query parameters.
+    pub query: Vec<(String, String)>,
+    /// Null if the body is empty.
+    pub body: Value,
+}
+
+/// An HTTP response with a JSON body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    /// The value of `Marathon-Deployment-Id`.
+    pub deployment: Option<Uuid>,
+    pub body: Vec<u8>,
+}
+
+/// The leader's working state. Decisions commit together, before the response is sent.
+pub trait Transaction {
+    /// Returns the states, including the results of earlier decisions.
+    fn context(&self) -> Context<'_>;
+
+    /// Decides a command.
+    fn decide(&mut self, command: &Command) -> Result<Reply, Rejection>;
+}
+
+impl Request {
+    /// Parses a request body, which may start with a byte order mark.
+    pub fn parse_body(bytes: &[u8]) -> Result<Value, Error> {
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
+        if bytes.is_empty() {
+            return Ok(Value::Null);
+        }
+        serde_json::from_slice(bytes)
+            .map_err(|error| Error::BadRequest(format!("Invalid JSON: {error}")))
+    }
+
+    /// Iterates over the values of a query parameter.
+    pub fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Reads a boolean parameter. A wrong value is an error, because `dryRun=yes` must not deploy.
+    fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
+        match self.parameters(name).last().map(str::to_ascii_lowercase).as_deref() {
+            None => Ok(default),
+            Some("true" | "") => Ok(true),
+            Some("false") => Ok(false),
+            Some(_) => Err(Error::BadRequest(format!(
+                "Invalid parameter '{name}': expected true or false"
+            ))),
+        }
+    }
+}
+
+impl Response {
+    /// Builds a response without a deployment.
+    pub fn json(status: u16, body: &Value) -> Self {
+        Self { status, deployment: None, body: body.to_string().into_bytes() }
+    }
+
+    fn empty(status: u16) -> Self {
+        Self { status, deployment: None, body: Vec::new() }
+    }
+}
+
+impl From<Error> for Response {
+    fn from(error: Error) -> Self {
+        Self::json(error.status(), &error.body())
+    }
+}

@@ -1,0 +1,131 @@
+//! Converts the fields of Marathon before 1.5 to the current form, and merges partial updates.
+
+use serde_json::{Value, json};
+
+use crate::error::Report;
+use crate::json::Fields;
+
+const ARCHIVE_SUFFIXES: [&str; 7] =
+    [".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip"];
+
+/// Replaces the top-level fields of a stored document. A field in the legacy form also replaces its successor.
+pub(crate) fn merge(mut stored: Value, update: &Value) -> Value {
+    let has = |field: &str| !update[field].is_null();
+    let names_network = has("ipAddress") || !update["container"]["docker"]["network"].is_null();
+    let replaced = [
+        (has("ports"), "portDefinitions"),
+        (has("uris"), "fetch"),
+        (has("cmd"), "args"),
+        (!update["args"].items().is_empty(), "cmd"),
+        (names_network, "networks"),
+    ];
+    for (_, field) in replaced.into_iter().filter(|(is_replaced, _)| *is_replaced) {
+        stored.extract(field);
+    }
+    for (field, value) in update.entries().filter(|(_, value)| !value.is_null()) {
+        match stored.get_mut(field) {
+            Some(extensions) if field == "mesolith" && value.is_object() => {
+                value.entries().for_each(|(name, value)| extensions.set(name, value.clone()));
+            }
+            _ => stored.set(field, value.clone()),
+        }
+    }
+    stored
+}
+
+pub(super) fn upgrade(app: &mut Value, path: &str, report: &mut Report) {
+    upgrade_uris(app, path, report);
+    let docker = app.pointer_mut("/container/docker");
+    let (network, mappings) =
+        docker.map(|it| (it.extract("network"), it.extract("portMappings"))).unwrap_or_default();
+    let address = app.extract("ipAddress");
+    if !app["networks"].items().is_empty() && (!network.is_null() || !address.is_null()) {
+        let cause = "cannot be combined with container.docker.network or ipAddress";
+        report.error(format!("{path}/networks"), cause);
+    }
+    if app["networks"].items().is_empty() {
+        let mode = match network.text() {
+            "BRIDGE" => "container/bridge",
+            "USER" => "container",
+            "" if !address.is_null() => "container",
+            _ => "host",
+        };
+        let mut network = json!({"mode": mode});
+        if mode == "container" {
+            network.set("name", address["networkName"].clone());
+            network.set("labels", address["labels"].clone());
+        }
+        app.set("networks", json!([network]));
+    }
+    let ports = app.extract("ports");
+    if app["portDefinitions"].is_null() && !ports.is_null() {
+        let definition = |port: &Value| json!({"port": port, "protocol": "tcp", "labels": {}});
+        app.set("portDefinitions", ports.items().iter().map(definition).collect::<Value>());
+    }
+    let current = app.get_mut("container").map(|it| it.extract("portMappings")).unwrap_or_default();
+    if !current.items().is_empty() && !mappings.items().is_empty() && current != mappings {
+        report.error(
+            format!("{path}/container/portMappings"),
+            "cannot be combined with container.docker.portMappings",
+        );
+    }
+    if app["networks"][0]["mode"] == "host" {
+        if app["portDefinitions"].is_null() {
+            app.set(
+                "portDefinitions",
+                json!([{"port": 0, "protocol": "tcp", "name": "default", "labels": {}}]),
+            );
+        }
+    } else {
+        let mappings =
+            if current.items().is_empty() && !mappings.is_null() { mappings } else { current };
+        map_ports(app, &mappings, &address["discovery"]["ports"]);
+    }
+}
+
+/// Sets the port mappings of an app on a container network.
+fn map_ports(app: &mut Value, mappings: &Value, discovery: &Value) {
+    let blank = || json!({"containerPort": 0, "hostPort": 0, "servicePort": 0, "protocol": "tcp", "labels": {}});
+    let declared = app.extract("portDefinitions");
+    let mut all = mappings.items().to_vec();
+    for port in discovery.items() {
+        let mut mapping = port.clone();
+        let number = mapping.extract("number");
+        mapping.set("containerPort", number);
+        mapping.set("servicePort", 0);
+        all.push(mapping);
+    }
+    let is_bridged = app["networks"][0]["mode"] == "container/bridge";
+    if mappings.is_null() && declared.is_null() && is_bridged {
+        all.push(blank());
+        all[0].set("name", "default");
+    }
+    all.resize_with(all.len().max(declared.items().len()), blank);
+    for mapping in all.iter_mut().filter(|it| is_bridged && it["hostPort"].is_null()) {
+        mapping.set("hostPort", 0);
+    }
+    if app["container"].is_null() {
+        app.set("container", json!({"type": "MESOS", "volumes": []}));
+    }
+    app["container"].set("portMappings", all);
+}
+
+fn upgrade_uris(app: &mut Value, path: &str, report: &mut Report) {
+    let uris = app.extract("uris");
+    let fetched: Value = app["fetch"].items().iter().map(|it| it["uri"].clone()).collect();
+    if app["fetch"].items().is_empty() {
+        let artifact = |uri: &Value| {
+            let extract = ARCHIVE_SUFFIXES.iter().any(|suffix| uri.text().ends_with(suffix));
+            json!({"uri": uri, "extract": extract, "executable": false, "cache": false})
+        };
+        app.set("fetch", uris.items().iter().map(artifact).collect::<Value>());
+    } else if !uris.items().is_empty() && uris != fetched {
+        report.error(format!("{path}/uris"), "cannot be combined with fetch");
+    }
+    for artifact in app["fetch"].as_array_mut().into_iter().flatten() {
+        let file = artifact.extract("outputFile");
+        if artifact["destPath"].is_null() {
+            artifact.set("destPath", file);
+        }
+    }
+}

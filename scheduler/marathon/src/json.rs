@@ -1,0 +1,83 @@
+//! Accessors for normalized documents. The schema has checked the types, so a mismatch reads as absent.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use scheduler::model::Spec;
+use serde_json::Value;
+use statemachine::Time;
+
+/// The last millisecond of the year 9999, the limit of RFC 3339.
+const LAST_MS: u64 = 253_402_300_799_999;
+
+pub(crate) trait Fields {
+    fn text(&self) -> &str;
+    fn number(&self) -> f64;
+    fn flag(&self) -> bool;
+    fn items(&self) -> &[Value];
+    fn entries(&self) -> impl Iterator<Item = (&String, &Value)>;
+    fn port(&self) -> Option<u16>;
+    /// Converts seconds.
+    fn milliseconds(&self) -> u64;
+    /// Removes a field of an object, and returns it.
+    fn extract(&mut self, field: &str) -> Value;
+    /// Sets a field of an object, or removes it if the value is null.
+    fn set(&mut self, field: &str, value: impl Into<Value>);
+}
+
+impl Fields for Value {
+    fn text(&self) -> &str {
+        self.as_str().unwrap_or_default()
+    }
+
+    fn number(&self) -> f64 {
+        self.as_f64().unwrap_or_default()
+    }
+
+    fn flag(&self) -> bool {
+        self.as_bool().unwrap_or_default()
+    }
+
+    fn items(&self) -> &[Value] {
+        self.as_array().map_or(&[], Vec::as_slice)
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (&String, &Value)> {
+        self.as_object().into_iter().flatten()
+    }
+
+    fn port(&self) -> Option<u16> {
+        self.as_u64()?.try_into().ok()
+    }
+
+    fn milliseconds(&self) -> u64 {
+        (self.number() * 1000.0).round() as u64
+    }
+
+    fn extract(&mut self, field: &str) -> Value {
+        self.as_object_mut().and_then(|it| it.remove(field)).unwrap_or_default()
+    }
+
+    fn set(&mut self, field: &str, value: impl Into<Value>) {
+        match (self.as_object_mut(), value.into()) {
+            (Some(object), Value::Null) => drop(object.remove(field)),
+            (Some(object), value) => drop(object.insert(field.to_owned(), value)),
+            (None, _) => {}
+        }
+    }
+}
+
+/// Parses the stored definition of a service.
+pub(crate) fn document(spec: &Spec) -> Value {
+    serde_json::from_slice(&spec.definition).unwrap_or_default()
+}
+
+/// Formats a time as Marathon does: `2020-01-02T03:04:05.678Z`.
+pub(crate) fn timestamp(time: Time) -> String {
+    let time = UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS));
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+pub(crate) fn parse_timestamp(text: &str) -> Option<Time> {
+    let time = humantime::parse_rfc3339(text).ok()?;
+    Some(Time(time.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64))
+}

@@ -1,0 +1,26 @@
+//! Marathon's API for the built-in scheduler. It has no I/O: the master passes requests in and sends responses out.
+//!
+//! A definition is stored as normalized JSON, in Marathon's current form with every default filled in. The modules are
+//! layers, lowest first:
+//!
+//! - `json`, `error`: accessors for normalized documents, and error responses.
+//! - `schema`: the fields of apps, pods and groups, with their types, limits and defaults.
+//! - `definition`: turns a request's document into the scheduler's `Spec`.
+//! - [`task`]: renders the tasks of an instance.
+//! - `views`, [`events`]: the JSON of responses and of the event stream.
+//! - [`api`]: the routes.
+#![forbid(unsafe_code)]
+
+pub mod api;
+mod definition;
+mod error;
+pub mod events;
+mod json;
+mod schema;
+pub mod task;
+#[cfg(test)]
+mod tests;
+mod views;
+
+pub use error::{Error, FieldError};
+pub use views::{Context, Options};

@@ -1,0 +1,307 @@
+//! Tests of the routes on a cluster's state machine.
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use protocol::access::Rights;
+use scheduler::services::{Command, Rejection, Reply};
+use scheduler::testing::Harness;
+use scheduler::{Host, Launch};
+use serde_json::{Value, json};
+
+use crate::api::{Request, Transaction, read, write};
+use crate::json::Fields;
+use crate::{Context, Options};
+
+struct Api {
+    harness: Harness,
+    permissions: Rights,
+    options: Options,
+}
+
+impl Transaction for Api {
+    fn context(&self) -> Context<'_> {
+        let (state, view) = (self.harness.state(), self.harness.host.view());
+        Context { state, view, permissions: &self.permissions, options: &self.options }
+    }
+
+    fn decide(&mut self, command: &Command) -> Result<Reply, Rejection> {
+        self.harness.request(command)
+    }
+}
+
+impl Api {
+    fn new() -> Self {
+        let harness = Harness::new(&["cpus:8;mem:8192;disk:1000;ports:[31000-31099]"; 2]);
+        Self { harness, permissions: Rights::ALL, options: Options::default() }
+    }
+
+    fn send(&mut self, line: &str, body: Value) -> (u16, Value) {
+        let (method, target) = line.split_once(' ').expect("a method and a path");
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let query = query
+            .split('&')
+            .filter_map(|it| it.split_once('='))
+            .map(|(key, value)| (key.into(), value.into()));
+        let request =
+            Request { method: method.into(), path: path.into(), query: query.collect(), body };
+        let response =
+            if method == "GET" { read(self.context(), &request) } else { write(self, &request) };
+        (response.status, Request::parse_body(&response.body).expect("JSON"))
+    }
+
+    /// Sends a request that must succeed, and lets its deployment finish.
+    fn apply(&mut self, line: &str, body: Value) -> Value {
+        let (status, body) = self.send(line, body);
+        assert!(status < 300, "{line}: {status} {body}");
+        self.harness.run(8, |_| ());
+        body
+    }
+
+    fn get(&mut self, path: &str) -> Value {
+        let (status, body) = self.send(&format!("GET {path}"), Value::Null);
+        assert_eq!(status, 200, "{body}");
+        body
+    }
+
+    fn task_ids(&mut self) -> Vec<Value> {
+        self.get("/tasks")["tasks"].items().iter().map(|it| it["id"].clone()).collect()
+    }
+
+    /// Renders the first instance of a service.
+    fn operation(&self, id: &str) -> Value {
+        let service = &self.harness.state().services[&scheduler::testing::path(id)];
+        let instance = &self.harness.instances(id)[0];
+        let none = vec![statemachine::resources::Resources::default(); instance.tasks.len()];
+        let executor = service.current.spec.needs.executor.map(|_| &none[0]);
+        let framework = self.harness.state().framework.expect("subscribed");
+        let launch = Launch {
+            framework,
+            service: &service.id,
+            version: &service.current,
+            instance,
+            tasks: &none,
+            executor,
+        };
+        let operation = crate::task::operation(self.harness.cluster(), &launch, |_| Vec::new());
+        serde_json::from_slice(&protocol::json::to_vec(&operation)).expect("JSON")
+    }
+}
+
+fn error_paths(body: &Value) -> Vec<&str> {
+    body["details"].items().iter().map(|it| it["path"].text()).collect()
+}
+
+fn bridged_app() -> Value {
+    json!({
+        "id": "prod/web", "env": {"MODE": 1, "KEY": {"secret": "key"}}, "secrets": {"key": {"source": "/db/password"}},
+        "uris": ["http://example.invalid/a.tgz"], "labels": {"a-b": "c"}, "constraints": [["hostname", "unique"]],
+        "container": {"docker": {"image": "nginx", "network": "bridge", "portMappings": [{"containerPort": 80, "name": "http"}]}},
+        "healthChecks": [{"path": "health"}],
+    })
+}
+
+fn pod() -> Value {
+    json!({
+        "id": "pod", "volumes": [{"name": "data", "persistent": {"size": 10}}],
+        "containers": [
+            {"name": "a", "resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": "sleep 9"}},
+             "endpoints": [{"name": "web"}], "volumeMounts": [{"name": "data", "mountPath": "d"}]},
+            {"name": "b", "resources": {"cpus": 0.1, "mem": 32}, "image": {"id": "busybox"}},
+        ],
+    })
+}
+
+#[test]
+fn legacy_networking_is_returned_in_the_current_form_and_launched() {
+    let mut api = Api::new();
+    let app = api.apply("POST /apps", bridged_app());
+    assert_eq!(app["networks"], json!([{"mode": "container/bridge"}]));
+    assert_eq!(app["container"]["portMappings"][0]["servicePort"], 10_000);
+    assert_eq!(app["fetch"][0]["extract"], true);
+    assert!(app.get("mesolith").is_none() && app.get("uris").is_none());
+    let task = &api.operation("prod/web")["launch"]["task_infos"][0];
+    let port = api.harness.instances("prod/web")[0].ports[0];
+    assert_eq!(
+        (&task["name"], &task["health_check"]["http"]["port"]),
+        (&json!("web.prod"), &json!(80))
+    );
+    assert_eq!(task["container"]["docker"]["port_mappings"][0]["host_port"], port);
+    let variables = task["command"]["environment"]["variables"].items();
+    let variable = |name: &str| variables.iter().find(|it| it["name"] == name).expect(name);
+    for name in ["PORT", "PORT0", "PORT_80", "PORT_HTTP"] {
+        assert_eq!(variable(name)["value"], port.to_string());
+    }
+    assert_eq!(variable("MARATHON_APP_LABEL_A_B")["value"], "c");
+    assert_eq!(variable("KEY")["secret"]["reference"], json!({"name": "db", "key": "password"}));
+}
+
+#[test]
+fn response_can_be_sent_back_without_a_new_version() {
+    let mut api = Api::new();
+    api.apply("POST /apps", json!({"id": "web", "cmd": "serve", "instances": 2}));
+    api.apply("POST /pods", pod());
+    for (path, key) in [("/apps//web", "/app"), ("/pods/pod", "")] {
+        let before = api.get(path);
+        api.apply(
+            &format!("PUT {path}?partialUpdate=false"),
+            before.pointer(key).expect("exists").clone(),
+        );
+        assert_eq!(api.get(path), before);
+    }
+}
+
+#[test]
+fn only_changes_that_tasks_depend_on_restart_them() {
+    let mut api = Api::new();
+    let first = api.apply("POST /apps", json!({"id": "web", "cmd": "one"}));
+    let tasks = api.task_ids();
+    api.apply("PUT /apps/web", json!({"labels": {"a": "b"}, "backoffSeconds": 9, "ports": null}));
+    assert_eq!(api.task_ids(), tasks);
+    api.apply("PATCH /apps/web", json!({"cmd": "two"}));
+    assert_ne!(api.task_ids(), tasks);
+    api.apply("PUT /apps/web", json!({"version": first["version"]}));
+    let app = &api.get("/apps/web")["app"];
+    assert_eq!((&app["cmd"], &app["portDefinitions"]), (&first["cmd"], &first["portDefinitions"]));
+    assert_eq!(api.get("/apps/web/versions")["versions"].items().len(), 4);
+}
+
+#[test]
+fn invalid_definition_names_each_field_and_changes_nothing() {
+    let mut api = Api::new();
+    let (status, body) = api.send(
+        "POST /apps",
+        json!({"id": "Web", "cpus": "1", "check": {"tcp": {}}, "container": {"volumes": [{}]}}),
+    );
+    assert_eq!(
+        (status, error_paths(&body)),
+        (422, vec!["/cpus", "/container/volumes(0)/containerPath", "/check", "/id"])
+    );
+    let app = json!({"id": "web", "portDefinitions": [], "healthChecks": [{}], "constraints": [["rack", "LIKE", "("]]});
+    let (_, body) = api.send("PUT /groups/prod", json!({"apps": [app]}));
+    assert_eq!(
+        error_paths(&body),
+        ["/apps(0)/cmd", "/apps(0)/healthChecks(0)/portIndex", "/apps(0)/constraints(0)"]
+    );
+    assert!(api.harness.state().is_unused());
+}
+
+#[test]
+fn dry_run_shows_the_diff_the_fit_and_unknown_fields() {
+    let mut api = Api::new();
+    api.apply("POST /apps", json!({"id": "web", "cmd": "one"}));
+    let before = api.harness.state().clone();
+    let (_, result) = api.send("PUT /apps/web?dryRun=true", json!({"instances": 20, "cpu": 2}));
+    assert_eq!(
+        result["services"][0]["changes"],
+        json!([{"path": "/instances", "from": 1, "to": 20}])
+    );
+    assert_eq!((&result["fits"], &result["services"][0]["fitting"]), (&json!(false), &json!(15)));
+    assert_eq!(result["ignoredFields"], json!(["/cpu"]));
+    assert_eq!(api.send("PUT /apps/web?dryRun=yes", json!({"instances": 20})).0, 400);
+    assert_eq!(api.harness.state(), &before);
+}
+
+#[test]
+fn group_update_replaces_its_apps_and_scales_them() {
+    let mut api = Api::new();
+    let app = |id: &str| json!({"id": id, "cmd": "serve", "labels": {"name": id}});
+    api.apply("POST /groups", json!({"id": "prod", "apps": [app("a"), app("b")], "groups": [{"id": "db", "apps": [app("c")]}]}));
+    api.apply("PUT /groups/prod", json!({"apps": [app("b")]}));
+    api.apply("PUT /groups/prod", json!({"scaleBy": 2}));
+    let apps = api.get("/apps?label=name in (a, b, c), name!=a");
+    let summary: Vec<_> = apps["apps"]
+        .items()
+        .iter()
+        .map(|it| (it["id"].text(), it["tasksRunning"].number() as u8))
+        .collect();
+    assert_eq!(summary, [("/prod/b", 2), ("/prod/db/c", 2)]);
+    assert_eq!(api.send("POST /apps", app("prod")).0, 422);
+}
+
+#[test]
+fn killed_task_is_withdrawn_and_can_scale_the_app() {
+    let mut api = Api::new();
+    api.apply("POST /apps", json!({"id": "web", "cmd": "serve", "instances": 2}));
+    let tasks = api.task_ids();
+    assert_eq!(api.send("POST /tasks/delete?scale=true&wipe=true", json!({"ids": []})).0, 400);
+    assert_eq!(
+        api.send(&format!("DELETE /apps/web/tasks/{}?scale=true", tasks[0].text()), Value::Null).0,
+        200
+    );
+    assert_eq!(api.get("/tasks")["tasks"][0]["state"], "TASK_KILLING");
+    api.harness.run(8, |_| ());
+    assert_eq!(
+        (api.task_ids(), &api.get("/apps/web")["app"]["instances"]),
+        (tasks[1..].to_vec(), &json!(1))
+    );
+}
+
+#[test]
+fn pod_is_one_task_group_with_a_volume() {
+    let mut api = Api::new();
+    api.apply("POST /pods", pod());
+    assert_eq!(api.get("/pods/pod::status")["status"], "STABLE");
+    assert_eq!(api.get("/apps"), json!({"apps": []}));
+    let tasks = &api.operation("pod")["launch_group"]["task_group"]["tasks"];
+    assert_eq!(
+        tasks[0]["container"]["volumes"][0]["source"]["sandbox_path"],
+        json!({"type": "PARENT", "path": "data"})
+    );
+    assert_eq!(tasks[1]["container"]["mesos"]["image"]["docker"]["name"], "busybox");
+}
+
+#[test]
+fn acls_restrict_the_role_the_user_and_views() {
+    let mut api = Api::new();
+    api.apply("POST /apps", json!({"id": "secret", "cmd": "serve"}));
+    let only = |objects: &str, value: &str| json!([{"principals": {"type": "ANY"}, objects: {"values": [value]}}, {"principals": {"type": "ANY"}, objects: {"type": "NONE"}}]);
+    let acls = json!({"run_tasks": only("users", "www"), "view_tasks": only("users", "www"), "register_frameworks": only("roles", "web")});
+    api.permissions = Rights::new(
+        Some(acls.to_string().parse::<protocol::access::Acls>().expect("valid").into()),
+        Some("dev".into()),
+    );
+    for (user, role, status) in
+        [(Some("www"), "*", 403), (None, "web", 403), (Some("www"), "web", 201)]
+    {
+        assert_eq!(
+            api.send(
+                "POST /apps",
+                json!({"id": "own", "cmd": "serve", "user": user, "role": role})
+            )
+            .0,
+            status
+        );
+    }
+    assert_eq!(api.get("/apps")["apps"].items().len(), 1);
+    assert_eq!(api.send("DELETE /groups?force=true", Value::Null).0, 403);
+}
+
+/// Lists the JSON pointers of all values.
+fn pointers(value: &Value, path: &str, all: &mut Vec<String>) {
+    all.push(path.to_owned());
+    value.entries().for_each(|(key, it)| pointers(it, &format!("{path}/{key}"), all));
+    value
+        .items()
+        .iter()
+        .enumerate()
+        .for_each(|(index, it)| pointers(it, &format!("{path}/{index}"), all));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn mutated_definition_is_launched_or_rejected(is_pod: bool, position: prop::sample::Index, replacement in 0..9usize) {
+        let (line, mut document) = if is_pod { ("POST /pods", pod()) } else { ("POST /apps", bridged_app()) };
+        let mut all = Vec::new();
+        pointers(&document, "", &mut all);
+        let values = [json!(null), json!(-1), json!(1e300), json!(""), json!("é/../x"), json!([]), json!([null]), json!({}), json!(true)];
+        *document.pointer_mut(&all[position.index(all.len())]).expect("exists") = values[replacement].clone();
+        let mut api = Api::new();
+        let (status, body) = api.send(line, document);
+        prop_assert!(matches!(status, 201 | 422), "{status} {body}");
+        if status == 201 && !api.harness.instances(body["id"].text()).is_empty() {
+            prop_assert!(api.operation(body["id"].text())["type"].is_string());
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Renders pods and their status.
+
+use scheduler::model::{Instance, Kind, Service, Version};
+use scheduler::services::{Condition, condition};
+use serde_json::{Value, json};
+use statemachine::TaskState;
+
+use super::{Context, tasks};
+use crate::definition::{Shape, with_instances};
+use crate::json::{Fields, document, timestamp};
+use crate::task::{bind, instance_name};
+
+pub(crate) fn definition(version: &Version, extensions: bool) -> Value {
+    let mut pod = with_instances(&version.spec, version.scale);
+    pod.set("version", timestamp(version.at));
+    if !extensions {
+        pod.extract("mesolith");
+    }
+    pod
+}
+
+pub(crate) fn status(context: Context<'_>, service: &Service) -> Value {
+    let progress = scheduler::services::status(context.state, context.view, service);
+    let is_stable = service.rollout.is_none() && progress.healthy >= progress.desired;
+    let version = timestamp(service.current.at);
+    json!({
+        "id": service.id.as_str(),
+        "spec": definition(&service.current, false),
+        "status": if is_stable { "STABLE" } else { "DEGRADED" },
+        "statusSince": version,
+        "instances": service.instances.values().map(|it| instance(context, service, it)).collect::<Value>(),
+        "terminationHistory": [],
+        "lastUpdated": timestamp(context.view.now),
+        "lastChanged": version,
+    })
+}
+
+pub(crate) fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> Value {
+    let (cluster, spec) = (context.view.cluster, &service.version_of(instance).spec);
+    let document = document(spec);
+    let shape = Shape::of(Kind::Pod, &document);
+    let (ports, since) =
+        (bind(&shape, instance), timestamp(instance.ready_at.unwrap_or(instance.launched_at)));
+    let containers = instance.tasks.iter().zip(&spec.tasks).enumerate().map(|(index, (own, policy))| {
+        let state = context.state.task(cluster, &own.id).map(|it| it.state).or(own.ended);
+        let healthy = own.health.as_ref().map(|it| it.failures == 0);
+        let endpoints = ports.iter().filter(|it| it.endpoint.task == index);
+        let endpoints = endpoints.map(|it| json!({"name": it.endpoint.name, "allocatedHostPort": it.host, "healthy": healthy}));
+        json!({
+            "name": &*policy.name,
+            "containerId": &*own.id,
+            "status": tasks::state_name(tasks::published_state(instance, state.unwrap_or(TaskState::Unknown))),
+            "statusSince": since,
+            "endpoints": endpoints.collect::<Value>(),
+            "resources": document["containers"][index]["resources"],
+            "lastUpdated": since,
+            "lastChanged": since,
+        })
+    });
+    let status = match condition(context.state, cluster, instance) {
+        Condition::Running if instance.accepts_traffic() => "STABLE",
+        Condition::Staging | Condition::Starting => "STAGING",
+        Condition::Running | Condition::Unreachable(_) if instance.stopping.is_none() => "DEGRADED",
+        _ => "TERMINAL",
+    };
+    let first = instance.tasks.iter().find_map(|it| context.state.task(cluster, &it.id));
+    let addresses = first.map(|it| tasks::addresses(context, it)).unwrap_or_default();
+    let addresses: Value = addresses.items().iter().map(|it| it["ipAddress"].clone()).collect();
+    let total = spec.needs.total();
+    json!({
+        "id": instance_name(&service.id, instance.id),
+        "status": status,
+        "statusSince": since,
+        "agentHostname": tasks::hostname(context, instance.agent),
+        "agentId": cluster.agent_text(instance.agent),
+        "resources": {"cpus": total.cpus.to_f64(), "mem": total.mem.to_f64(), "disk": total.disk.to_f64(), "gpus": total.gpus.0 / 1000},
+        "networks": [{"name": document["networks"][0]["name"], "addresses": addresses}],
+        "containers": containers.collect::<Value>(),
+        "specReference": format!("/v2/pods{}::versions/{}", service.id, timestamp(instance.version)),
+        "lastUpdated": since,
+        "lastChanged": since,
+        "role": &*spec.needs.role,
+    })
+}

@@ -1,0 +1,95 @@
+//! Renders the tasks of apps.
+
+use protocol::v1;
+use scheduler::model::{Instance, InstanceTask, Service};
+use serde_json::{Value, json};
+use statemachine::task::Task;
+use statemachine::{AgentId, TaskState};
+
+use super::Context;
+use crate::json::{Fields, timestamp};
+use crate::task::{agent_status, instance_name};
+
+/// Returns the name of a task state, such as `TASK_RUNNING`.
+pub(crate) fn state_name(state: TaskState) -> &'static str {
+    v1::TaskState::try_from(state as i32).map_or("TASK_UNKNOWN", |it| it.as_str_name())
+}
+
+/// Returns the state that Marathon's routes show. Load balancers send traffic to every `TASK_RUNNING` task, so an
+/// instance is `TASK_STARTING` until it is ready, and `TASK_KILLING` once it is withdrawn.
+pub(crate) fn published_state(instance: &Instance, state: TaskState) -> TaskState {
+    match state {
+        TaskState::Running if instance.stopping.is_some() => TaskState::Killing,
+        TaskState::Running if instance.ready_at.is_none() => TaskState::Starting,
+        state => state,
+    }
+}
+
+pub(crate) fn hostname<'a>(context: Context<'a>, agent: AgentId) -> &'a str {
+    context.view.cluster.agents.get(&agent).map_or("", |it| &it.description.hostname)
+}
+
+/// Lists the container's addresses, or the agent's on the host network.
+pub(crate) fn addresses(context: Context<'_>, task: &Task) -> Value {
+    let networks =
+        agent_status(task).container_status.map(|it| it.network_infos).unwrap_or_default();
+    let mut all: Vec<String> = networks
+        .into_iter()
+        .flat_map(|it| it.ip_addresses)
+        .filter_map(|it| it.ip_address)
+        .collect();
+    let agent = context.view.cluster.agents.get(&task.agent).filter(|_| all.is_empty());
+    all.extend(
+        agent.and_then(|it| Some(protocol::address::split(&it.description.address)?.0.to_owned())),
+    );
+    all.iter().map(|ip| json!({"ipAddress": ip, "protocol": if ip.contains(':') { "IPv6" } else { "IPv4" }})).collect()
+}
+
+/// Renders the task of an app's instance. A stopped stateful instance is listed too, so that it can be wiped.
+pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance) -> Value {
+    let (cluster, spec) = (context.view.cluster, &service.version_of(instance).spec);
+    let name = instance_name(&service.id, instance.id);
+    let own = instance.tasks.first();
+    let known = own.and_then(|it| context.state.task(cluster, &it.id));
+    let state = known.map_or(TaskState::Finished, |it| published_state(instance, it.state));
+    let mut task = json!({
+        "id": own.map_or_else(|| format!("{name}._app.{}", instance.incarnation), |it| it.id.to_string()),
+        "appId": service.id.as_str(),
+        "state": state_name(state),
+        "host": hostname(context, instance.agent),
+        "slaveId": cluster.agent_text(instance.agent),
+        "ports": instance.ports,
+        "servicePorts": spec.service_ports,
+        "ipAddresses": known.map_or_else(|| json!([]), |it| addresses(context, it)),
+        "stagedAt": timestamp(instance.launched_at),
+        "version": timestamp(instance.version),
+        "role": &*spec.needs.role,
+        "healthCheckResults": own.and_then(|it| health(instance, it, &name)).into_iter().collect::<Value>(),
+    });
+    let started = known.and_then(|it| it.statuses.iter().find(|it| it.state == TaskState::Running));
+    task.set("startedAt", started.map(|it| timestamp(instance.ready_at.unwrap_or(it.at))));
+    if let Some(domain) =
+        cluster.agents.get(&instance.agent).and_then(|it| it.description.domain.as_ref())
+    {
+        task.set("region", &*domain.region);
+        task.set("zone", &*domain.zone);
+    }
+    let volume = |it: &scheduler::model::Volume| json!({"runSpecId": service.id.as_str(), "containerPath": &*it.name, "persistenceId": format!("{name}#{}", it.name)});
+    task.set("localVolumes", spec.needs.volumes.iter().map(volume).collect::<Value>());
+    task
+}
+
+/// Renders a health check result. marathon-lb uses only `alive`, so a withdrawn instance is not alive.
+fn health(instance: &Instance, task: &InstanceTask, name: &str) -> Option<Value> {
+    let health = task.health.as_ref()?;
+    Some(json!({
+        "alive": health.failures == 0 && instance.stopping.is_none(),
+        "consecutiveFailures": health.failures,
+        "firstSuccess": health.first_success.map(timestamp),
+        "lastSuccess": health.last_success.map(timestamp),
+        "lastFailure": health.last_failure.map(timestamp),
+        "lastFailureCause": health.cause.as_deref(),
+        "instanceId": name,
+        "taskId": &*task.id,
+    }))
+}
