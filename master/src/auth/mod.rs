@@ -38,6 +38,8 @@ pub(crate) enum Realm {
     Scheduler,
     /// Agent registration.
     Agents,
+    /// The built-in scheduler's API. It runs commands, so it requires authentication if any of the first three does.
+    Services,
 }
 
 impl Realm {
@@ -45,7 +47,7 @@ impl Realm {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::ReadOnly => "mesos-master-readonly",
-            Self::ReadWrite => "mesos-master-readwrite",
+            Self::ReadWrite | Self::Services => "mesos-master-readwrite",
             Self::Scheduler => "mesos-master-scheduler",
             Self::Agents => "mesos-master-agents",
         }
@@ -91,7 +93,7 @@ impl Access {
                 Authenticators::has_basic(&modules.http_authenticators)
             }
             Realm::Scheduler => Authenticators::has_basic(&modules.http_framework_authenticators),
-            Realm::Agents => true,
+            Realm::Agents | Realm::Services => true,
         };
         let basic = authenticated_realms.clone().find(|(_, realm, _)| uses_credentials(*realm));
         if let (Some((.., flag)), None) = (basic, &flags.credentials) {
@@ -128,11 +130,9 @@ impl Access {
         realm: Realm,
         headers: &HeaderMap,
     ) -> Result<Option<Principal>, Unauthenticated> {
-        if !self.authenticated_realms.contains(&realm) {
-            return Ok(None);
-        }
+        let Some(realm) = self.enforced(realm) else { return Ok(None) };
         let authenticators = match realm {
-            Realm::ReadOnly | Realm::ReadWrite => &self.operators,
+            Realm::ReadOnly | Realm::ReadWrite | Realm::Services => &self.operators,
             Realm::Scheduler => &self.schedulers,
             Realm::Agents => &self.agents,
         };
@@ -143,7 +143,16 @@ impl Access {
 
     /// Checks whether a realm requires authentication.
     pub(crate) fn requires(&self, realm: Realm) -> bool {
-        self.authenticated_realms.contains(&realm)
+        self.enforced(realm).is_some()
+    }
+
+    /// Returns the realm whose authenticators check requests to `realm`, if any do.
+    fn enforced(&self, realm: Realm) -> Option<Realm> {
+        let candidates = match realm {
+            Realm::Services => &[Realm::ReadWrite, Realm::Scheduler, Realm::ReadOnly][..],
+            _ => &[realm],
+        };
+        candidates.iter().copied().find(|it| self.authenticated_realms.contains(it))
     }
 
     /// Checks whether any realm requires authentication.

@@ -10,7 +10,11 @@ use super::Config;
 // attributes as this one, added with `#[command(flatten)]`.
 #[derive(Clone, Debug, Args, serde::Serialize)]
 #[non_exhaustive]
-pub struct Options {}
+pub struct Options {
+    /// The flags of the built-in scheduler.
+    #[command(flatten)]
+    pub services: super::ServiceFlags,
+}
 
 impl Default for Options {
     /// Returns the default of every flag, ignoring the environment.

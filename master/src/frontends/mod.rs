@@ -4,6 +4,7 @@ pub(crate) mod agents;
 pub(crate) mod classic;
 pub(crate) mod extensions;
 pub(crate) mod http;
+pub(crate) mod marathon;
 pub(crate) mod quorum_auth;
 #[cfg(test)]
 mod tests;

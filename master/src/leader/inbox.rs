@@ -5,7 +5,7 @@ use std::sync::Arc;
 use statemachine::{Command, Rejection, Reply, Session, State};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::core::Caller;
+use super::core::{Caller, Input, Transaction, TransactionBody, Work};
 
 /// Maximum number of queued requests. Further senders wait for capacity.
 pub(crate) const INBOX_REQUESTS_MAX: usize = 16_384;
@@ -27,6 +27,17 @@ pub(crate) enum ReplyTo {
     Operator(Session, oneshot::Sender<State>),
     /// The leader itself, which then starts serving in this term.
     Leader(u64),
+    /// The handler of a transaction, whose result is already bound to it.
+    Committed(Completion),
+}
+
+/// Delivers the result of a transaction.
+pub(crate) struct Completion(pub(crate) Box<dyn FnOnce() + Send + Sync>);
+
+impl std::fmt::Debug for Completion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Completion")
+    }
 }
 
 /// A queued command.
@@ -34,9 +45,7 @@ pub(crate) enum ReplyTo {
 pub(crate) struct Request {
     /// The term in which it was submitted. A leader of another term drops it.
     pub(crate) term: u64,
-    pub(crate) command: Command,
-    pub(crate) caller: Caller,
-    pub(crate) ticket: ReplyTo,
+    pub(crate) work: Work<ReplyTo>,
     /// The estimated size of its events.
     pub(crate) bytes: usize,
     /// The queue slot. Stream closures need none, because there are no more of them than streams.
@@ -70,9 +79,36 @@ impl Inbox {
         caller: Caller,
         ticket: ReplyTo,
     ) -> Result<(), SubmitError> {
+        self.enqueue(term, Work::Command(Input { command, caller, ticket }), bytes).await
+    }
+
+    async fn enqueue(
+        &self,
+        term: u64,
+        work: Work<ReplyTo>,
+        bytes: usize,
+    ) -> Result<(), SubmitError> {
         let permit = self.capacity.clone().acquire_owned().await.map_err(|_| SubmitError)?;
-        let request = Request { term, command, caller, ticket, bytes, _permit: Some(permit) };
-        self.sender.send(request).map_err(|_| SubmitError)
+        self.sender
+            .send(Request { term, work, bytes, _permit: Some(permit) })
+            .map_err(|_| SubmitError)
+    }
+
+    /// Runs `body` on the leader's working state, and returns its result once its decisions are committed.
+    pub(crate) async fn transact<R: Send + Sync + 'static>(
+        &self,
+        term: u64,
+        bytes: usize,
+        caller: Caller,
+        body: impl FnOnce(&mut Transaction<'_>) -> R + Send + Sync + 'static,
+    ) -> Result<R, SubmitError> {
+        let (sender, receiver) = oneshot::channel();
+        let body = TransactionBody(Box::new(move |transaction: &mut Transaction<'_>| {
+            let result = body(transaction);
+            ReplyTo::Committed(Completion(Box::new(move || drop(sender.send(result)))))
+        }));
+        self.enqueue(term, Work::Transaction(caller, body), bytes).await?;
+        receiver.await.map_err(|_| SubmitError)
     }
 
     /// Returns the number of queued requests.
@@ -94,14 +130,9 @@ impl Inbox {
 
     /// Reports the end of a stream.
     pub(crate) fn ended(&self, term: u64, command: impl Into<Command>) {
-        let request = Request {
-            term,
-            command: command.into(),
-            caller: Caller::default(),
-            ticket: ReplyTo::Discard,
-            bytes: 0,
-            _permit: None,
-        };
+        let input =
+            Input { command: command.into(), caller: Caller::default(), ticket: ReplyTo::Discard };
+        let request = Request { term, work: Work::Command(input), bytes: 0, _permit: None };
         // Irrelevant if the leader task has ended.
         let _ = self.sender.send(request);
     }

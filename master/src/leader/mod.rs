@@ -14,6 +14,7 @@ mod shell;
 
 pub(crate) use allocator_module::AllocatorModule;
 pub use allocator_module::AllocatorSession;
+pub(crate) use core::Transaction;
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use shell::{Outgoing, Shell, lead};

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::allocation::Delegation;
 use super::allocator_module::AllocatorModule;
-use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES};
+use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES, Work};
 use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
 use super::pacing::Pacer;
@@ -58,6 +58,7 @@ pub(crate) struct Shell {
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) allocator: Option<Arc<AllocatorModule>>,
+    pub(crate) scheduler: scheduler::Options,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,
     /// The address for clients, if it differs from the quorum address.
@@ -170,12 +171,14 @@ impl Shell {
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
                     for request in &mut batch {
-                        deferred.defer(leader.core.state(), leader.clock.now(), &mut request.command);
+                        if let Work::Command(input) = &mut request.work {
+                            deferred.defer(leader.core.state(), leader.clock.now(), &mut input.command);
+                        }
                     }
                     // Requests that do not fit into this iteration stay for the next.
                     let requests = std::iter::from_fn(|| batch.pop_front());
                     let of_this_term = requests.filter(|request| request.term == term);
-                    leader.turn(of_this_term.map(|request| request.into_input(term_start))).await?;
+                    leader.turn(of_this_term.map(|request| request.into_work(term_start))).await?;
                 }
             }
         }
@@ -183,6 +186,8 @@ impl Shell {
 
     fn configure<T>(&self, mut core: Core<T>) -> Core<T> {
         core.follow_whitelist(self.whitelist.as_ref());
+        let committed = self.committed.machines().scheduler.clone();
+        core.scheduler = scheduler::Scheduler::new(committed, self.scheduler.clone());
         core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
         core.measured(self.meter.clone())
     }
@@ -231,33 +236,37 @@ impl Shell {
         matches!(receiver.await, Ok(Outcome::Committed { .. }))
     }
 
-    fn first_command(&self, term: u64) -> Input<ReplyTo> {
+    fn first_command(&self, term: u64) -> Work<ReplyTo> {
         let identity = self.journal.identity();
         let (leader, cluster) = (identity.node, identity.cluster_id.into());
         let lead = Lead { term, leader, cluster, public: self.public.clone() };
-        Input { command: lead.into(), caller: Caller::default(), ticket: ReplyTo::Leader(term) }
+        Work::Command(Input {
+            command: lead.into(),
+            caller: Caller::default(),
+            ticket: ReplyTo::Leader(term),
+        })
     }
 }
 
-fn raise(level: FeatureLevel, term_start: EventNumber) -> Input<ReplyTo> {
+fn raise(level: FeatureLevel, term_start: EventNumber) -> Work<ReplyTo> {
     internal(RaiseFeatureLevel { level, term_start }.into())
 }
 
 /// Wraps a command whose reply no client waits for.
-fn internal(command: Command) -> Input<ReplyTo> {
-    Input { command, caller: Caller::default(), ticket: ReplyTo::Discard }
+fn internal(command: Command) -> Work<ReplyTo> {
+    Work::Command(Input { command, caller: Caller::default(), ticket: ReplyTo::Discard })
 }
 
 impl Request {
     fn is_awaited(&self) -> bool {
-        !matches!(self.ticket, ReplyTo::Discard)
+        !matches!(self.work, Work::Command(Input { ticket: ReplyTo::Discard, .. }))
     }
 
-    fn into_input(mut self, term_start: EventNumber) -> Input<ReplyTo> {
-        if let Command::AdmitAgent(admit) = &mut self.command {
+    fn into_work(mut self, term_start: EventNumber) -> Work<ReplyTo> {
+        if let Work::Command(Input { command: Command::AdmitAgent(admit), .. }) = &mut self.work {
             admit.term_start = term_start;
         }
-        Input { command: self.command, caller: self.caller, ticket: self.ticket }
+        self.work
     }
 }
 
@@ -279,14 +288,14 @@ struct LeaderTerm {
 impl LeaderTerm {
     async fn turn(
         &mut self,
-        inputs: impl IntoIterator<Item = Input<ReplyTo>>,
+        inputs: impl IntoIterator<Item = Work<ReplyTo>>,
     ) -> Result<(), Closed> {
-        let (proposal, release) = self.core.turn(self.clock.now(), runtime::random(), inputs);
+        let (proposal, release) = self.core.iterate(self.clock.now(), runtime::random(), inputs);
         if let Some(proposal) = proposal {
             let (done, sequence) = (self.done.clone(), proposal.sequence);
             let (meter, began) = (self.meter.clone(), Instant::now());
-            self.committed
-                .cache_proposed_state(proposal.payload.clone(), self.core.state().clone());
+            let states = (self.core.state().clone(), self.core.scheduler.state().clone());
+            self.committed.cache_proposed_state(proposal.payload.clone(), states);
             self.journal.propose(self.term, proposal.payload, move |outcome| {
                 meter.store.record(began.elapsed());
                 // The channel holds a whole window, and a deposed leader needs no outcome.

@@ -173,6 +173,7 @@ pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
     fence_at(FeatureLevel::ADOPTION, &committed, &dir, Identity::fence).await;
     fence_at(FeatureLevel::COMPACT_STORAGE, &committed, &dir, Identity::allow_compact_segments)
         .await;
+    fence_at(FeatureLevel::SCHEDULER, &committed, &dir, Identity::allow_extended_entries).await;
 }
 
 async fn fence_at(

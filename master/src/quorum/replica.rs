@@ -8,7 +8,8 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use journal::runtime::planted;
 use journal::{ApplyError, Committed, Machine, SnapshotSource};
-use statemachine::{Batch, State};
+use scheduler::Entry;
+use statemachine::State;
 use tokio::sync::broadcast;
 
 /// The committed state at one index. Clones share it.
@@ -18,6 +19,13 @@ pub struct CommittedState {
     pub index: u64,
     /// The state.
     pub state: State,
+}
+
+/// The committed states of both state machines at one index.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Machines {
+    pub(crate) cluster: Arc<CommittedState>,
+    pub(crate) scheduler: scheduler::State,
 }
 
 /// How many entries a subscriber may lag before it must read them from the journal files.
@@ -35,7 +43,7 @@ pub(crate) enum Applied {
 /// Gives readers the newest committed state without blocking, and notifies them of applied entries.
 #[derive(Clone, Debug)]
 pub struct Reader {
-    newest: Arc<ArcSwap<CommittedState>>,
+    newest: Arc<ArcSwap<Machines>>,
     proposed: Arc<Mutex<ProposedStates>>,
     applied: broadcast::Sender<Applied>,
 }
@@ -48,11 +56,12 @@ impl Default for Reader {
 }
 
 /// The entries that this master has proposed, each with the state after it.
-type ProposedStates = VecDeque<(Bytes, State)>;
+type ProposedStates = VecDeque<(Bytes, States)>;
+type States = (State, scheduler::State);
 
 impl Reader {
     /// Caches the state after a proposed entry, so that the replica need not apply it again on commit.
-    pub(crate) fn cache_proposed_state(&self, payload: Bytes, state: State) {
+    pub(crate) fn cache_proposed_state(&self, payload: Bytes, state: States) {
         self.lock().push_back((payload, state));
     }
 
@@ -63,9 +72,9 @@ impl Reader {
 
     /// Returns the cached state after this entry. Compares the payload's address and not its content, because the same
     /// content may have been proposed on another state.
-    fn after(&self, payload: &Bytes) -> Option<State> {
+    fn after(&self, payload: &Bytes) -> Option<States> {
         let mut proposed = self.lock();
-        let is_same = |(known, _): &(Bytes, State)| {
+        let is_same = |(known, _): &(Bytes, States)| {
             known.as_ptr() == payload.as_ptr() && known.len() == payload.len()
         };
         let position = proposed.iter().position(is_same)?;
@@ -78,12 +87,23 @@ impl Reader {
 
     /// Returns the newest committed state with its index.
     pub fn load(&self) -> Arc<CommittedState> {
+        self.newest.load().cluster.clone()
+    }
+
+    /// Returns the newest committed states of both state machines.
+    pub(crate) fn machines(&self) -> Arc<Machines> {
         self.newest.load_full()
+    }
+
+    /// Returns the built-in scheduler's newest committed state.
+    #[cfg(feature = "simulation")]
+    pub fn scheduler(&self) -> scheduler::State {
+        self.newest.load().scheduler.clone()
     }
 
     /// Returns the newest committed state. The clone costs a few reference counts.
     pub fn state(&self) -> State {
-        self.newest.load().state.clone()
+        self.newest.load().cluster.state.clone()
     }
 
     /// Subscribes to the entries that are applied from now on.
@@ -96,6 +116,7 @@ impl Reader {
 #[derive(Debug, Default)]
 pub struct Replica {
     current: CommittedState,
+    scheduler: scheduler::State,
     /// Applied entries that subscribers have not been notified of.
     unpublished: Vec<Committed>,
     published: Reader,
@@ -113,12 +134,12 @@ impl Replica {
 impl Machine for Replica {
     fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError> {
         if let Some(state) = self.published.after(&entry.payload) {
-            self.current.state = state;
+            (self.current.state, self.scheduler) = state;
         } else {
-            let batch = Batch::decode(&entry.payload);
-            let batch = batch.map_err(|error| ApplyError(error.to_string()))?;
+            let decoded = Entry::decode(&entry.payload);
+            let decoded = decoded.map_err(|error| ApplyError(error.to_string()))?;
             if !(planted("ReplicaSkipsEvents") && entry.index.is_multiple_of(10)) {
-                batch.apply(&mut self.current.state);
+                decoded.apply(&mut self.current.state, &mut self.scheduler);
             }
         }
         self.current.index = entry.index;
@@ -127,7 +148,10 @@ impl Machine for Replica {
     }
 
     fn publish(&mut self) {
-        self.published.newest.store(Arc::new(self.current.clone()));
+        self.published.newest.store(Arc::new(Machines {
+            cluster: Arc::new(self.current.clone()),
+            scheduler: self.scheduler.clone(),
+        }));
         for entry in self.unpublished.drain(..) {
             // There may be no subscriber.
             let _ = self.published.applied.send(Applied::Entry(entry));
@@ -139,18 +163,26 @@ impl Machine for Replica {
         if planted("SnapshotIncomplete") {
             captured.state.deadlines.clear();
         }
-        Box::new(captured)
+        Box::new(Machines { cluster: Arc::new(captured), scheduler: self.scheduler.clone() })
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
         let failed = |error: &dyn std::error::Error| ApplyError(error.to_string());
         let mut index = [0; 8];
         from.read_exact(&mut index).map_err(|error| failed(&error))?;
-        let state = super::snapshot::read(from).map_err(|error| failed(&error))?;
+        let (state, scheduler) = super::snapshot::read(from).map_err(|error| failed(&error))?;
+        self.scheduler = scheduler;
         self.current = CommittedState { index: u64::from_le_bytes(index), state };
         self.publish();
         let _ = self.published.applied.send(Applied::Snapshot);
         Ok(())
+    }
+}
+
+impl SnapshotSource for Machines {
+    fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+        self.cluster.write(to)?;
+        to.write_all(&self.scheduler.encode())
     }
 }
 
@@ -164,6 +196,7 @@ impl SnapshotSource for CommittedState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use statemachine::Batch;
     use statemachine::cluster::LeaderElected;
     use statemachine::{Record, Retention, Time};
 
@@ -217,8 +250,8 @@ mod tests {
             state.cluster.id = id.into();
             state
         };
-        reader.cache_proposed_state(lost.clone(), proposed("lost"));
-        reader.cache_proposed_state(own.clone(), proposed("own"));
+        reader.cache_proposed_state(lost.clone(), (proposed("lost"), scheduler::State::default()));
+        reader.cache_proposed_state(own.clone(), (proposed("own"), scheduler::State::default()));
         let mut check = |payload: Bytes, id: &str| {
             replica.apply(&Committed { index: 1, term: 1, payload }).expect("a batch");
             replica.publish();

@@ -23,18 +23,19 @@ pub(super) fn write(state: &State, to: &mut dyn Write) -> io::Result<()> {
     state.encode_framed(|bytes| to.write_all(bytes))
 }
 
-/// Reads a snapshot of any format.
-pub(super) fn read(from: &mut dyn Read) -> io::Result<State> {
+/// Reads a snapshot of any format, and the scheduler's state that follows its frames.
+pub(super) fn read(from: &mut dyn Read) -> io::Result<(State, scheduler::State)> {
     let mut bytes = vec![0; FRAMED_SNAPSHOT.len()];
     from.read_exact(&mut bytes)?;
     if bytes == FRAMED_SNAPSHOT {
         let state = read_frames(from)?;
         // Reading to the end verifies the file's trailer.
-        io::copy(from, &mut io::sink())?;
-        return Ok(state);
+        let mut rest = Vec::new();
+        from.read_to_end(&mut rest)?;
+        return Ok((state, scheduler::State::decode(&rest).map_err(io::Error::other)?));
     }
     from.read_to_end(&mut bytes)?;
-    State::decode(&bytes).map_err(io::Error::other)
+    Ok((State::decode(&bytes).map_err(io::Error::other)?, scheduler::State::default()))
 }
 
 fn read_frames(from: &mut dyn Read) -> io::Result<State> {
@@ -126,7 +127,7 @@ mod tests {
             let mut bytes = Vec::new();
             write(&world.state, &mut bytes).expect("written");
             assert_eq!(bytes.starts_with(&FRAMED_SNAPSHOT), level == 3);
-            assert!(read(&mut &bytes[..]).expect("valid") == world.state);
+            assert!(read(&mut &bytes[..]).expect("valid").0 == world.state);
             for length in [20, bytes.len() / 2, bytes.len() - 8] {
                 assert!(read(&mut &bytes[..length]).is_err());
             }

@@ -33,6 +33,7 @@ use crate::quorum::rpc::{JoinState, QuorumService};
 use crate::quorum::threads::RaftRuntime;
 use crate::quorum::transport::GrpcTransport;
 use crate::run::server::{Services, serve};
+use crate::service::builtin::Builtin;
 use crate::service::documents::Documents;
 use crate::service::effects;
 use crate::service::master::Master;
@@ -267,6 +268,7 @@ fn start(
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
         allocator: modules.allocator.clone(),
+        scheduler: options.services.scheduler(),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
@@ -275,6 +277,7 @@ fn start(
     let master = Arc::new(Master {
         config: config.clone(),
         options: options.clone(),
+        builtin: Builtin::new(config, options),
         queries: Queries::of_master(config, &journal, committed.clone()),
         journal,
         leadership,

@@ -76,6 +76,7 @@ fn reply(
         (ReplyTo::Discard | ReplyTo::Operator(..), _) => {}
         // The caller may have disconnected.
         (ReplyTo::Caller(caller), outcome) => drop(caller.send(outcome)),
+        (ReplyTo::Committed(completion), _) => (completion.0)(),
         (ReplyTo::Scheduler(session), Ok(Reply::Subscribed(framework, wire_id))) => {
             master.counters.retain(state);
             events::subscribed(master, session, framework, &wire_id);

@@ -17,6 +17,7 @@ use crate::config::{Config, Options, listing};
 use crate::leader::{Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
+use crate::service::builtin::Builtin;
 use crate::service::documents::Documents;
 use crate::service::modules::MasterModules;
 use crate::service::queries::Queries;
@@ -32,6 +33,7 @@ use crate::telemetry::counters::Counters;
 pub(crate) struct Master {
     pub(crate) config: Arc<Config>,
     pub(crate) options: Arc<Options>,
+    pub(crate) builtin: Builtin,
     pub(crate) journal: Journal,
     pub(crate) leadership: LeadershipWatch,
     pub(crate) committed: Reader,

@@ -50,6 +50,7 @@ impl LeaderLoop {
             outgoing,
             meter: Arc::default(),
             allocator: None,
+            scheduler: scheduler::Options::default(),
             led: None,
             public: None,
             whitelist: None,

@@ -34,6 +34,7 @@ use crate::frontends::extensions::held;
 use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
+use crate::frontends::marathon;
 use crate::frontends::ui;
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
@@ -109,6 +110,8 @@ async fn dispatch(
         Route::Ready => Box::pin(ready::handle(master)).await,
         Route::Backup => Box::pin(backup::handle(master, parts)).await,
         Route::Events => events::handle(master, parts).await,
+        Route::Marathon => Ok(Box::pin(marathon::handle(master, parts, body)).await),
+        Route::Ping => Ok(marathon::ping()),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => files::handle(master, endpoint, parts).await,
         Route::Classic(endpoint) => Box::pin(classic::handle(master, endpoint, parts, &body)).await,

@@ -1,7 +1,7 @@
 //! Routes a path to its handler by the longest prefix of whole segments.
 
 use http::Method;
-pub(crate) use protocol_server::http::query::{decode, parameter, parameters};
+pub(crate) use protocol_server::http::query::{decode, pairs, parameter, parameters};
 
 use crate::auth::Realm;
 
@@ -17,6 +17,9 @@ pub(crate) enum Route {
     Events,
     Ready,
     Backup,
+    /// Marathon's API, and its liveness check.
+    Marathon,
+    Ping,
     /// The web UI and its API.
     Ui,
     Files(Files),
@@ -74,6 +77,8 @@ const ROUTES: &[(&str, Route)] = &[
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
+    ("v2", Route::Marathon),
+    ("ping", Route::Ping),
     ("ui", Route::Ui),
     ("files/browse", Route::Files(Files::Browse)),
     ("files/read", Route::Files(Files::Read)),
@@ -132,7 +137,8 @@ impl Route {
         Some(match self {
             Self::Scheduler => Realm::Scheduler,
             // The backup handler has stricter rules of its own.
-            Self::Ready | Self::Backup => return None,
+            Self::Ready | Self::Backup | Self::Ping => return None,
+            Self::Marathon => Realm::Services,
             Self::Prometheus | Self::Explain | Self::Events | Self::Files(_) => Realm::ReadOnly,
             Self::Held if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,

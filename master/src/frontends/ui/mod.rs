@@ -4,7 +4,7 @@ mod actions;
 mod assets;
 mod offer_reasons;
 pub(crate) mod offline;
-mod proxy;
+pub(crate) mod proxy;
 mod reads;
 mod sandbox;
 mod status;

@@ -18,7 +18,7 @@ use crate::frontends::http::body::{ApiError, Body, boxed, buffered};
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-pub(super) const JSON: &str = "application/json";
+pub(crate) const JSON: &str = "application/json";
 const FORWARDED: &str = "1.1 mesolith";
 /// Headers that describe the client's exchange with this master.
 const NOT_FORWARDED: &[&str] = &[
@@ -54,13 +54,24 @@ pub(super) fn on_behalf_of(client: &Parts, path: &str) -> Builder {
         .fold(request, |request, it| request.header(AUTHORIZATION, it))
 }
 
-/// Forwards a request to the leader with the client's headers, because an authenticator module can use any of them.
+/// Forwards a request of the web UI to the leader, and relays the response.
 pub(super) async fn to_leader(
     master: &Master,
     leader: &str,
     client: &Parts,
     body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
+    let response = forward(master, leader, client, body).await?;
+    Ok(relay(response, JSON, &["etag", "mesolith-index", "mesolith-outcome"]))
+}
+
+/// Forwards a request to the leader with the client's headers, because an authenticator module can use any of them.
+pub(crate) async fn forward(
+    master: &Master,
+    leader: &str,
+    client: &Parts,
+    body: Bytes,
+) -> Result<Response<Incoming>, ApiError> {
     if client.headers.get(VIA).is_some_and(|it| it == FORWARDED) {
         return Err(ApiError::Unavailable("No leader elected".into()));
     }
@@ -75,8 +86,7 @@ pub(super) async fn to_leader(
             request = request.header(name, value);
         }
     }
-    let response = send(leader, None, trust(master), request, body).await?;
-    Ok(relay(response, JSON, &["etag", "mesolith-index", "mesolith-outcome"]))
+    send(leader, None, trust(master), request, body).await
 }
 
 /// Sends a request. The server's certificate must match the host of `address`, or `hostname`.
@@ -115,7 +125,7 @@ pub(super) async fn send(
 }
 
 /// Streams a response under a fixed media type, so that an agent cannot serve markup from this origin.
-pub(super) fn relay(
+pub(crate) fn relay(
     upstream: Response<Incoming>,
     media_type: &'static str,
     headers: &[&'static str],

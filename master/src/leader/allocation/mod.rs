@@ -25,6 +25,9 @@ pub(super) struct Demand {
     coalescing: Coalescer,
 }
 
+/// See [`Demand::suspend`].
+pub(super) struct Suspended(Scope);
+
 impl Demand {
     /// Creates the demand of a new leader, which allocates all agents now and after each interval.
     pub(super) fn new(interval_ms: u64) -> Self {
@@ -49,6 +52,15 @@ impl Demand {
                 self.scope.merge(Scope::of(declined.agent));
             }
         }
+    }
+
+    /// Sets the pending scope aside. [`Self::resume`] restores it, and discards what was added meanwhile.
+    pub(super) fn suspend(&mut self) -> Suspended {
+        Suspended(std::mem::take(&mut self.scope))
+    }
+
+    pub(super) fn resume(&mut self, Suspended(scope): Suspended) {
+        self.scope = scope;
     }
 
     /// Checks whether an allocation is pending.

@@ -6,12 +6,15 @@
 //!                        └────────────── parked, first in first out ──────────────────┴─▶ Release
 //! ```
 
+mod builtin;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
+use scheduler::{EntryWriter, Scheduler};
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
@@ -19,6 +22,7 @@ use statemachine::{
     Written, decide,
 };
 
+pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
 use super::allocation::{Delegation, Demand};
 use super::notices;
 use crate::config::Whitelist;
@@ -93,6 +97,7 @@ pub struct Proposal {
 #[derive(Debug)]
 pub struct Core<T> {
     state: State,
+    pub(super) scheduler: Scheduler,
     settings: Arc<Settings>,
     proposed: u64,
     committed: u64,
@@ -112,6 +117,7 @@ impl<T> Core<T> {
     pub fn new(committed: State, settings: Arc<Settings>) -> Self {
         Self {
             state: committed,
+            scheduler: Scheduler::default(),
             demand: Demand::new(settings.allocation_interval_ms),
             settings,
             proposed: 0,
@@ -160,6 +166,7 @@ impl<T> Core<T> {
             || self.delegation.as_ref().is_some_and(|it| it.response.is_some())
             || self.is_tick_due(now)
             || self.is_resend_due(now)
+            || self.scheduler.is_due(&self.state, now)
     }
 
     /// Runs one loop iteration: decides `inputs` in order, then expired deadlines, then one allocation if it is due.
@@ -172,13 +179,28 @@ impl<T> Core<T> {
         seed: u64,
         inputs: impl IntoIterator<Item = Input<T>>,
     ) -> (Option<Proposal>, Option<Release<T>>) {
+        self.iterate(clock, seed, inputs.into_iter().map(Work::Command))
+    }
+
+    /// Runs [`Self::turn`] with inputs that may be transactions.
+    pub(crate) fn iterate(
+        &mut self,
+        clock: Time,
+        seed: u64,
+        inputs: impl IntoIterator<Item = Work<T>>,
+    ) -> (Option<Proposal>, Option<Release<T>>) {
         let now = clock.max(self.state.cluster.now);
         let mut turn = Iteration::new(now, seed, self.state.clone());
         let mut inputs = inputs.into_iter();
         while !turn.is_full()
             && let Some(input) = inputs.next()
         {
-            self.decide(&mut turn, &input.command, input.caller, Some(input.ticket));
+            match input {
+                Work::Command(it) => {
+                    self.decide(&mut turn, &it.command, it.caller, Some(it.ticket))
+                }
+                Work::Transaction(caller, body) => self.transact(&mut turn, caller, body),
+            }
         }
         if !turn.is_full() && self.is_tick_due(now) {
             self.decide(&mut turn, &Tick.into(), Caller::default(), None);
@@ -188,9 +210,12 @@ impl<T> Core<T> {
             self.last_resend = Some(now);
             self.decide(&mut turn, &Retell { since }.into(), Caller::default(), None);
         }
+        // The scheduler first states its demand, and then answers the cycle's offers.
+        self.step_scheduler(&mut turn);
         if !turn.is_full() {
             self.allocate(&mut turn);
         }
+        self.step_scheduler(&mut turn);
         self.close(turn)
     }
 
@@ -264,7 +289,10 @@ impl<T> Core<T> {
             settings: self.settings.clone(),
         };
         let recorded = turn.records.len();
-        let decided = decide(&mut self.state, &context, command).and_then(|decision| {
+        let allowed = self.scheduler.protect(&self.state, command);
+        let decision = allowed.and_then(|()| decide(&mut self.state, &context, command));
+        let decided = decision.and_then(|mut decision| {
+            decision.effects.retain(|effect| !builtin::is_internal(effect));
             let cause = command.cause().to_owned();
             let Caller { principal, origin, .. } = caller;
             let record = Record { cause, principal, origin, events: decision.events };
@@ -300,6 +328,7 @@ impl<T> Core<T> {
             return Err(Rejection::Invalid(reason.into()));
         }
         self.demand.add(&self.state, &record.events);
+        self.scheduler.observe(&self.state, &record.events);
         notices::log(&self.state, &record.events);
         turn.bytes += bytes;
         turn.records.push(record);
@@ -309,10 +338,11 @@ impl<T> Core<T> {
 
     fn close(&mut self, turn: Iteration<T>) -> (Option<Proposal>, Option<Release<T>>) {
         self.meter.operations.record_removals(&turn.before, &self.state);
+        let bytes = turn.bytes + turn.scheduled.bytes();
         let release = Release { state: self.state.clone(), decided: turn.decided };
-        let proposal = (!turn.encoded.is_empty()).then(|| {
+        let proposal = (bytes > 0).then(|| {
             self.proposed += 1;
-            let payload = Batch::join(turn.now, &turn.encoded).into();
+            let payload = turn.scheduled.finish(Batch::join(turn.now, &turn.encoded)).into();
             Proposal { sequence: self.proposed, payload }
         });
         let has_nothing =
@@ -323,7 +353,7 @@ impl<T> Core<T> {
         if self.proposed == self.committed {
             return (None, Some(release));
         }
-        self.parked.push_back((self.proposed, turn.bytes, release));
+        self.parked.push_back((self.proposed, bytes, release));
         (proposal, None)
     }
 }
@@ -341,16 +371,20 @@ struct Iteration<T> {
     encoded: Vec<Written>,
     bytes: usize,
     decided: Vec<Decided<T>>,
+    /// The events of the built-in scheduler, and the number of random numbers that it has drawn.
+    scheduled: EntryWriter,
+    draws: u64,
 }
 
 impl<T> Iteration<T> {
     fn new(now: Time, seed: u64, before: State) -> Self {
         let (records, encoded, decided) = (Vec::new(), Vec::new(), Vec::new());
-        Self { now, seed, began: Instant::now(), before, records, encoded, bytes: 0, decided }
+        let (began, scheduled) = (Instant::now(), EntryWriter::default());
+        Self { now, seed, began, before, records, encoded, bytes: 0, decided, scheduled, draws: 0 }
     }
 
     fn is_full(&self) -> bool {
-        self.bytes >= BATCH_BYTES
+        self.bytes + self.scheduled.bytes() >= BATCH_BYTES
     }
 
     /// Returns the state after the records so far.

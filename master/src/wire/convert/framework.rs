@@ -17,7 +17,9 @@ pub(crate) fn read(info: &FrameworkInfo) -> Description {
     let capabilities = info
         .capabilities
         .iter()
-        .fold(Capabilities::default(), |all, capability| all.with(capability.r#type.unwrap_or(0)));
+        .map(|capability| capability.r#type.unwrap_or(0))
+        .filter(|number| *number != framework_capability::EVACUATES_TASKS)
+        .fold(Capabilities::default(), Capabilities::with);
     let payload = FrameworkInfo {
         id: None,
         principal: None,

@@ -1,0 +1,35 @@
+//! The flags of the built-in scheduler.
+
+use clap::Args;
+
+const HEADING: &str = "Services";
+
+/// The flags of the built-in scheduler.
+#[derive(Clone, Debug, Args, serde::Serialize)]
+#[non_exhaustive]
+pub struct ServiceFlags {
+    /// Framework name of the built-in scheduler. It is part of the DNS names of services
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_SERVICES_FRAMEWORK_NAME", value_name = "NAME", default_value = "marathon",
+          value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub services_framework_name: String,
+
+    /// Role of services whose definition names none
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_SERVICES_ROLE", value_name = "ROLE", default_value = "*", value_parser = role)]
+    pub services_role: String,
+}
+
+fn role(text: &str) -> Result<String, protocol::role::RoleError> {
+    protocol::role::validate(text).map(|()| text.to_owned())
+}
+
+impl ServiceFlags {
+    pub(crate) fn scheduler(&self) -> scheduler::Options {
+        let mut options = scheduler::Options::default();
+        options.framework_name = self.services_framework_name.as_str().into();
+        options
+    }
+
+    pub(crate) fn marathon(&self) -> marathon::Options {
+        marathon::Options { default_role: self.services_role.clone() }
+    }
+}

@@ -1,0 +1,173 @@
+//! Runs the built-in scheduler inside the leader's iteration, so that its decisions and their launches share one entry.
+
+use std::fmt;
+
+use scheduler::services::{
+    Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply,
+};
+use scheduler::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
+use statemachine::allocator::Allocate;
+use statemachine::{AgentId, Command, Effect, Event, Rejection, Reply};
+
+use super::{Caller, Core, Decided, Input, Iteration};
+use crate::wire::builtin::BuiltinWire;
+
+/// The cause of the events that the scheduler decides by itself.
+const STEP_CAUSE: &str = "Schedule";
+
+/// An input of the leader.
+#[derive(Debug)]
+pub(crate) enum Work<T> {
+    Command(Input<T>),
+    Transaction(Caller, TransactionBody<T>),
+}
+
+/// Reads the working state and decides scheduler commands. Its result is released after their commit.
+pub(crate) struct TransactionBody<T>(pub(crate) Box<Body<T>>);
+
+type Body<T> = dyn FnOnce(&mut Transaction<'_>) -> T + Send + Sync;
+
+impl<T> fmt::Debug for TransactionBody<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TransactionBody")
+    }
+}
+
+/// Access to the working states for one request.
+pub(crate) struct Transaction<'a> {
+    scheduler: &'a mut Scheduler,
+    host: &'a mut dyn RecordingHost,
+    caller: Caller,
+}
+
+impl Transaction<'_> {
+    pub(crate) fn state(&self) -> &scheduler::State {
+        self.scheduler.state()
+    }
+
+    pub(crate) fn view(&self) -> View<'_> {
+        self.host.view()
+    }
+
+    pub(crate) fn decide(
+        &mut self,
+        command: &ServiceCommand,
+    ) -> Result<ServiceReply, ServiceRejection> {
+        self.host.begin(command.name(), self.caller.clone());
+        self.scheduler.decide(self.host, command)
+    }
+}
+
+trait RecordingHost: Host {
+    /// Attributes the following scheduler events to a command and its sender.
+    fn begin(&mut self, cause: &str, caller: Caller);
+}
+
+struct IterationHost<'a, T> {
+    core: &'a mut Core<T>,
+    turn: &'a mut Iteration<T>,
+}
+
+impl<T> Core<T> {
+    pub(super) fn transact(
+        &mut self,
+        turn: &mut Iteration<T>,
+        caller: Caller,
+        body: TransactionBody<T>,
+    ) {
+        let ticket = self.with_scheduler(turn, |scheduler, host| {
+            (body.0)(&mut Transaction { scheduler, host, caller })
+        });
+        turn.decided.push(Decided {
+            ticket: Some(ticket),
+            outcome: Ok(Reply::Done),
+            effects: Vec::new(),
+        });
+    }
+
+    pub(super) fn step_scheduler(&mut self, turn: &mut Iteration<T>) {
+        if self.scheduler.is_due(&self.state, turn.now) {
+            self.with_scheduler(turn, |scheduler, host| {
+                host.begin(STEP_CAUSE, Caller::default());
+                scheduler.step(host);
+            });
+        }
+    }
+
+    /// Takes the scheduler out while it runs. Its unused stand-in observes and rejects nothing.
+    fn with_scheduler<R>(
+        &mut self,
+        turn: &mut Iteration<T>,
+        run: impl FnOnce(&mut Scheduler, &mut dyn RecordingHost) -> R,
+    ) -> R {
+        let mut scheduler = std::mem::take(&mut self.scheduler);
+        let result = run(&mut scheduler, &mut IterationHost { core: self, turn });
+        self.scheduler = scheduler;
+        result
+    }
+}
+
+/// Returns whether an effect is a message to the scheduler, which reads the state instead.
+pub(super) fn is_internal(effect: &Effect) -> bool {
+    matches!(effect, Effect::Framework { session: SESSION, .. })
+}
+
+impl<T> RecordingHost for IterationHost<'_, T> {
+    fn begin(&mut self, cause: &str, Caller { principal, origin, .. }: Caller) {
+        self.turn.scheduled.begin(Record {
+            cause: cause.into(),
+            principal,
+            origin,
+            events: Vec::new(),
+        });
+    }
+}
+
+impl<T> Host for IterationHost<'_, T> {
+    fn view(&self) -> View<'_> {
+        View {
+            cluster: &self.core.state,
+            settings: &self.core.settings,
+            now: self.turn.now,
+            wire: &BuiltinWire,
+        }
+    }
+
+    fn random(&mut self) -> u64 {
+        self.turn.draws += 1;
+        let hash =
+            blake3::hash(&[self.turn.seed.to_le_bytes(), self.turn.draws.to_le_bytes()].concat());
+        u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
+    }
+
+    fn call(&mut self, command: Command) -> Result<(Reply, Vec<Event>), Rejection> {
+        let recorded = self.turn.records.len();
+        // The scheduler names the agents to allocate, so its REVIVE does not start a full cycle.
+        let is_targeted = matches!(command, Command::Revive(_)) && self.core.delegation.is_none();
+        let earlier = is_targeted.then(|| self.core.demand.suspend());
+        self.core.decide(self.turn, &command, Caller::default(), None);
+        if let Some(earlier) = earlier {
+            self.core.demand.resume(earlier);
+        }
+        let reply = self.turn.decided.last().map_or(Ok(Reply::Done), |it| it.outcome.clone())?;
+        Ok((reply, self.turn.records.get(recorded).map(|it| it.events.clone()).unwrap_or_default()))
+    }
+
+    fn record(&mut self, event: &SchedulerEvent) {
+        self.turn.scheduled.push(event);
+    }
+
+    fn allocate(&mut self, agents: Vec<AgentId>) {
+        if self.core.delegation.is_none() {
+            self.core.decide(self.turn, &Allocate::of(agents).into(), Caller::default(), None);
+        }
+    }
+
+    fn request_allocation(&mut self) {
+        self.core.demand.add_all();
+    }
+
+    fn is_full(&self) -> bool {
+        self.turn.is_full()
+    }
+}

@@ -1,0 +1,87 @@
+//! Reads and writes Mesos messages for the built-in scheduler. Its tasks pass the same validation as any framework's.
+
+use bytes::Bytes;
+use protocol::v1::framework_info::{Capability, capability::Type};
+use protocol::v1::{self, FrameworkInfo};
+use scheduler::model::{Path, Spec, Uuid};
+use scheduler::{Launch, Wire};
+use statemachine::agent::Agent;
+use statemachine::framework::Description;
+use statemachine::offer::Operation;
+use statemachine::task::Task;
+use statemachine::{Role, State, agent_capability, framework_capability};
+
+use super::convert;
+use super::validate::ValidationContext;
+use crate::auth::Permissions;
+
+/// One week, as in Marathon. Every leader subscribes the framework at once, so it never expires.
+const FAILOVER_TIMEOUT_SECONDS: f64 = 604_800.0;
+
+/// The master's implementation of [`Wire`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BuiltinWire;
+
+impl Wire for BuiltinWire {
+    fn framework(&self, name: &str, user: &str, roles: &[Role]) -> Description {
+        let capabilities = [
+            Type::TaskKillingState,
+            Type::GpuResources,
+            Type::PartitionAware,
+            Type::MultiRole,
+            Type::ReservationRefinement,
+            Type::RegionAware,
+        ];
+        let mut description = convert::framework::read(&FrameworkInfo {
+            name: name.to_owned(),
+            user: user.to_owned(),
+            roles: roles.iter().map(ToString::to_string).collect(),
+            capabilities: capabilities.map(|it| Capability { r#type: Some(it as i32) }).into(),
+            checkpoint: Some(true),
+            failover_timeout: Some(FAILOVER_TIMEOUT_SECONDS),
+            ..FrameworkInfo::default()
+        });
+        description.capabilities =
+            description.capabilities.with(framework_capability::EVACUATES_TASKS);
+        description
+    }
+
+    fn attribute(&self, agent: &Agent, name: &str) -> Option<String> {
+        let attribute =
+            convert::agent::info(agent).attributes.into_iter().find(|it| it.name == name)?;
+        let range = |it: &v1::value::Range| format!("{}-{}", it.begin, it.end);
+        let ranges = attribute
+            .ranges
+            .map(|it| format!("[{}]", it.range.iter().map(range).collect::<Vec<_>>().join(",")));
+        let set = attribute.set.map(|it| format!("{{{}}}", it.item.join(",")));
+        attribute.scalar.map(|it| it.value.to_string()).or(ranges).or(set)
+    }
+
+    fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes {
+        marathon::task::reservation_labels(framework, service, instance).into()
+    }
+
+    fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
+        let framework =
+            cluster.frameworks.get(&launch.framework).ok_or("the framework is not subscribed")?;
+        let agent = cluster.agents.get(&launch.instance.agent).ok_or("the agent is unknown")?;
+        let role = &launch.version.spec.needs.role;
+        let operation = marathon::task::operation(cluster, launch, |it| {
+            convert::resources::write(it, Some(role))
+        });
+        let context = ValidationContext {
+            wire_id: &framework.wire_id,
+            // The API authorized the principal that submitted the definition.
+            permissions: &Permissions::default(),
+            user: &framework.description.user,
+            role,
+            has_limits: agent.description.capabilities.has(agent_capability::TASK_RESOURCE_LIMITS),
+        };
+        convert::operation::read(cluster, context, operation)
+            .ok_or_else(|| "the operation is unknown".into())
+    }
+
+    fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
+        marathon::task::is_ready(spec, task)
+    }
+}
