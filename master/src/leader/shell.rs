@@ -170,10 +170,8 @@ impl Shell {
                 }
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
-                    for request in &mut batch {
-                        if let Work::Command(input) = &mut request.work {
-                            deferred.defer(leader.core.state(), leader.clock.now(), &mut input.command);
-                        }
+                    for command in batch.iter_mut().filter_map(Request::command_mut) {
+                        deferred.defer(leader.core.state(), leader.clock.now(), command);
                     }
                     // Requests that do not fit into this iteration stay for the next.
                     let requests = std::iter::from_fn(|| batch.pop_front());
@@ -262,8 +260,15 @@ impl Request {
         !matches!(self.work, Work::Command(Input { ticket: ReplyTo::Discard, .. }))
     }
 
+    fn command_mut(&mut self) -> Option<&mut Command> {
+        match &mut self.work {
+            Work::Command(input) => Some(&mut input.command),
+            Work::Transaction(..) => None,
+        }
+    }
+
     fn into_work(mut self, term_start: EventNumber) -> Work<ReplyTo> {
-        if let Work::Command(Input { command: Command::AdmitAgent(admit), .. }) = &mut self.work {
+        if let Some(Command::AdmitAgent(admit)) = self.command_mut() {
             admit.term_start = term_start;
         }
         self.work

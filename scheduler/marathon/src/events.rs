@@ -131,7 +131,7 @@ impl<'a> Stream<'a> {
         let client = record.origin.as_deref().unwrap_or_default();
         match event {
             Event::ServiceDefined { service, deployment, .. } => {
-                self.defined(service, *deployment, client)?
+                self.defined(service, *deployment, client)?;
             }
             Event::ServiceDeleted { service, .. } => {
                 self.services(service).next().filter(|it| it.current.spec.kind == Kind::Pod)?;

@@ -17,6 +17,7 @@ const STEP_CAUSE: &str = "Schedule";
 
 /// An input of the leader.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all inputs are commands")]
 pub(crate) enum Work<T> {
     Command(Input<T>),
     Transaction(Caller, TransactionBody<T>),

@@ -197,7 +197,7 @@ impl<T> Core<T> {
         {
             match input {
                 Work::Command(it) => {
-                    self.decide(&mut turn, &it.command, it.caller, Some(it.ticket))
+                    self.decide(&mut turn, &it.command, it.caller, Some(it.ticket));
                 }
                 Work::Transaction(caller, body) => self.transact(&mut turn, caller, body),
             }

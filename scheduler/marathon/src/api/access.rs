@@ -49,7 +49,7 @@ pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Er
             Event::InstanceWithdrawn { service, stopping, .. }
                 if stopping.cause == StopCause::Wiped =>
             {
-                may_destroy(service)?
+                may_destroy(service)?;
             }
             Event::DeploymentEnded { deployment, .. } => {
                 let actions =

@@ -49,7 +49,7 @@ pub(super) fn update_many(converter: &mut Converter<'_>) -> Result<Intent, Error
         match update["id"].as_str().map(str::parse::<Path>) {
             None => converter.reader.report.error(format!("{path}/id"), "is required"),
             Some(Err(error)) => {
-                converter.reader.report.error(format!("{path}/id"), error.to_string())
+                converter.reader.report.error(format!("{path}/id"), error.to_string());
             }
             Some(Ok(id)) => match updated(converter, &id, Kind::App, update, &path) {
                 Ok(definition) => services.push(definition),

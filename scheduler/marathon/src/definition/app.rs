@@ -36,7 +36,7 @@ pub(super) fn complete(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path
         match group.join(dependency.text()) {
             Ok(resolved) => *dependency = resolved.as_str().into(),
             Err(error) => {
-                reader.report.error(format!("{path}/dependencies({index})"), error.to_string())
+                reader.report.error(format!("{path}/dependencies({index})"), error.to_string());
             }
         }
     }

@@ -185,7 +185,7 @@ fn needs(shape: &Shape<'_>, path: &str, report: &mut Report) -> Needs {
         match constraint(&parts.items().iter().map(Fields::text).collect::<Vec<_>>()) {
             Ok(constraint) => constraints.push(constraint),
             Err(cause) => {
-                report.error(format!("{path}{}({index})", shape.policy_path("constraints")), cause)
+                report.error(format!("{path}{}({index})", shape.policy_path("constraints")), cause);
             }
         }
     }

@@ -25,7 +25,7 @@ pub(crate) fn published_state(instance: &Instance, state: TaskState) -> TaskStat
     }
 }
 
-pub(crate) fn hostname<'a>(context: Context<'a>, agent: AgentId) -> &'a str {
+pub(crate) fn hostname(context: Context<'_>, agent: AgentId) -> &str {
     context.view.cluster.agents.get(&agent).map_or("", |it| &it.description.hostname)
 }
 
