@@ -21,9 +21,10 @@ STOP_SECONDS = 30
 class Cluster:
     """A context manager that terminates all its processes on exit, tasks included. It keeps its files after an error."""
 
-    def __init__(self, mesolith, masters, agents, directory=None):
+    def __init__(self, mesolith, masters, agents, directory=None, dns=False):
         self.mesolith = mesolith
         self.shape = (masters, agents)
+        self.dns = dns
         self.directory = directory or new_directory()
         # A cgroup root that only this cluster's agents and containers use.
         self.cgroups = os.path.basename(self.directory)
@@ -41,6 +42,7 @@ class Cluster:
             [self.mesolith, "local", "--json"]
             + ["--masters", str(masters), "--agents", str(agents)]
             + ["--port", str(port), "--agent-port", str(port + 1)]
+            + (["--dns-port", str(port + 2)] if self.dns else [])
             + ["--work-dir", self.directory],
             stdout=subprocess.PIPE,
         )

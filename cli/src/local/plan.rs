@@ -70,6 +70,8 @@ pub(crate) enum PlanError {
     /// `--port` and `--agent-port` lead to the same one.
     #[error("port {0} is assigned to both a master and an agent: change --port or --agent-port")]
     Clash(u16),
+    #[error("port {0} is assigned to both DNS and a master or agent: change --dns-port")]
+    DnsClash(u16),
     /// Somebody listens there.
     #[error("cannot listen on port {port}, which {name} needs")]
     Taken { port: u16, name: String, source: io::Error },
@@ -106,6 +108,21 @@ impl Plan {
         let members = masters.chain(agents).collect();
         let work_dir = work_dir.to_owned();
         Ok(Self { work_dir, members })
+    }
+
+    /// Gives each master a DNS port, starting at `first`.
+    pub(crate) fn with_dns(mut self, first: Option<u16>) -> Result<Self, PlanError> {
+        let Some(first) = first else { return Ok(self) };
+        let dns_ports = ports(first, self.masters().len() as u16)?;
+        if let Some(member) = self.members.iter().find(|it| dns_ports.contains(&it.address.port()))
+        {
+            return Err(PlanError::DnsClash(member.address.port()));
+        }
+        let masters = self.members.iter_mut().filter(|member| member.kind == Kind::Master);
+        for (master, port) in masters.zip(dns_ports) {
+            master.arguments.extend(["--dns-port".into(), port.to_string().into()]);
+        }
+        Ok(self)
     }
 
     /// Finds out whether all ports are free, so that a clash is named before anything starts.
@@ -226,5 +243,16 @@ mod tests {
             error.to_string(),
             format!("cannot listen on port {port}, which master-1 needs")
         );
+    }
+
+    #[test]
+    fn each_master_gets_its_own_dns_port() {
+        let shape = Shape { masters: 3, agents: 1, port: 5050, agent_port: 5051 };
+        let plan =
+            |first| Plan::new(shape, Path::new("/w")).and_then(|it| it.with_dns(Some(first)));
+        let members = plan(8053).expect("a valid layout").members;
+        assert!(members[2].arguments.ends_with(&["--dns-port".into(), "8073".into()]));
+        assert!(!members[3].arguments.contains(&"--dns-port".into()));
+        assert!(matches!(plan(5041), Err(PlanError::DnsClash(5051))));
     }
 }

@@ -46,6 +46,10 @@ pub(crate) struct Local {
     #[arg(long, env = "MESOLITH_LOCAL_AGENT_PORT", default_value_t = 5051)]
     agent_port: u16,
 
+    /// Answer DNS queries for tasks on this port of the first master, and +10, +20 and so on for the others
+    #[arg(long, env = "MESOLITH_LOCAL_DNS_PORT", value_name = "PORT")]
+    dns_port: Option<u16>,
+
     /// Directory for the cluster's data and logs [default: a temporary directory, deleted on exit]
     #[arg(long, env = "MESOLITH_LOCAL_WORK_DIR", value_name = "DIR")]
     work_dir: Option<PathBuf>,
@@ -76,7 +80,7 @@ impl Local {
             port: self.port,
             agent_port: self.agent_port,
         };
-        let plan = Plan::new(shape, &work_dir)?;
+        let plan = Plan::new(shape, &work_dir)?.with_dns(self.dns_port)?;
         plan.check_ports()?;
         let masters = plan.masters();
         let mut interrupts = Interrupts::new()?;

@@ -17,6 +17,7 @@ mod access;
 mod address;
 mod allocation;
 mod allowlists;
+mod dns;
 mod history;
 pub(crate) mod listing;
 mod minimums;
@@ -31,6 +32,7 @@ mod weights;
 mod work_dir;
 mod zookeeper;
 
+pub use self::dns::DnsFlags;
 pub use self::modules::{AllocatorModuleFlags, ModuleFlags};
 pub use access::AccessFlags;
 pub use allocation::AllocationFlags;

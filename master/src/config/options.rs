@@ -2,7 +2,7 @@
 
 use clap::{Args, Command, FromArgMatches};
 
-use super::Config;
+use super::{Config, DnsFlags};
 
 /// Further master flags. Start from [`Options::default`], and pass the result to [`run_with`](crate::run_with).
 // A field is all that a new flag needs: the command line, flag files, `--check` and `/flags` are derived from it. Give
@@ -14,6 +14,9 @@ pub struct Options {
     /// The flags of the built-in scheduler.
     #[command(flatten)]
     pub services: super::ServiceFlags,
+    /// The DNS server.
+    #[command(flatten)]
+    pub dns: DnsFlags,
 }
 
 impl Default for Options {
@@ -28,8 +31,7 @@ impl Default for Options {
 
 impl Options {
     /// Returns the problems that the flags' value parsers cannot detect. Runs at startup and for `--check`.
-    #[expect(clippy::unused_self, reason = "no option has such a rule yet")]
-    pub(crate) fn problems(&self, _config: &Config) -> Vec<String> {
-        Vec::new()
+    pub(crate) fn problems(&self, config: &Config) -> Vec<String> {
+        self.dns.problems(config)
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod agents;
 pub(crate) mod classic;
+pub(crate) mod dns;
 pub(crate) mod extensions;
 pub(crate) mod http;
 pub(crate) mod marathon;

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod discovery;
+mod dns_port;
 mod error;
 pub(crate) mod server;
 
@@ -18,6 +19,7 @@ use protocol_server::security::{Security, Sources};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use self::dns_port::DnsPort;
 pub use self::error::{Error, RunError};
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
@@ -220,6 +222,7 @@ async fn join_and_serve(
     (join_state, mut join_updates): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
     services: &Services,
 ) -> Result<(), RunError> {
+    let dns_port = DnsPort::open(config, &options.dns)?;
     let assignment =
         bootstrap::assign_node((config, connect_options), &mut identity, &mut join_updates).await?;
     let (replica, committed) = Replica::new();
@@ -240,6 +243,7 @@ async fn join_and_serve(
         return Err(error.into());
     }
     join_state.send_replace(JoinState::Open(Box::new(journal.clone())));
+    let _dns = dns_port.map(|port| port.serve(&journal, &committed)).transpose()?;
     let tasks =
         start((config, options, access, modules), journal.clone(), (committed, counters), services);
     bootstrap::form((config, connect_options), &journal, assignment).await?;

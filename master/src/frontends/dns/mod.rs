@@ -1,0 +1,148 @@
+//! Service discovery: answers DNS queries with the names of Mesos-DNS, from this master's committed state.
+
+mod cluster;
+mod entry;
+mod group;
+mod hosts;
+mod index;
+mod labels;
+mod published;
+#[cfg(test)]
+mod tests;
+mod zone;
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use dns::{Action, Handler, Listener, Query, Response, Server, Upstreams};
+use journal::Journal;
+use tokio::time::sleep;
+
+use self::zone::Zone;
+use crate::config::DnsFlags;
+use crate::quorum::replica::Reader;
+
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// A query updates the zone unless the last update is more recent than this.
+const UPDATE_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// The zone is updated this often even without queries.
+const UPDATE_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Updates discard cached record sets. They are spaced by this multiple of the time that the last one cost.
+const UPDATE_SPACING: u32 = 10;
+
+/// Serves queries until the result is dropped.
+pub(crate) fn serve(
+    listener: Listener,
+    flags: &DnsFlags,
+    journal: Journal,
+    committed: Reader,
+) -> io::Result<Server> {
+    let resolvers = Upstreams::new(FORWARD_TIMEOUT);
+    resolvers.set(flags.dns_resolvers.iter().copied());
+    let discovery = Arc::new(Discovery {
+        flags: flags.clone(),
+        resolvers,
+        journal,
+        committed,
+        view: Mutex::default(),
+    });
+    listener.serve(discovery.clone(), async move {
+        tokio::join!(discovery.update_periodically(), discovery.resolve_hosts());
+    })
+}
+
+struct Discovery {
+    flags: DnsFlags,
+    resolvers: Arc<Upstreams>,
+    journal: Journal,
+    committed: Reader,
+    view: Mutex<View>,
+}
+
+#[derive(Default)]
+struct View {
+    zone: Zone,
+    /// The journal index of the zone.
+    index: u64,
+    /// `None` until this master has caught up with a leader. Afterwards it answers even without a quorum, because
+    /// tasks keep running then.
+    updated_at: Option<Instant>,
+    /// How long the last update took.
+    update_time: Duration,
+    /// How long the slowest lookup since then took.
+    lookup_time: Duration,
+}
+
+impl Discovery {
+    fn lock(&self) -> MutexGuard<'_, View> {
+        self.view.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn update(&self, view: &mut View) {
+        let (began, status, committed) =
+            (Instant::now(), self.journal.status(), self.committed.load());
+        let has_caught_up = status.leader.is_some()
+            && committed.state.cluster.term >= status.term
+            && status.applied >= status.committed;
+        if view.updated_at.is_none() && !has_caught_up {
+            return;
+        }
+        let masters = status.members.into_iter().map(|it| (it.node, it.address));
+        view.zone.update(committed.state.clone(), masters.collect());
+        view.index = committed.index;
+        view.updated_at = Some(Instant::now());
+        (view.update_time, view.lookup_time) = (began.elapsed(), Duration::ZERO);
+    }
+
+    fn answer(&self, query: &Query, name: &str) -> Response {
+        let mut view = self.lock();
+        let interval = ((view.update_time + view.lookup_time) * UPDATE_SPACING)
+            .clamp(UPDATE_INTERVAL_MIN, UPDATE_INTERVAL_MAX);
+        let is_outdated =
+            |at: Instant| at.elapsed() >= interval && self.committed.load().index != view.index;
+        if view.updated_at.is_none_or(is_outdated) {
+            self.update(&mut view);
+        }
+        if view.updated_at.is_none() {
+            return query.fail();
+        }
+        let began = Instant::now();
+        let answer = view.zone.lookup(name, query.kind(), query.records_max());
+        view.lookup_time = view.lookup_time.max(began.elapsed());
+        query.answer(&self.flags.dns_domain, self.flags.dns_ttl.as_secs() as u32, answer)
+    }
+
+    /// Follows changes of the quorum's members, and releases old states while there are no queries.
+    async fn update_periodically(&self) {
+        loop {
+            self.update(&mut self.lock());
+            sleep(UPDATE_INTERVAL_MAX).await;
+        }
+    }
+
+    async fn resolve_hosts(&self) {
+        loop {
+            let due = self.lock().zone.hosts_to_resolve();
+            if due.is_empty() {
+                sleep(UPDATE_INTERVAL_MAX).await;
+            } else {
+                let resolved = hosts::resolve(due).await;
+                self.lock().zone.add_hosts(resolved);
+            }
+        }
+    }
+}
+
+impl Handler for Discovery {
+    fn handle(&self, query: &Query, client: IpAddr) -> Action {
+        let forwards = self.flags.forwards_for(client);
+        match query.name_in(&self.flags.dns_domain) {
+            Some(name) if forwards => Action::Respond(self.answer(query, &name).with_recursion()),
+            Some(name) => Action::Respond(self.answer(query, &name)),
+            None if forwards => Action::Forward(Arc::clone(&self.resolvers)),
+            None => Action::Respond(query.refuse()),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Looks up names in one version of the state.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::net::IpAddr;
+
+use dns::{Answer, RecordKind};
+use protocol::address::split;
+use statemachine::State;
+
+use super::cluster::{self, Masters};
+use super::entry::Protocol;
+use super::group::{Group, Member, Scope, ServiceName, sample};
+use super::hosts::{Hosts, Resolved};
+use super::index::Index;
+use super::published::is_published;
+
+/// All names of the domain. They are given without the domain and in lower case.
+#[derive(Default)]
+pub(super) struct Zone {
+    state: State,
+    masters: Masters,
+    index: Index,
+    hosts: Hosts,
+    cache: Cache,
+}
+
+/// Record sets that were built on demand. Only names of running tasks enter it, so queries cannot make it grow further.
+#[derive(Default)]
+struct Cache {
+    /// `None` if none of the tasks with this name is published.
+    groups: HashMap<(Scope, String), Option<Group>>,
+    cluster: Option<HashMap<String, Answer>>,
+}
+
+impl Zone {
+    pub(super) fn update(&mut self, state: State, masters: Masters) {
+        self.index.update(&self.state, &state);
+        (self.state, self.masters, self.cache) = (state, masters, Cache::default());
+    }
+
+    /// Returns the host names whose addresses should be looked up next.
+    pub(super) fn hosts_to_resolve(&mut self) -> Vec<String> {
+        let masters = self.masters.iter().map(|(_, address)| address.as_str());
+        let agents = self.state.agents.values().map(|agent| &*agent.description.address);
+        let daemons = masters.chain(agents).filter_map(split).map(|(host, _)| host);
+        let schedulers = self.index.frameworks.values().filter_map(|it| it.host.as_deref());
+        self.hosts.due(daemons.chain(schedulers))
+    }
+
+    pub(super) fn add_hosts(&mut self, hosts: Vec<Resolved>) {
+        for host in hosts {
+            if self.hosts.insert(host) {
+                self.cache = Cache::default();
+            }
+        }
+    }
+
+    /// Returns up to `count` records in random order, or `None` if the name does not exist.
+    pub(super) fn lookup(&mut self, name: &str, kind: RecordKind, count: usize) -> Option<Answer> {
+        let on_agent = name.strip_suffix(".slave");
+        on_agent
+            .and_then(|name| self.lookup_tasks(Scope::Agent, name, kind, count))
+            .or_else(|| self.lookup_tasks(Scope::Container, name, kind, count))
+            .or_else(|| self.lookup_cluster(name, kind, count))
+            .or_else(|| self.is_ancestor(on_agent.unwrap_or(name)).then(Answer::default))
+    }
+
+    fn lookup_tasks(
+        &mut self,
+        scope: Scope,
+        name: &str,
+        kind: RecordKind,
+        count: usize,
+    ) -> Option<Answer> {
+        let Some((name, service)) = parse_service(name) else {
+            let addresses = select(&self.group(scope, name)?.addresses, kind, count);
+            return Some(Answer { addresses, services: Vec::new() });
+        };
+        let services = self.group(scope, &name)?.services(&service, service_count(kind, count))?;
+        Some(Answer { addresses: Vec::new(), services })
+    }
+
+    fn group(&mut self, scope: Scope, name: &str) -> Option<&mut Group> {
+        let vacant = match self.cache.groups.entry((scope, name.to_owned())) {
+            Entry::Occupied(group) => return group.into_mut().as_mut(),
+            Entry::Vacant(vacant) => vacant,
+        };
+        let mut running = self.index.find(name).peekable();
+        running.peek()?;
+        let members = running.filter_map(|(key, entry)| {
+            let task = self.state.tasks.get(key)?;
+            is_published(&self.state, task, entry.has_health_check).then_some(())?;
+            let (host, _) = split(&self.state.agents.get(&task.agent)?.description.address)?;
+            Some(Member { entry: entry.clone(), agent: self.hosts.addresses(host) })
+        });
+        let members: Vec<_> = members.collect();
+        vacant.insert((!members.is_empty()).then(|| Group::new(scope, members))).as_mut()
+    }
+
+    fn lookup_cluster(&mut self, name: &str, kind: RecordKind, count: usize) -> Option<Answer> {
+        let build = || cluster::records(&self.state, &self.masters, &self.index, &self.hosts);
+        let all = self.cache.cluster.get_or_insert_with(build).get(name)?;
+        let services = sample(&all.services, service_count(kind, count)).cloned().collect();
+        Some(Answer { addresses: select(&all.addresses, kind, count), services })
+    }
+
+    /// Returns whether a name may have tasks below it. Resolvers take NXDOMAIN to mean that it has none (RFC 8020).
+    fn is_ancestor(&self, name: &str) -> bool {
+        let framework = name.strip_prefix("_tcp.").or_else(|| name.strip_prefix("_udp."));
+        name.is_empty() || self.index.has_descendant(framework.unwrap_or(name))
+    }
+}
+
+/// Splits `[_PORT.]_TASK._tcp.FRAMEWORK` into `TASK.FRAMEWORK` and the rest.
+fn parse_service(name: &str) -> Option<(String, ServiceName)> {
+    let name = name.strip_prefix('_')?;
+    let tcp = name.split_once("._tcp.").zip(Some(Protocol::Tcp));
+    let ((task, framework), protocol) =
+        tcp.or_else(|| name.split_once("._udp.").zip(Some(Protocol::Udp)))?;
+    let (port, task) =
+        task.split_once("._").map_or((None, task), |(port, task)| (Some(port), task));
+    Some((format!("{task}.{framework}"), (protocol, port.map(str::to_owned))))
+}
+
+fn service_count(kind: RecordKind, count: usize) -> usize {
+    if matches!(kind, RecordKind::Srv | RecordKind::Any) { count } else { 0 }
+}
+
+fn select(sorted: &[IpAddr], kind: RecordKind, count: usize) -> Vec<IpAddr> {
+    let (v4, v6) = sorted.split_at(sorted.partition_point(IpAddr::is_ipv4));
+    let candidates = match kind {
+        RecordKind::A => v4,
+        RecordKind::Aaaa => v6,
+        RecordKind::Any => sorted,
+        RecordKind::Srv | RecordKind::Other => &[],
+    };
+    sample(candidates, count).copied().collect()
+}
