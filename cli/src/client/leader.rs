@@ -22,7 +22,7 @@ const ANYWHERE: (&str, &str) = ("mesolith-min-index", "0");
 /// The header of an answer that says what has become of a change; of a refusal, that it is not known.
 pub(super) const OUTCOME: &str = "mesolith-outcome";
 /// The header of a change that masters make once, however often it comes.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// The way to the leading master.
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ impl Leader {
         self.request((Method::GET, path), &[], &[]).await
     }
 
-    async fn request(
+    pub(super) async fn request(
         &self,
         (method, path): (Method, &str),
         headers: &[(&str, &str)],
@@ -202,6 +202,10 @@ async fn ask(
             },
             StatusCode::SERVICE_UNAVAILABLE if answer.headers().contains_key(OUTCOME) => {
                 return Attempt::Undecided(format!("{address} lost leadership"));
+            }
+            // A follower could not proxy the request to a leader.
+            StatusCode::BAD_GATEWAY if path.starts_with("/v2/") => {
+                return Attempt::Elsewhere(format!("{address} cannot reach a leader"));
             }
             StatusCode::SERVICE_UNAVAILABLE => {
                 return Attempt::Elsewhere(format!("{address} has no leader"));

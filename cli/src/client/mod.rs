@@ -15,6 +15,7 @@ mod operator;
 mod query;
 mod sandbox;
 mod scheduler;
+mod services;
 mod source;
 mod trust;
 
@@ -26,6 +27,7 @@ pub(crate) use leader::Leader;
 pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use sandbox::{OutputError, Sandbox};
 pub(crate) use scheduler::Subscription;
+pub(crate) use services::{ServiceError, ServiceResponse};
 pub(crate) use source::MasterSource;
 pub(crate) use trust::{
     ClientSecurity, OtherCluster, credential, principal, set_credential, trust,

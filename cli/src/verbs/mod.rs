@@ -24,6 +24,7 @@ mod reference;
 mod replay;
 mod reserve;
 mod role;
+mod service;
 mod status;
 mod task_attach;
 mod task_console;
@@ -53,6 +54,7 @@ Examples:
   mesolith local -- 'echo hello from $(hostname)'   # run one task on a temporary cluster
   mesolith local --masters 3 --agents 2             # run a cluster until Ctrl-C
   mesolith execute --cpus 0.5 'sleep 5; date'       # run a task on it
+  mesolith service run web -n 3 -- COMMAND          # keep three instances running
   mesolith status
   mesolith task show ID                             # why did it fail?
   mesolith events --follow                          # stream the cluster's events
@@ -84,6 +86,7 @@ pub(crate) enum Verb {
     Local(local::Local),
     Status(status::Status),
     Execute(Box<execute::Execute>),
+    Service(service::Service),
     /// List, inspect and kill tasks, read their logs and run commands in their containers
     #[command(subcommand)]
     Task(Task),
@@ -190,6 +193,7 @@ impl Verb {
             Self::Local(verb) => verb.run(),
             Self::Status(verb) => verb.run(),
             Self::Execute(verb) => verb.run(),
+            Self::Service(verb) => verb.run(),
             Self::Task(Task::List(verb)) => verb.run(),
             Self::Task(Task::Show(verb)) => verb.run(),
             Self::Task(Task::Kill(verb)) => verb.run(),

@@ -47,7 +47,7 @@ pub(crate) struct TaskLog {
 }
 
 /// Where a task's output is: with its executor's, or beside it if the task has a container to itself.
-fn sandbox(agent: Address, task: &Task) -> Sandbox {
+pub(super) fn sandbox(agent: Address, task: &Task) -> Sandbox {
     // A command task's executor has the task's id.
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
     let names = (task.framework_id.value.as_str(), executor.as_str());

@@ -1,0 +1,114 @@
+//! Reads definitions from JSON or YAML, and turns them into requests.
+
+use anyhow::{Context, bail, ensure};
+use http::Method;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::deploy::Submission;
+use super::target::ServiceId;
+
+/// Parses one JSON value, or any number of YAML documents.
+pub(super) fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
+    // YAML accepts most of JSON, but its errors would not help with a JSON file.
+    if text.trim_start().starts_with(['{', '[']) {
+        return match serde_json::from_str(text) {
+            Ok(document) => Ok(vec![document]),
+            Err(error) => parse_yaml(text).map_err(|_| error).context("invalid JSON"),
+        };
+    }
+    parse_yaml(text).context("invalid YAML")
+}
+
+fn parse_yaml(text: &str) -> anyhow::Result<Vec<Value>> {
+    let document = |input| {
+        let mut value = serde_norway::Value::deserialize(input)?;
+        value.apply_merge()?;
+        Ok(serde_json::to_value(value)?)
+    };
+    serde_norway::Deserializer::from_str(text).map(document).collect()
+}
+
+/// Builds one request per pod and per group, and one for all apps, so that their dependencies order them.
+pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submission>> {
+    let (mut apps, mut others, mut pending) = (Vec::new(), Vec::new(), documents);
+    pending.reverse();
+    while let Some(mut document) = pending.pop() {
+        // Responses of Marathon wrap apps in `app` or `apps`.
+        let wrapped = ["app", "apps"]
+            .into_iter()
+            .find(|key| document.get(key).is_some() && document.get("id").is_none());
+        match (&mut document, wrapped) {
+            (Value::Null, _) => {}
+            (Value::Array(items), _) => pending.extend(items.drain(..).rev()),
+            (Value::Object(fields), Some(key)) if fields.len() == 1 => {
+                pending.extend(fields.remove(key))
+            }
+            (Value::Object(fields), _) if fields.contains_key("containers") => {
+                others.push(single("pods", document)?)
+            }
+            (Value::Object(fields), _)
+                if fields.contains_key("apps") || fields.contains_key("groups") =>
+            {
+                others.push(single("groups", document)?);
+            }
+            (Value::Object(_), _) => apps.push(document),
+            _ => bail!("expected an app, a pod or a group"),
+        }
+    }
+    if apps.len() > 1 {
+        others.insert(
+            0,
+            Submission::new(Method::PUT, "apps?partialUpdate=false".into(), apps.into()),
+        );
+    } else if let Some(app) = apps.pop() {
+        others.insert(0, single("apps", app)?);
+    }
+    ensure!(!others.is_empty(), "there is no definition");
+    Ok(others)
+}
+
+/// Builds the request that creates or replaces one app, pod or group.
+pub(super) fn single(collection: &str, document: Value) -> anyhow::Result<Submission> {
+    let name = document["id"].as_str().context("a definition has no id")?.to_owned();
+    let id = if collection == "groups" && name == "/" {
+        String::new()
+    } else {
+        name.parse::<ServiceId>().map_err(anyhow::Error::msg)?.0
+    };
+    let route = format!("{collection}{id}?partialUpdate=false");
+    Ok(Submission { label: Some(name), ..Submission::new(Method::PUT, route, document) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn routes(text: &str) -> Vec<String> {
+        let all = submissions(parse(text).expect("valid")).expect("definitions");
+        all.into_iter().map(|it| it.route.replace("?partialUpdate=false", "")).collect()
+    }
+
+    #[test]
+    fn yaml_documents_become_one_request_per_kind() {
+        assert_eq!(routes("---\r\nid: web\r\ncmd: a\r\n...\r\n"), ["apps/web"]);
+        let text = "id: a\n---\nid: p\ncontainers: []\n---\nid: b\n---\nid: g\napps: []\n---\n";
+        assert_eq!(routes(text), ["apps", "pods/p", "groups/g"]);
+    }
+
+    #[test]
+    fn marathon_responses_are_unwrapped() {
+        assert_eq!(routes(r#"{"app": {"id": "/a/b"}}"#), ["apps/a/b"]);
+        assert_eq!(routes(r#"{"apps": [{"id": "a"}, {"id": "b"}]}"#), ["apps"]);
+    }
+
+    #[test]
+    fn syntax_errors_name_the_format_and_line() {
+        for (text, expected) in
+            [("{\n\"id\": ]", "invalid JSON"), ("id: a\nid: [b", "invalid YAML")]
+        {
+            let error = format!("{:#}", parse(text).expect_err("invalid"));
+            assert!(error.starts_with(expected) && error.contains("line"), "{error}");
+        }
+    }
+}

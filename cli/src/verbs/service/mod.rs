@@ -1,0 +1,90 @@
+//! `mesolith service`: runs and manages services on the built-in scheduler.
+
+mod apply;
+mod change;
+mod deploy;
+mod documents;
+mod import;
+mod inspect;
+mod logs;
+mod run;
+mod target;
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+
+use super::{Masters, block_on};
+
+const EXAMPLES: &str = "\
+A command that starts a deployment shows its progress, and exits with 0 if it succeeds or its
+canaries wait for promotion, and with 1 otherwise. Ctrl-C leaves the deployment running.
+
+Examples:
+  mesolith service run web --instances 3 -- 'python3 -m http.server $PORT'
+  mesolith service apply web.yaml
+  mesolith service list
+  mesolith service rollback web";
+
+/// Run, update and inspect long-running services
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Service {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    Run(Box<run::Run>),
+    Apply(apply::Apply),
+    #[command(visible_alias = "ls")]
+    List(inspect::List),
+    /// Show a service, its instances and what it waits for
+    Show(inspect::Inspect),
+    /// List the versions of a service, with their changes and outcomes
+    History(inspect::Inspect),
+    Scale(change::Scale),
+    Restart(change::Restart),
+    Rollback(change::Rollback),
+    Promote(change::Promote),
+    Cancel(change::Cancel),
+    #[command(visible_alias = "log")]
+    Logs(logs::Logs),
+    #[command(visible_alias = "rm")]
+    Remove(change::Remove),
+    Import(import::Import),
+}
+
+impl Service {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let leader = &self.masters.leader();
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Run(verb) => verb.run(leader).await.context("cannot run the service"),
+                Verb::Apply(verb) => verb.run(leader).await,
+                Verb::List(verb) => verb.run(leader).await.context("cannot list services"),
+                Verb::Show(verb) => verb.show(leader).await.context("cannot show the service"),
+                Verb::History(verb) => {
+                    verb.history(leader).await.context("cannot show the history")
+                }
+                Verb::Scale(verb) => verb.run(leader).await.context("cannot scale the service"),
+                Verb::Restart(verb) => verb.run(leader).await.context("cannot restart the service"),
+                Verb::Rollback(verb) => verb.run(leader).await.context("cannot roll back"),
+                Verb::Promote(verb) => {
+                    verb.run(leader).await.context("cannot promote the canaries")
+                }
+                Verb::Cancel(verb) => {
+                    verb.run(leader).await.context("cannot cancel the deployment")
+                }
+                Verb::Logs(verb) => verb.run(leader).await.context("cannot read the logs"),
+                Verb::Remove(verb) => verb.run(leader).await.context("cannot remove the service"),
+                Verb::Import(verb) => verb.run(leader).await.context("cannot import from Marathon"),
+            }
+        }))
+    }
+}
