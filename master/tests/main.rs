@@ -6,6 +6,7 @@ mod agents;
 mod events;
 mod groups;
 mod http;
+mod limits;
 mod maintenance;
 mod metrics;
 mod one_master;

@@ -21,6 +21,7 @@ from scenarios import (
     executor,
     failover,
     faults,
+    flood,
     fuzz,
     groups,
     kill,
@@ -48,6 +49,7 @@ from scenarios import (
     tasks,
     tutorial,
     upgrade,
+    vanished_scheduler,
     zk,
 )
 
@@ -58,6 +60,8 @@ SCENARIOS = {
     "access": access.run,
     "security": security.run,
     "serving": serving.run,
+    "flood": flood.run,
+    "vanished-scheduler": vanished_scheduler.run,
     "reconcile": reconcile.run,
     "reservations": reservations.run,
     "operators": operators.run,

@@ -1,5 +1,6 @@
 //! Authentication, authorization and rate limiting of clients.
 
+mod exposure;
 pub(crate) mod permissions;
 pub(crate) mod rate_limit;
 

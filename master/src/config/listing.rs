@@ -69,6 +69,11 @@ pub(super) fn domain<S: Serializer>(value: &Option<DomainInfo>, to: S) -> Result
     json.as_deref().map(String::from_utf8_lossy).serialize(to)
 }
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+pub(super) fn size<S: Serializer>(bytes: &u64, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&protocol::size_text::format(*bytes))
+}
+
 // These groups are shared with the agent, and list themselves.
 
 pub(super) fn tls<S: Serializer>(flags: &TlsFlags, to: S) -> Result<S::Ok, S::Error> {

@@ -1,6 +1,9 @@
 //! The flags that were added after [`Config`] was released.
 
+use std::time::Duration;
+
 use clap::{Args, Command, FromArgMatches};
+use protocol::{duration_text, size_text};
 
 use super::{Config, DnsFlags};
 
@@ -17,6 +20,13 @@ pub struct Options {
     /// The DNS server.
     #[command(flatten)]
     pub dns: DnsFlags,
+    /// Memory for all requests in flight, at least 128MB. Above it, the largest and oldest requests are aborted
+    #[arg(long, help_heading = "Network", env = "MESOLITH_MAX_REQUEST_MEMORY", value_name = "SIZE", default_value = "256MB", value_parser = size_text::parse)]
+    #[serde(serialize_with = "super::listing::size")]
+    pub max_request_memory: u64,
+    /// Disconnect a scheduler whose host acknowledges no TCP traffic for this long
+    #[arg(long, help_heading = "Network", env = "MESOLITH_SCHEDULER_CONNECTION_TIMEOUT", value_name = "DURATION", default_value = "1mins", value_parser = duration_text::parse)]
+    pub scheduler_connection_timeout: Duration,
 }
 
 impl Default for Options {
@@ -32,6 +42,15 @@ impl Default for Options {
 impl Options {
     /// Returns the problems that the flags' value parsers cannot detect. Runs at startup and for `--check`.
     pub(crate) fn problems(&self, config: &Config) -> Vec<String> {
-        self.dns.problems(config)
+        let mut problems = self.dns.problems(config);
+        // The largest gRPC message must fit beside other traffic.
+        if self.max_request_memory < 128 << 20 {
+            problems.push("--max-request-memory must be at least 128MB".to_owned());
+        }
+        if !(1..=86_400).contains(&self.scheduler_connection_timeout.as_secs()) {
+            problems
+                .push("--scheduler-connection-timeout must be between 1secs and 1days".to_owned());
+        }
+        problems
     }
 }

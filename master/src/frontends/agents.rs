@@ -24,6 +24,7 @@ use crate::service::master::Master;
 use crate::sessions::liveness::{HEARTBEAT_AGENTS_MAX, Heartbeats, aligned_interval};
 use crate::sessions::streams::Opened;
 use crate::wire::convert;
+use crate::wire::validate::size;
 
 #[derive(Clone, Debug)]
 pub(crate) struct AgentsService(pub(crate) Arc<Master>);
@@ -47,7 +48,14 @@ impl Agents for AgentsService {
         let first = tokio::time::timeout(self.0.config.agent_ping_timeout, incoming.message());
         let first = first.await.map_err(|_| {
             Status::deadline_exceeded("timed out waiting for the agent's registration")
-        })??;
+        })?;
+        let first = match first {
+            // Without authentication, only a small Hello is read. It identifies the agent in the log.
+            Err(_) if authenticated.is_err() => {
+                Some(FromAgent { message: Some(from_agent::Message::Hello(Hello::default())) })
+            }
+            first => first?,
+        };
         let Some(from_agent::Message::Hello(hello)) = first.and_then(|first| first.message) else {
             return Err(Status::invalid_argument("the first message must be a hello"));
         };
@@ -290,7 +298,10 @@ fn oversubscribe(
     (agent, session): (AgentId, Session),
     resources: &[v1::Resource],
 ) -> Option<(Command, usize)> {
-    match convert::resources::read(resources) {
+    let bytes = resources.iter().map(prost::Message::encoded_len).sum();
+    let estimate = size::bytes("the estimate", bytes, size::MESSAGE_BYTES_MAX)
+        .and_then(|()| convert::resources::read(resources).map_err(|error| error.to_string()));
+    match estimate {
         Ok(estimate) => {
             Some((agent::Oversubscribe { agent, session, estimate }.into(), resources.len()))
         }

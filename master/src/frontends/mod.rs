@@ -9,6 +9,7 @@ pub(crate) mod marathon;
 pub(crate) mod quorum_auth;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transport;
 pub(crate) mod ui;
 pub(crate) mod v0;
 pub(crate) mod v1;

@@ -73,6 +73,10 @@ pub(crate) struct MovableStream {
 }
 
 impl MovableStream {
+    pub(crate) fn tcp(&self) -> Option<&TcpStream> {
+        self.stream.as_ref()
+    }
+
     fn socket(&mut self) -> io::Result<Pin<&mut TcpStream>> {
         if let Some(handoff) = self.pending.take_if(|handoff| *handoff.is_moved.borrow())
             && let Some(stream) = self.stream.take()

@@ -137,6 +137,7 @@ async fn run_master(
     let access = Access::new(&config.access, &config.modules, Arc::clone(&security))?;
     let modules = MasterModules::start(&config.modules)?;
     let access = access.with_modules(&config.modules, &modules.all)?;
+    access.warn_of_exposure();
     let reloads = security.watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
     let (join_state, join_updates) = watch::channel(JoinState::Waiting(identity.clone()));
@@ -151,6 +152,7 @@ async fn run_master(
             may_join: config.join,
             features: FeatureGate::new(config.max_feature_level, connect_options.clone()),
         },
+        &options,
     );
     let bound = SocketAddr::new(config.ip, config.port);
     tracing::info!(address = %config.address(), %bound, "master listening");
@@ -296,6 +298,7 @@ fn start(
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         documents,
+        budget: services.budget.clone(),
         listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
         started: clock::wall(),
     });

@@ -26,15 +26,19 @@ use tonic::Status;
 use tower::ServiceExt;
 
 use super::capacity::{Capacity, Slot, link_descriptors};
+use crate::auth::Realm;
+use crate::config::Options;
 use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
+use crate::frontends::transport::{GrpcUpload, MeteredStream, PendingConnections, Socket, Upload};
 use crate::frontends::v0;
 use crate::quorum::features::FeatureGate;
-use crate::quorum::handoff::{Handoff, MovableStream};
+use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
+use crate::sessions::budget::{Budget, Class};
 
 /// Maximum size of a request head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -42,6 +46,8 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 const KEEPALIVE: Duration = Duration::from_secs(120);
 /// Longer than the agent ping timeout, so that a silent agent is not reported as disconnected.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum number of concurrent requests on one HTTP/2 connection.
+const STREAMS_MAX: u32 = 100;
 /// Delay after a failed accept.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -51,6 +57,7 @@ pub(crate) struct Services {
     quorum: QuorumServer<QuorumService>,
     quorum_auth: QuorumAuth,
     pub(crate) features: FeatureGate,
+    pub(crate) budget: Budget,
     tls: Option<Tls>,
     /// Set once this master has joined the quorum.
     master: Arc<OnceLock<Open>>,
@@ -64,13 +71,14 @@ struct Open {
 }
 
 impl Services {
-    pub(crate) fn new(quorum_auth: QuorumAuth, quorum: QuorumService) -> Self {
+    pub(crate) fn new(quorum_auth: QuorumAuth, quorum: QuorumService, options: &Options) -> Self {
         let tls = quorum.connect_options.tls.clone();
         let features = quorum.features.clone();
         Self {
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,
+            budget: Budget::new(options.max_request_memory as usize),
             tls,
             master: Arc::default(),
         }
@@ -99,7 +107,7 @@ impl Services {
 
     async fn handle(
         &self,
-        request: Request<Incoming>,
+        request: Request<Upload>,
         active: &ActiveRequest,
         handoff: &Handoff,
     ) -> Response<Body> {
@@ -112,11 +120,23 @@ impl Services {
                 active.pin();
                 handoff.move_to_raft().await;
             }
+            let request =
+                request.map(|it| GrpcUpload::admitted(it, Class::Raft, rpc::MAX_FRAME_BYTES));
             return grpc(self.quorum.clone().oneshot(request).await);
         }
         let is_agents = path.starts_with("/mesolith.agents.");
         match self.master.get().cloned() {
-            Some(open) if is_agents => grpc(open.agents.oneshot(request).await),
+            Some(open) if is_agents => {
+                let authenticated =
+                    open.master.access.authenticate(Realm::Agents, request.headers()).await;
+                let request = request.map(|upload| match authenticated {
+                    Ok(_) => {
+                        GrpcUpload::admitted(upload, Class::Agent, rpc::MAX_AGENT_MESSAGE_BYTES)
+                    }
+                    Err(_) => GrpcUpload::unauthenticated(upload),
+                });
+                grpc(open.agents.oneshot(request).await)
+            }
             Some(open) => api::handle(open.master, request).await,
             None if is_agents => {
                 let status = Status::unavailable("this master has not joined a quorum yet");
@@ -162,6 +182,7 @@ pub(crate) async fn serve(
 ) {
     let (services, tls) = (Arc::new(services), tls.map(Arc::new));
     let mut capacity = Capacity::new();
+    let mut pending = PendingConnections::new(services.budget.limit());
     let mut connections = JoinSet::new();
     loop {
         match listener.accept().await {
@@ -172,28 +193,32 @@ pub(crate) async fn serve(
                 let Ok(local) = stream.local_addr() else { continue };
                 let (services, tls) = (services.clone(), tls.clone());
                 let slot = capacity.admit(address.ip()).await;
+                let close = slot.connection.start_request().eviction();
+                let socket = Socket::new(&services.budget, pending.add(close).await);
                 let handoff = Handoff::new(raft.clone());
                 connections.spawn(handoff.clone().run(async move {
                     let served = Box::pin(async {
                         // Boxed, so that an established connection does not keep the handshake's memory.
                         let opening = Box::pin(async {
+                            let wrap = |it| socket.wrap(handoff.wrap(it));
                             let accepted = match &tls {
-                                Some(tls) => {
-                                    tls.accept_wrapped(stream, |it| handoff.wrap(it)).await
-                                }
-                                None => Ok(Accepted::Left(handoff.wrap(stream))),
+                                Some(tls) => tls.accept_wrapped(stream, wrap).await,
+                                None => Ok(Accepted::Left(wrap(stream))),
                             };
                             let stream = accepted.inspect_err(|error| {
                                 tracing::debug!(%error, %address, "TLS handshake failed");
                             });
-                            select_protocol(stream.ok()?, address, local, &services, &slot).await
+                            select_protocol(stream.ok()?, address, local, &services, &slot, &socket)
+                                .await
                         });
                         let Some(stream) = opening.await else { return };
-                        serve_http(stream, Peer(address.ip()), services, &slot, handoff).await;
+                        serve_http(stream, Peer(address.ip()), services, &slot, &socket, handoff)
+                            .await;
                     });
                     tokio::select! {
                         () = served => {}
                         () = slot.connection.evicted() => {}
+                        () = socket.evicted() => {}
                     }
                 }));
             }
@@ -208,12 +233,13 @@ pub(crate) async fn serve(
 
 /// Returns the connection if its first bytes are HTTP, and serves it to its end if they are v0.
 async fn select_protocol(
-    stream: Accepted<MovableStream>,
+    stream: Accepted<MeteredStream>,
     peer: SocketAddr,
     local: SocketAddr,
     services: &Services,
     slot: &Slot,
-) -> Option<Box<Replay<Accepted<MovableStream>>>> {
+    socket: &Socket,
+) -> Option<Box<Replay<Accepted<MeteredStream>>>> {
     let origin = Origin { peer, is_tls: matches!(stream, Accepted::Right(_)) };
     match tokio::time::timeout(IDLE_TIMEOUT, libprocess::sniff(stream)).await {
         Ok(Ok((Protocol::Http, stream))) => return Some(Box::new(stream)),
@@ -222,7 +248,7 @@ async fn select_protocol(
         Ok(Ok((Protocol::V0, stream))) => loop {
             if let Some(open) = services.master.get() {
                 let pin = || slot.connection.start_request();
-                Box::pin(open.v0.clone().serve(stream, origin, local, pin)).await;
+                Box::pin(open.v0.clone().serve(stream, socket, origin, local, pin)).await;
                 break;
             }
             tokio::time::sleep(ACCEPT_RETRY).await;
@@ -233,10 +259,11 @@ async fn select_protocol(
 }
 
 async fn serve_http(
-    stream: Box<Replay<Accepted<MovableStream>>>,
+    stream: Box<Replay<Accepted<MeteredStream>>>,
     peer: Peer,
     services: Arc<Services>,
     slot: &Slot,
+    socket: &Socket,
     handoff: Handoff,
 ) {
     let mut builder = auto::Builder::new(handoff.clone());
@@ -252,13 +279,16 @@ async fn serve_http(
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (services, handoff) = (services.clone(), handoff.clone());
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(socket.clone());
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));
+        let request = Upload::wrap(request, socket, &active);
         Box::pin(async move {
             let response = if is_allowed {
                 services.handle(request, &active, &handoff).await

@@ -22,6 +22,7 @@ use crate::service::documents::Documents;
 use crate::service::modules::MasterModules;
 use crate::service::queries::Queries;
 use crate::service::render::Rendered;
+use crate::sessions::budget::Budget;
 use crate::sessions::confirmed::Confirmed;
 use crate::sessions::rejection_log::RejectionLog;
 use crate::sessions::render_pool::RenderPool;
@@ -52,6 +53,8 @@ pub(crate) struct Master {
     pub(crate) render_pool: RenderPool<Rendered>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) documents: Arc<Documents>,
+    /// The memory of requests in flight.
+    pub(crate) budget: Budget,
     /// Slots for event subscribers.
     pub(crate) listeners: Arc<Semaphore>,
     pub(crate) started: Time,

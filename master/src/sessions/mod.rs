@@ -1,5 +1,6 @@
 //! Per-client state: open streams, their send queues, and response rendering.
 
+pub(crate) mod budget;
 pub(crate) mod confirmed;
 pub(crate) mod liveness;
 pub(crate) mod outbox;

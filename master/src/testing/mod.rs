@@ -46,7 +46,13 @@ pub async fn open_journal(
         features,
     };
     tokio::spawn(async move {
-        serve(listener, None, Services::new(QuorumAuth::Open, service), threads.handle()).await;
+        serve(
+            listener,
+            None,
+            Services::new(QuorumAuth::Open, service, &crate::Options::default()),
+            threads.handle(),
+        )
+        .await;
         drop(threads);
     });
     Ok(journal)

@@ -1,27 +1,22 @@
-//! Request bodies, response bodies and error responses.
+//! Response bodies and error responses.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{
-    ALLOW, CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
-};
-use http::{HeaderMap, Response, StatusCode};
+use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Empty, Full, LengthLimitError, Limited};
-use hyper::body::{Body as _, Incoming};
+use http_body_util::{BodyExt, Empty, Full};
 use protocol::media::ContentType;
-use protocol_server::http::gzip::{self, DecompressError};
 use statemachine::Rejection;
 
 use super::outcome::OUTCOME;
 use crate::auth::{Realm, Unauthenticated};
 use crate::service::operator::OperatorError;
+use crate::sessions::budget::Evicted;
 
-/// Maximum size of a request body.
-const BODY_BYTES_MAX: usize = 16 << 20;
 /// Maximum time to receive a request body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A response body.
 pub(crate) type Body = UnsyncBoxBody<Bytes, BoxError>;
@@ -30,7 +25,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// Boxes any body.
 pub(crate) fn boxed<B>(body: B) -> Body
 where
-    B: http_body_util::BodyExt<Data = Bytes> + Send + 'static,
+    B: BodyExt<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
     body.map_err(Into::into).boxed_unsync()
@@ -60,54 +55,6 @@ pub(crate) fn json(body: impl Into<Bytes>) -> Response<Body> {
     buffered(ContentType::Json.as_str(), body)
 }
 
-/// Why a body could not be read.
-#[derive(Debug)]
-pub(crate) enum BodyError {
-    TooLarge,
-    TooSlow,
-    Broken(String),
-}
-
-/// Reads a complete body, and decompresses it if it is gzip-encoded.
-pub(crate) async fn collect(
-    mut incoming: Incoming,
-    headers: &HeaderMap,
-) -> Result<Bytes, BodyError> {
-    // A declared length above the limit is rejected immediately.
-    if incoming.size_hint().lower() > BODY_BYTES_MAX as u64 {
-        tokio::spawn(drain(incoming));
-        return Err(BodyError::TooLarge);
-    }
-    let collected = Limited::new(&mut incoming, BODY_BYTES_MAX).collect();
-    let collected = tokio::time::timeout(BODY_TIMEOUT, collected).await;
-    let body = match collected.map_err(|_| BodyError::TooSlow)? {
-        Ok(collected) => collected.to_bytes(),
-        Err(error) if error.is::<LengthLimitError>() => {
-            tokio::spawn(drain(incoming));
-            return Err(BodyError::TooLarge);
-        }
-        Err(error) => {
-            return Err(BodyError::Broken(format!("cannot read the request body: {error}")));
-        }
-    };
-    match headers.get(CONTENT_ENCODING).map(HeaderValue::as_bytes) {
-        Some(b"gzip") => match gzip::decompress(&body, BODY_BYTES_MAX) {
-            Ok(body) => Ok(body.into()),
-            Err(DecompressError::TooLarge) => Err(BodyError::TooLarge),
-            Err(error) => Err(BodyError::Broken(error.to_string())),
-        },
-        _ => Ok(body),
-    }
-}
-
-/// Discards the rest of a rejected body. Closing a connection with unread bytes resets it, and a client that is still
-/// writing would never receive the response.
-async fn drain(mut incoming: Incoming) {
-    let rest = async { while let Some(Ok(_)) = incoming.frame().await {} };
-    // A slow client has already been sent the response.
-    let _ = tokio::time::timeout(BODY_TIMEOUT, rest).await;
-}
-
 /// The reason for an error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ApiError {
@@ -125,13 +72,18 @@ pub(crate) enum ApiError {
     /// Holds the allowed methods and the received one.
     MethodNotAllowed(&'static str, String),
     NotAcceptable,
-    TooLarge,
+    /// The body exceeds this limit.
+    TooLarge(usize),
     TooSlow,
     UnsupportedMediaType,
     NotImplemented(String),
     /// A limit was reached. Holds the retry delay.
     TooMany(Duration, String),
     Unavailable(String),
+    /// The request was evicted from the memory budget, before or during its execution.
+    Evicted {
+        is_executing: bool,
+    },
     /// The outcome of the call is unknown.
     OutcomeUnknown,
     /// Redirects the request to the leader.
@@ -141,6 +93,12 @@ pub(crate) enum ApiError {
 impl From<Unauthenticated> for ApiError {
     fn from(Unauthenticated(realm): Unauthenticated) -> Self {
         Self::Unauthenticated(realm)
+    }
+}
+
+impl From<Evicted> for ApiError {
+    fn from(_: Evicted) -> Self {
+        Self::Evicted { is_executing: false }
     }
 }
 
@@ -186,9 +144,9 @@ impl ApiError {
                 "Expecting 'Accept' to allow 'application/x-protobuf' or 'application/json'"
                     .to_owned(),
             ),
-            Self::TooLarge => (
+            Self::TooLarge(limit) => (
                 StatusCode::PAYLOAD_TOO_LARGE,
-                format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes"),
+                format!("the request body exceeds the limit of {limit} bytes"),
             ),
             Self::TooSlow => (
                 StatusCode::REQUEST_TIMEOUT,
@@ -201,6 +159,7 @@ impl ApiError {
             Self::NotImplemented(text) => (StatusCode::NOT_IMPLEMENTED, text),
             Self::TooMany(retry_after, text) => return too_many(retry_after, text),
             Self::Unavailable(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
+            Self::Evicted { is_executing } => return evicted(is_executing),
             Self::OutcomeUnknown => return outcome_unknown(),
             Self::Redirect(location) => return redirect(&location),
         };
@@ -238,6 +197,15 @@ fn outcome_unknown() -> Response<Body> {
     let mut response = buffered("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response.headers_mut().insert(OUTCOME, HeaderValue::from_static("UNKNOWN"));
+    response
+}
+
+fn evicted(is_executing: bool) -> Response<Body> {
+    let mut response = ApiError::Unavailable(Evicted.to_string()).into_response();
+    response.headers_mut().insert(RETRY_AFTER, 1.into());
+    if is_executing {
+        response.headers_mut().insert(OUTCOME, HeaderValue::from_static("UNKNOWN"));
+    }
     response
 }
 

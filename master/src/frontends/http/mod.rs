@@ -9,6 +9,7 @@ pub(crate) mod document;
 pub(crate) mod leader;
 pub(crate) mod outcome;
 pub(crate) mod read;
+mod receive;
 pub(crate) mod route;
 
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, Request, Response};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use protocol_server::http::request_log::RequestLog;
 
-use body::{ApiError, BodyError, collect};
+use body::ApiError;
 pub(crate) use body::{Body, boxed};
 use caller::Authenticated;
 pub(crate) use caller::Peer;
@@ -35,29 +36,22 @@ use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
 use crate::frontends::marathon;
+use crate::frontends::transport::Upload;
 use crate::frontends::ui;
 use crate::frontends::v1::operator;
 use crate::frontends::v1::scheduler;
 use crate::service::master::Master;
 
 /// Handles one HTTP request.
-pub(crate) async fn handle(master: Arc<Master>, request: Request<Incoming>) -> Response<Body> {
+pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Response<Body> {
     let log = RequestLog::start(&request, request.extensions().get::<Peer>().map(|peer| peer.0));
-    let (mut parts, incoming) = request.into_parts();
+    let (mut parts, upload) = request.into_parts();
     protocol_server::http::keep_last_headers(&mut parts.headers);
     let is_head = parts.method == Method::HEAD;
-    let body = match collect(incoming, &parts.headers).await {
-        Ok(body) => body,
-        Err(error) => {
-            let response = error.into_response();
-            log.finish(response.status(), None);
-            return response;
-        }
-    };
     master.counters.count("http_requests");
     let _in_flight = master.counters.requests.enter();
     let mut response =
-        dispatch(&master, &mut parts, body).await.unwrap_or_else(ApiError::into_response);
+        serve(&master, &mut parts, upload).await.unwrap_or_else(ApiError::into_response);
     read::mark_now(&master, &mut response);
     cross_site::restrict_reads(&parts, response.headers_mut());
     let mut response = compress::compress(&master, &parts.headers, response).await;
@@ -79,11 +73,31 @@ fn strip_body(response: &mut Response<Body>) {
     *response.body_mut() = body::empty();
 }
 
-async fn dispatch(
+/// Admits a request by its head, and only then receives its body and dispatches it.
+async fn serve(
     master: &Arc<Master>,
     parts: &mut Parts,
-    body: Bytes,
+    upload: Upload,
 ) -> Result<Response<Body>, ApiError> {
+    let route = match admit(master, parts).await {
+        Ok(route) => route,
+        Err(error) => {
+            receive::reject(upload, parts);
+            return Err(error);
+        }
+    };
+    let is_public = route.realm(&parts.method).is_none();
+    let (body, lease) = receive::body(upload, parts, is_public).await?;
+    // A handler can wait for minutes, and holds the body meanwhile.
+    tokio::select! {
+        biased;
+        response = dispatch(master, route, parts, body) => response,
+        _ = lease.eviction().wait() => Err(ApiError::Evicted { is_executing: true }),
+    }
+}
+
+/// Routes and authenticates a request.
+async fn admit(master: &Master, parts: &mut Parts) -> Result<Route, ApiError> {
     if let Some(firewall) = &master.config.access.operators.firewall_rules
         && firewall.disables(&route::decode(parts.uri.path()))
     {
@@ -97,8 +111,16 @@ async fn dispatch(
     {
         parts.extensions.insert(Authenticated(principal));
     }
-    let parts = &*parts;
     cross_site::check(parts)?;
+    Ok(route)
+}
+
+async fn dispatch(
+    master: &Arc<Master>,
+    route: Route,
+    parts: &Parts,
+    body: Bytes,
+) -> Result<Response<Body>, ApiError> {
     match route {
         Route::Scheduler => scheduler::handle(master, parts, body).await,
         // Boxed, so that the frequent scheduler calls do not pay for the size of these futures.
@@ -115,21 +137,5 @@ async fn dispatch(
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => files::handle(master, endpoint, parts).await,
         Route::Classic(endpoint) => Box::pin(classic::handle(master, endpoint, parts, &body)).await,
-    }
-}
-
-impl From<BodyError> for ApiError {
-    fn from(error: BodyError) -> Self {
-        match error {
-            BodyError::TooLarge => Self::TooLarge,
-            BodyError::TooSlow => Self::TooSlow,
-            BodyError::Broken(cause) => Self::BadRequest(cause),
-        }
-    }
-}
-
-impl BodyError {
-    fn into_response(self) -> Response<Body> {
-        ApiError::from(self).into_response()
     }
 }

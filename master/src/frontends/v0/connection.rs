@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::authentication::Grant;
-use super::{Frontend, MASTER_ID, MESSAGE_BYTES_MAX, Session, UNAUTHENTICATED_BYTES_MAX};
+use super::{Frontend, MASTER_ID, Session, message_bytes_max};
 use crate::quorum::leadership::LeaderStatus;
 
 /// How long a message waits for a new leader's first commit. Drivers take seconds to retry.
@@ -71,13 +71,11 @@ impl Connection {
     async fn dispatch(&mut self, envelope: &Envelope) -> Result<(), Reject> {
         let Envelope { from, to, name, body, .. } = envelope;
         let body = body.as_deref().ok_or_else(|| {
-            Reject::Abort(format!("The message exceeds the limit of {MESSAGE_BYTES_MAX} bytes"))
+            let needs_authentication = self.needs_authentication();
+            let limit = message_bytes_max(needs_authentication);
+            let phase = if needs_authentication { " before authentication" } else { "" };
+            Reject::Abort(format!("The message exceeds the limit of {limit} bytes{phase}"))
         })?;
-        if body.len() > UNAUTHENTICATED_BYTES_MAX && self.needs_authentication() {
-            return Err(Reject::Abort(format!(
-                "The message exceeds the limit of {UNAUTHENTICATED_BYTES_MAX} bytes before authentication"
-            )));
-        }
         if to != MASTER_ID {
             return self.continue_authentication(envelope, body).map_err(Reject::Drop);
         }

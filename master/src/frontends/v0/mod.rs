@@ -15,7 +15,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use libprocess::{Dialer, Inbound, Origin, Pid, RejectionLog};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::auth::Realm;
+use crate::frontends::transport::{Socket, UNAUTHENTICATED_BYTES_MAX};
 use crate::service::master::Master;
+use crate::sessions::budget::Class;
 use authentication::Authenticator;
 use connection::Connection;
 use session::Session;
@@ -24,9 +27,6 @@ use session::Session;
 const MASTER_ID: &str = "master";
 /// Maximum size of a message, the same as for a v1 request.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Maximum size of a message that is decoded before a required authentication. A decoded message
-/// can be 64 times larger.
-const UNAUTHENTICATED_BYTES_MAX: usize = 64 << 10;
 
 /// The texts of Mesos, which frameworks match on.
 const DISCONNECTED: &str = "Framework disconnected";
@@ -54,12 +54,14 @@ impl Frontend {
     pub(crate) async fn serve<G>(
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Unpin,
+        socket: &Socket,
         origin: Origin,
         local: SocketAddr,
         pin: impl Fn() -> G,
     ) {
         let is_receiver = |id: &str| id == MASTER_ID || id.starts_with(authentication::ID_PREFIX);
-        let mut inbound = Inbound::new(stream, origin.peer.ip(), is_receiver, MESSAGE_BYTES_MAX);
+        let limit = message_bytes_max(self.master.access.requires(Realm::Scheduler));
+        let mut inbound = Inbound::new(stream, origin.peer.ip(), is_receiver, limit);
         let Some(first) = inbound.next(&self.log).await else { return };
         let Some(own_pid) = self.own_pid(&first.host, local) else { return };
         let mut connection = Connection::new(self.clone(), origin, own_pid);
@@ -68,7 +70,13 @@ impl Frontend {
             connection.receive(&envelope).await;
             if guard.is_none() && connection.has_session(&envelope.from) {
                 guard = Some(pin());
+                socket.establish();
+                socket.require_acks(self.master.options.scheduler_connection_timeout);
             }
+            drop(envelope);
+            socket.consume(usize::MAX);
+            socket.set_class(Class::of_client(!connection.grants.is_empty()));
+            inbound.set_body_bytes_max(message_bytes_max(connection.needs_authentication()));
             next = inbound.next(&self.log).await;
         }
     }
@@ -84,6 +92,10 @@ impl Frontend {
     fn session(&self, pid: &Pid) -> Option<Arc<Session>> {
         lock(&self.sessions).get(pid).cloned()
     }
+}
+
+fn message_bytes_max(needs_authentication: bool) -> usize {
+    if needs_authentication { UNAUTHENTICATED_BYTES_MAX } else { MESSAGE_BYTES_MAX }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

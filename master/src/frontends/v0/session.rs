@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, Reject};
 use super::{DISCONNECTED, Frontend, REMOVED, lock};
+use crate::frontends::transport::set_ack_timeout;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 use crate::service::scheduler::{self, Client, ValidCall};
@@ -155,7 +156,9 @@ async fn run(
     requests: mpsc::Receiver<Request>,
 ) {
     let Session { pid, own_pid, origin, .. } = &*session;
-    let link = match permit.connect(own_pid, pid).await {
+    let ack_timeout = frontend.master.options.scheduler_connection_timeout;
+    let link = match permit.connect_with(own_pid, pid, |it| set_ack_timeout(it, ack_timeout)).await
+    {
         Ok(link) => link,
         Err(error) => {
             let remedy = "set LIBPROCESS_IP to an address that the master can reach";

@@ -15,6 +15,7 @@ use protocol::v1::scheduler::call::Type;
 use super::stream;
 use crate::frontends::http::body::{ApiError, Body, status};
 use crate::frontends::http::{caller, leader};
+use crate::frontends::transport::Socket;
 use crate::service::master::Master;
 use crate::service::scheduler::{self, CallError, Client, ValidCall, events};
 use crate::sessions::streams::Encoding;
@@ -57,6 +58,9 @@ async fn subscribe(
     }
     let (stream_id, encoding) = (scheduler::new_stream_id(), Encoding::RecordIo(content_type));
     let opened = scheduler::subscribe(master, client, &stream_id, encoding, call).await?;
+    if let Some(socket) = parts.extensions.get::<Socket>() {
+        socket.require_acks(master.options.scheduler_connection_timeout);
+    }
     let heartbeat = encoding.encode(&events::heartbeat());
     let mut response = stream::response(master, opened, content_type, ([], heartbeat));
     if let Ok(stream_id) = HeaderValue::from_str(&stream_id) {

@@ -37,6 +37,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     metrics.gauge("master/operator_event_stream_subscribers", operators);
     metrics.gauge("master/event_queue_messages", master.inbox.waiting() as f64);
     master.counters.add_to(&mut metrics);
+    master.budget.add_metrics(&mut metrics);
     add_journal(&mut metrics, master);
     protocol_server::metrics::host::add(&mut metrics);
     master.access.security.add_metrics(&mut metrics);

@@ -7,6 +7,7 @@ use super::OperatorError;
 use crate::auth::Permissions;
 use crate::leader::Caller;
 use crate::service::master::Master;
+use crate::wire::validate::size;
 
 /// The context that a front end supplies with a mutating call.
 #[derive(Clone, Debug)]
@@ -34,6 +35,7 @@ impl Change {
         command: impl Into<Command>,
     ) -> Result<Result<Reply, Rejection>, OperatorError> {
         let mut command = command.into();
+        size::operator_command(&command).map_err(OperatorError::Invalid)?;
         // A rejection or a no-op commits nothing, so a deposed leader could otherwise decide it on
         // stale state.
         let deposed = |_| OperatorError::Unavailable("No leader elected".to_owned());

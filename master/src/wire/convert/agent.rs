@@ -13,6 +13,7 @@ use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState
 
 use super::{decode_own, inventory, resources};
 use crate::config::Config;
+use crate::wire::validate::size;
 
 /// The default port of an agent's HTTP API.
 const AGENT_PORT: i32 = 5051;
@@ -45,6 +46,9 @@ pub(crate) enum HelloError {
     /// The inventory is invalid.
     #[error("invalid inventory: {0}")]
     Inventory(String),
+    /// A field exceeds its size limit.
+    #[error("{0}")]
+    TooLarge(String),
     /// The agent's resources are invalid.
     #[error(transparent)]
     Resources(#[from] ResourceError),
@@ -70,6 +74,7 @@ pub(crate) fn read(
     if agent.is_none() && !hello.agent_id.is_empty() && !may_adopt {
         return Err(HelloError::Id(hello.agent_id.clone()));
     }
+    size::hello(hello).map_err(HelloError::TooLarge)?;
     let description = describe(hello)?;
     match (&description.domain, &config.allocation.domain) {
         (Some(_), None) => return Err(HelloError::Domain),

@@ -16,11 +16,16 @@ use statemachine::offer::{
     Constraint, Group, OfferConstraints, PATTERNS_MAX, Pattern, Predicate, Selector,
 };
 
+use crate::wire::validate::size;
+
 /// Maximum number of constraints over all roles of a framework. Mesos has no limit.
 const CONSTRAINTS_MAX: usize = 10_000;
 
 /// Validates and converts the offer constraints of a framework with these roles.
 pub(crate) fn read(roles: &[Role], wire: Option<&Wire>) -> Result<OfferConstraints, String> {
+    if let Some(wire) = wire {
+        size::message("OfferConstraints", wire, size::FRAMEWORK_BYTES_MAX)?;
+    }
     let mut constraints = BTreeMap::new();
     let mut count = 0;
     for (role, given) in wire.into_iter().flat_map(|wire| &wire.role_constraints) {

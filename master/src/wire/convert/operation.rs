@@ -105,7 +105,9 @@ fn with_id(name: &str) -> Fault {
 /// Converts a RESERVE. With a source, it changes existing reservations. Here and below, `offered` is the offer's role,
 /// or `None` for an operator.
 pub(crate) fn reserve(source: &[Resource], target: &[Resource], offered: Option<&str>) -> Request {
-    let target = given(target, offered);
+    let target = validate::size::reservations(target)
+        .map_err(Into::into)
+        .and_then(|()| given(target, offered));
     if source.is_empty() {
         return Request::Reserve(target);
     }

@@ -10,6 +10,7 @@ use statemachine::{
 };
 
 use super::{decode_own, from_seconds, seconds, time_info};
+use crate::wire::validate::size;
 
 /// An invalid status update.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,10 +21,13 @@ pub(crate) enum StatusError {
     /// The state is unknown.
     #[error("a status update must have a state")]
     State,
+    #[error("{0}")]
+    TooLarge(String),
 }
 
 /// Converts an agent's status update. The payload holds the fields that the state machine does not store itself.
 pub(crate) fn read(status: TaskStatus) -> Result<Status, StatusError> {
+    size::message("TaskStatus", &status, size::MESSAGE_BYTES_MAX).map_err(StatusError::TooLarge)?;
     let state = TaskState::from_number(status.state).ok_or(StatusError::State)?;
     let update = update_id(status.uuid()).ok_or(StatusError::Uuid)?;
     let source = match status.source() {

@@ -41,6 +41,7 @@ pub(crate) fn scheduler_call(call: &Call) -> Result<Type, String> {
     {
         check_uuid(&acknowledge.uuid)?;
     }
+    super::size::scheduler_call(call)?;
     Ok(r#type)
 }
 

@@ -35,6 +35,7 @@ pub(super) fn check_of_group(
     context: ValidationContext<'_>,
 ) -> Result<(), String> {
     check_id(executor)?;
+    super::size::message("ExecutorInfo", executor, super::size::MESSAGE_BYTES_MAX)?;
     if executor.r#type.is_none() {
         return Err("'ExecutorInfo.type' must be set".to_owned());
     }

@@ -11,6 +11,7 @@ const FAILOVER_TIMEOUT_SECONDS_MAX: f64 = 9_223_372_036.0;
 
 /// Validates a `FrameworkInfo`. The error is the message of the ERROR event.
 pub(crate) fn framework(info: &FrameworkInfo, suppressed: &[String]) -> Result<(), String> {
+    super::size::message("FrameworkInfo", info, super::size::FRAMEWORK_BYTES_MAX)?;
     check_id(info)?;
     let roles = check_roles(info)?;
     check_failover_timeout(info)?;

@@ -5,6 +5,7 @@ mod command;
 mod executor;
 mod framework;
 mod group;
+pub(crate) mod size;
 mod task;
 
 use protocol::v1::Resource;

@@ -120,9 +120,20 @@ pub struct LinkPermit {
 impl LinkPermit {
     /// Opens a link that carries messages from `from` to `to`.
     pub async fn connect(self, from: &Pid, to: &Pid) -> io::Result<Link> {
+        self.connect_with(from, to, |_| ()).await
+    }
+
+    /// Like [`connect`](Self::connect), and lets `configure` set socket options.
+    pub async fn connect_with(
+        self,
+        from: &Pid,
+        to: &Pid,
+        configure: impl FnOnce(&TcpStream),
+    ) -> io::Result<Link> {
         let connect = Box::pin(async {
             let stream = self.connect_tcp(to).await?;
             stream.set_nodelay(true)?;
+            configure(&stream);
             let Some(tls) = self.dialer.tls.as_ref().filter(|_| self.origin.is_tls) else {
                 return Ok(Either::Left(stream));
             };

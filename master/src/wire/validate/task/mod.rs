@@ -69,6 +69,7 @@ pub(super) fn shares_cgroups(task: &TaskInfo) -> bool {
 }
 
 fn check(task: &TaskInfo, context: ValidationContext<'_>) -> Result<(), String> {
+    super::size::message("TaskInfo", task, super::size::MESSAGE_BYTES_MAX)?;
     check_kill_policy(task.kill_policy.as_ref())?;
     not_negative("Task", "max_completion_time", task.max_completion_time.as_ref())?;
     let invalid = |kind: &str, cause: &str| format!("Task uses invalid {kind}: {cause}");
