@@ -8,61 +8,61 @@ use history::log::log;
 use journal::{Entry, Hash};
 use serde::Serialize;
 
-/// What several journals have in common.
+/// The result of comparing several journals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Comparison {
-    /// How far each goes, in the order in which they were given.
+    /// The bounds of each journal, in argument order.
     pub journals: Vec<JournalBounds>,
-    /// First and last entry that all of them have; none if there is no such entry.
+    /// The first and last entry that all journals contain, if any.
     pub shared: Option<(u64, u64)>,
-    /// The first entry that is not the same in all of them.
+    /// The first entry that differs between the journals.
     pub parting: Option<Divergence>,
 }
 
-/// How far one journal goes.
+/// The bounds of one journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct JournalBounds {
-    /// Where it lies.
+    /// The journal's directory.
     pub dir: String,
-    /// Whose it is; empty as long as the cluster has no id.
+    /// The cluster id, which is empty until one is assigned.
     pub cluster_id: String,
-    /// First entry that it still has.
+    /// The first retained entry.
     pub first: u64,
-    /// Last entry.
+    /// The last entry.
     pub last: Option<u64>,
-    /// Up to here entries are known to be committed.
+    /// The last entry known to be committed.
     pub committed: Option<u64>,
 }
 
-/// Where histories part.
+/// The point at which journals diverge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Divergence {
-    /// The entry.
+    /// The first differing entry.
     pub index: u64,
-    /// Whether they may have parted before, where not all of them go back to.
+    /// Whether they may have diverged earlier, in entries that not every journal retains.
     pub or_earlier: bool,
-    /// What is told there, each with those who tell it.
+    /// The distinct versions of that entry.
     pub sides: Vec<Side>,
 }
 
-/// One of the histories.
+/// One version of a differing entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Side {
-    /// Who tells it.
+    /// The journals that contain this version.
     pub dirs: Vec<String>,
-    /// The chain up to the entry.
+    /// The chain hash up to the entry.
     pub hash: String,
-    /// The entry, a line for each event.
+    /// The entry's events, one line each.
     pub lines: Vec<String>,
 }
 
-/// Reads as little as it can: it takes the hashes as they are written, which `verify` checks.
+/// Compares journals by their stored hashes, which `verify` checks, and so reads few entries.
 ///
 /// # Errors
-/// When an entry that is looked at cannot be read.
+/// Fails if a required entry cannot be read.
 pub fn compare(journals: &[Journal]) -> Result<Comparison, JournalError> {
     let bounds: Vec<_> = journals.iter().map(|journal| journal.reader.bounds()).collect();
-    let reach = |(journal, bounds): (&Journal, &::journal::Bounds)| JournalBounds {
+    let to_bounds = |(journal, bounds): (&Journal, &::journal::Bounds)| JournalBounds {
         dir: journal.dir().display().to_string(),
         cluster_id: journal.cluster_id(),
         first: bounds.first,
@@ -78,10 +78,14 @@ pub fn compare(journals: &[Journal]) -> Result<Comparison, JournalError> {
         Some((first, last)) => parting(journals, first, last)?,
         None => None,
     };
-    Ok(Comparison { journals: journals.iter().zip(&bounds).map(reach).collect(), shared, parting })
+    Ok(Comparison {
+        journals: journals.iter().zip(&bounds).map(to_bounds).collect(),
+        shared,
+        parting,
+    })
 }
 
-/// The first entry in which they differ: from there on all do.
+/// Finds the first differing entry. All later hashes differ too.
 fn parting(
     journals: &[Journal],
     first: u64,
@@ -119,7 +123,7 @@ fn is_same(journals: &[Journal], index: u64) -> Result<bool, JournalError> {
     Ok(hashes.windows(2).all(|pair| pair[0] == pair[1]))
 }
 
-/// The chain up to an entry that is there.
+/// Returns the chain hash up to a retained entry.
 fn hash(journal: &Journal, index: u64) -> Result<Hash, JournalError> {
     let entry: Option<Entry> = journal.reader.entries(index..=index).next().transpose()?;
     Ok(entry.map(|entry| entry.hash).unwrap_or_default())
@@ -174,7 +178,7 @@ mod tests {
     use super::*;
     use history::testing::{Step, story, written};
 
-    /// Compares journals whose batch with this number, if any, was decided a little later.
+    /// Compares journals whose batches are slightly delayed from the given position on.
     fn check(altered: &[Option<usize>], parts: bool) {
         let dirs: Vec<_> = altered
             .iter()
@@ -203,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn journals_of_several_clusters_are_told_to_be_so() {
-        let reach = |cluster_id: &str| JournalBounds {
+    fn journals_of_different_clusters_are_reported() {
+        let to_bounds = |cluster_id: &str| JournalBounds {
             dir: "d".into(),
             cluster_id: cluster_id.into(),
             first: 0,
@@ -212,7 +216,7 @@ mod tests {
             committed: Some(1),
         };
         let check = |others: &str, expected: &str| {
-            let journals = vec![reach("a"), reach(others)];
+            let journals = vec![to_bounds("a"), to_bounds(others)];
             let text = Comparison { journals, shared: Some((0, 1)), parting: None }.to_string();
             assert_eq!(text.lines().next(), Some(expected));
         };
@@ -221,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_entry_that_differs_is_found() {
+    fn first_differing_entry_is_found() {
         check(&[None, None], false);
         for altered in 0..story().len() {
             check(&[None, Some(altered)], true);

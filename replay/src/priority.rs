@@ -1,11 +1,11 @@
 //! Lowers the CPU priority of replay so that it does not slow a master on the same host.
 
-/// How much less than others whoever reads a journal asks for the processors: a thirtieth of a share.
+/// Gives replay about a thirtieth of the CPU weight of a normal process.
 const NICENESS: i32 = 15;
 
-/// Leaves the processors to a master on the same machine, as long as it needs them: its decisions must not take longer
-/// because somebody reads its journal. For the thread that calls this, and for those that it starts.
+/// Lowers the priority of the calling thread and the threads that it starts, so that reading a journal does not delay a
+/// master on the same host.
 pub fn stand_back() {
-    // where it is not allowed, reading is still better than not reading
+    // If this is not permitted, continue at normal priority.
     let _ = rustix::process::nice(NICENESS);
 }

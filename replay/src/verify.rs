@@ -12,70 +12,70 @@ use journal::ReadError;
 use serde::Serialize;
 use statemachine::{State, invariants};
 
-/// A journal without a fault.
+/// The result of verifying an intact journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct VerifyReport {
-    /// First entry that is still there.
+    /// The first retained entry.
     pub first: u64,
-    /// Last entry.
+    /// The last entry.
     pub last: u64,
-    /// First and last entries of what the archives lack between these.
+    /// The inclusive ranges in between that the archives lack.
     pub gaps: Vec<(u64, u64)>,
-    /// Up to here entries are known to be committed.
+    /// The last entry known to be committed.
     pub committed: u64,
-    /// Events in the entries that are there.
+    /// The number of events in the retained entries.
     pub events: u64,
-    /// Snapshots whose state is the one that the events lead to.
+    /// The number of snapshots that matched the replayed state.
     pub snapshots_compared: u64,
-    /// Snapshots that are whole, and older than what is left of the history.
+    /// The number of intact snapshots that are older than the retained entries.
     pub snapshots_unreached: u64,
-    /// The chain up to the last entry.
+    /// The chain hash up to the last entry.
     pub hash: String,
     /// Fingerprint of the state after the last entry; equal on every master at the same entry.
     pub digest: String,
 }
 
-/// Something that is wrong with what is written, although every byte of it is as it was written.
+/// A logical error in a journal whose bytes are intact.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Found {
-    /// The state breaks an invariant.
+    /// The state violates an invariant.
     #[error("the state after entry {index} violates an invariant: {violations}")]
     Violation {
-        /// The entry that breaks it.
+        /// The entry that introduces the violation.
         index: u64,
-        /// Which, and how.
+        /// The violated invariants, with details.
         violations: String,
     },
     /// Time runs backwards.
     #[error("entry {index} has an earlier timestamp than its predecessor")]
     Backwards {
-        /// The entry.
+        /// The entry with the earlier timestamp.
         index: u64,
     },
-    /// A snapshot is not what the events lead to.
+    /// A snapshot differs from the replayed state.
     #[error("the snapshot at {index} differs from the replayed state")]
     OtherState {
-        /// Its last entry.
+        /// The snapshot's last entry.
         index: u64,
     },
 }
 
-/// Why a journal is not known to be sound.
+/// Why verification failed.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// It cannot be read, because of damage or for another reason.
+    /// The journal is corrupt or otherwise unreadable.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// It is wrong.
+    /// The journal's content is inconsistent.
     #[error(transparent)]
     Found(#[from] Found),
-    /// It lies beside the identity of a member of another cluster.
+    /// The identity file belongs to another cluster.
     #[error("{0} belongs to another cluster: the entries belong to cluster {1}")]
     Foreign(PathBuf, String),
 }
 
 impl VerifyError {
-    /// Whether the journal is damaged or wrong, rather than absent or not to be read by us.
+    /// Returns whether the journal is corrupt or inconsistent, as opposed to absent or inaccessible.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Journal(error) => error.is_damage(),
@@ -84,18 +84,18 @@ impl VerifyError {
     }
 }
 
-/// Reads and folds everything that is there.
+/// Reads and applies all retained entries.
 ///
 /// # Errors
-/// The first fault, by index and file.
+/// Returns the first problem, with its index or file.
 pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
     let snapshots = journal.reader.verify_files().map_err(JournalError::from)?;
     let bounds = journal.reader.bounds();
-    let mut fold = Fold::new(journal.oldest()?);
-    fold.check(&State::default())?;
-    let first = fold.next;
+    let mut checker = Checker::new(journal.oldest()?);
+    checker.check(&State::default())?;
+    let first = checker.next;
     let bases = journal.reader.snapshot_indexes().map_err(JournalError::from)?;
-    // what no entry leads to is compared with nothing, and may be of another cluster all the same
+    // A snapshot without retained entries cannot be compared, but may still belong to another cluster.
     for index in bases.iter().filter(|index| journal.is_gone(**index)) {
         journal.base(*index)?;
     }
@@ -107,7 +107,7 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
     for decoded in journal.decoded(bounds.first..=u64::MAX) {
         let decoded = match decoded {
             Err(JournalError::Read(ReadError::Gap { last, .. })) => {
-                fold = Fold::new(journal.past_behind(last)?);
+                checker = Checker::new(journal.past_behind(last)?);
                 continue;
             }
             decoded => decoded?,
@@ -116,39 +116,39 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
         journal.reader.verify_term(index, own, term).map_err(JournalError::from)?;
         term = own;
         events += decoded.batch.records.iter().map(|it| it.events.len() as u64).sum::<u64>();
-        // what lies before the oldest snapshot that is left can only be read
-        if index >= fold.next {
-            fold.take(&decoded)?;
+        // Entries before the oldest retained snapshot can be read but not applied.
+        if index >= checker.next {
+            checker.take(&decoded)?;
         }
         while bases.next_if(|base| *base < index).is_some() {}
         if bases.next_if_eq(&index).is_some() {
-            compare(&fold.state, journal.base(index)?, index)?;
+            compare(&checker.state, journal.base(index)?, index)?;
             compared += 1;
         }
     }
-    let cluster = &fold.state.cluster.id;
+    let cluster = &checker.state.cluster.id;
     if !cluster.is_empty() && **cluster != *journal.cluster_id() {
         return Err(VerifyError::Foreign(journal.dir().join(MARK), cluster.to_string()));
     }
     Ok(VerifyReport {
         first: bounds.first,
-        last: fold.next.saturating_sub(1),
+        last: checker.next.saturating_sub(1),
         gaps: journal.gaps().collect(),
         committed: bounds.committed.unwrap_or(0),
         events,
         snapshots_compared: compared,
         snapshots_unreached: snapshots - compared,
         hash: journal.reader.hash().to_string(),
-        digest: hex::text(&fold.state.digest()),
+        digest: hex::text(&checker.state.digest()),
     })
 }
 
-struct Fold {
+struct Checker {
     state: State,
     next: u64,
 }
 
-impl Fold {
+impl Checker {
     fn new(past: Past) -> Self {
         Self { state: past.state, next: past.index + 1 }
     }
@@ -156,8 +156,8 @@ impl Fold {
     fn take(&mut self, Decoded { place, batch, .. }: &Decoded) -> Result<(), Found> {
         let index = place.index;
         self.next = index + 1;
-        // Entries of the journal's own have no records; neither has the batch with which a new leader finds out
-        // how far the journal goes.
+        // Internal Raft entries have no records, nor has the batch with which a new leader finds the end of the
+        // journal.
         if batch.records.is_empty() {
             return Ok(());
         }
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_master_wrote_is_sound() {
+    fn intact_journal_verifies() {
         let batches = story();
         let mut state = State::default();
         for batch in &batches {
@@ -222,22 +222,22 @@ mod tests {
         let events = batches.len() as u64;
         let mut steps = steps(batches);
         steps.insert(5, Step::Snapshot);
-        let sound = check(steps).expect("a sound journal");
-        assert_eq!((sound.events, sound.snapshots_compared), (events, 1));
-        assert_eq!(sound.digest, hex::text(&state.digest()));
+        let report = check(steps).expect("an intact journal");
+        assert_eq!((report.events, report.snapshots_compared), (events, 1));
+        assert_eq!(report.digest, hex::text(&state.digest()));
     }
 
-    /// Those from before the oldest state are read, though there is nothing to fold them into.
+    /// Events before the oldest state are counted although they cannot be applied.
     #[test]
-    fn all_events_that_are_there_are_counted() {
+    fn all_retained_events_are_counted() {
         let dir = with_newest_state(&Tape::of_agents().batches());
         let journal = Journal::open(dir.path()).expect("a journal");
         let lines = log(&journal, 0..=u64::MAX).expect("a log").count() as u64;
         assert!(lines > 1);
-        assert_eq!(verify(&journal).expect("sound").events, lines);
+        assert_eq!(verify(&journal).expect("readable").events, lines);
     }
 
-    /// No entry is left that would tell.
+    /// No retained entry could reveal the mismatch.
     #[test]
     fn an_old_snapshot_of_another_cluster_is_named() {
         let mut batches = Tape::of_agents().batches();
@@ -251,12 +251,12 @@ mod tests {
         std::fs::copy(old.path(), &path).expect("copied");
         let journal = Journal::open(dir.path()).expect("a journal");
         let expected = format!("{} is corrupt: it belongs to cluster other", path.display());
-        assert_eq!(verify(&journal).expect_err("another's").to_string(), expected);
+        assert_eq!(verify(&journal).expect_err("another cluster").to_string(), expected);
         let index = journal.reader.snapshot_indexes().expect("readable")[0];
-        assert_eq!(journal.base(index).expect_err("another's").to_string(), expected);
+        assert_eq!(journal.base(index).expect_err("another cluster").to_string(), expected);
     }
 
-    /// One that a peer has sent is newer than all entries, too.
+    /// A snapshot received from a peer is also newer than all entries.
     #[test]
     fn a_newer_snapshot_of_another_cluster_is_named() {
         let mut batches = Tape::of_agents().batches();
@@ -268,13 +268,14 @@ mod tests {
         let newer = files(other.path(), "snapshot-").pop().expect("a snapshot");
         let path = dir.path().join(newer.file_name().expect("a name"));
         std::fs::copy(&newer, &path).expect("copied");
-        let error = |dir| verify(&Journal::open(dir).expect("a journal")).expect_err("another's");
+        let error =
+            |dir| verify(&Journal::open(dir).expect("a journal")).expect_err("another cluster");
         let alone = error(dir.path()).to_string();
         assert!(
             alone.contains(&format!("the index of the local snapshot {}", path.display())),
             "{alone}"
         );
-        // so that nobody knows whether it had peers
+        // Without the identity file, it is unknown whether the master had peers.
         std::fs::remove_file(dir.path().join(MARK)).expect("removed");
         let expected = format!("{} is corrupt: it belongs to cluster other", path.display());
         assert_eq!(error(dir.path()).to_string(), expected);
@@ -283,16 +284,16 @@ mod tests {
     #[test]
     fn an_event_that_breaks_an_invariant_is_found_by_its_index() {
         let mut batches = story();
-        // The resources of the agent that registered last come back while they are in use.
+        // Registering the agent again frees resources that are still in use.
         let again = agent_again(&batches);
         batches.push(again);
         let error = check(steps(batches)).expect_err("an agent twice").to_string();
         assert!(error.contains("violates an invariant"), "{error}");
     }
 
-    /// A task that uses more than its agent has, and is over right after.
+    /// A task uses more than its agent has, and terminates in the next entry.
     #[test]
-    fn what_a_later_event_mends_is_found_too() {
+    fn violation_repaired_by_a_later_event_is_found() {
         let mut tape = Tape::new();
         tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
         let framework = tape.step("Subscribe", |world| world.framework(&["*"]));
@@ -336,14 +337,14 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_that_lost_its_tail_is_damaged() {
+    fn journal_without_its_tail_is_corrupt() {
         let dir = written(steps(story()));
         std::fs::remove_file(dir.path().join("tail.redb")).expect("removed");
         let error = Journal::open(dir.path()).expect_err("half a journal");
         assert!(error.is_damage(), "{error}");
     }
 
-    /// The registration of a story once more, over its own agent.
+    /// Returns a duplicate of the scenario's agent registration.
     fn agent_again(batches: &[Batch]) -> Batch {
         let registers = |batch: &&Batch| batch.records[0].events[0].name() == "AgentRegistered";
         batches.iter().find(registers).expect("the story has an agent").clone()

@@ -9,18 +9,18 @@ use crate::journal::{Journal, JournalError};
 use crate::past::Past;
 use crate::renderer::Place;
 
-/// What comes after a state.
+/// The next step of a replay.
 #[derive(Debug)]
 pub enum Next {
-    /// To be folded into it.
+    /// A batch to apply.
     Batch(Place, Batch),
-    /// These first and last entries are missing. Folding goes on from the oldest state behind them.
+    /// A gap, with its first and last index. Replay resumes from the oldest state after the gap.
     Behind((u64, u64), Box<Past>),
 }
 
 impl Journal {
-    /// The batches of the entries in `range`, as far as they are there, in order. Entries of the journal's
-    /// own, and those in which nothing was decided, are passed over. Ends after the first error that is no gap.
+    /// Iterates over the retained batches in `range`, in order. Skips internal Raft entries and empty batches. Stops
+    /// after the first error other than a gap.
     pub fn batches(
         &self,
         range: RangeInclusive<u64>,
@@ -31,27 +31,27 @@ impl Journal {
         })
     }
 
-    /// What follows the state after an entry, up to another entry.
+    /// Iterates over the replay steps after entry `index`, up to entry `to`.
     pub fn next_after(
         &self,
         index: u64,
         to: u64,
     ) -> impl Iterator<Item = Result<Next, JournalError>> {
-        let mut folded = index;
-        self.batches(index + 1..=to).filter_map(move |decided| match decided {
+        let mut applied = index;
+        self.batches(index + 1..=to).filter_map(move |item| match item {
             Err(JournalError::Read(ReadError::Gap { first, last })) => {
                 Some(self.past_behind(last).map(|past| {
-                    folded = past.index;
+                    applied = past.index;
                     Next::Behind((first, last), Box::new(past))
                 }))
             }
-            // that state may be later than the first entries behind the gap
-            Ok((place, _)) if place.index <= folded => None,
-            decided => Some(decided.map(|(place, batch)| Next::Batch(place, batch))),
+            // The state after a gap may already include the first entries that follow the gap.
+            Ok((place, _)) if place.index <= applied => None,
+            item => Some(item.map(|(place, batch)| Next::Batch(place, batch))),
         })
     }
 
-    /// All batches without a word of gaps: for those who do not fold them.
+    /// Iterates over the retained batches without reporting gaps, for callers that do not apply them.
     pub fn batches_left(
         &self,
         range: RangeInclusive<u64>,
@@ -66,14 +66,14 @@ mod tests {
     use crate::testing::{Step, story, written};
 
     #[test]
-    fn all_that_was_decided_comes_back_in_order() {
+    fn batches_are_returned_in_order() {
         let dir = written(story().into_iter().map(Step::Batch).collect());
         let journal = Journal::open(dir.path()).expect("a journal");
-        let all: Vec<_> = journal.batches(0..=u64::MAX).map(|it| it.expect("sound")).collect();
+        let all: Vec<_> = journal.batches(0..=u64::MAX).map(|it| it.expect("readable")).collect();
         let batches: Vec<_> = all.iter().map(|(_, batch)| batch.clone()).collect();
         assert_eq!(batches, story());
         let (third, last) = (all[2].0.index, all[3].0.index);
-        let some = journal.batches(third..=last).map(|it| it.expect("sound"));
+        let some = journal.batches(third..=last).map(|it| it.expect("readable"));
         assert_eq!(some.collect::<Vec<_>>(), all[2..4]);
     }
 }

@@ -11,52 +11,52 @@ use statemachine::{Batch, Time};
 use crate::journal::{Journal, JournalError};
 use crate::renderer::Place;
 
-/// How many entries a thread takes at a time.
+/// Entries per unit of work of a read-ahead thread.
 const CHUNK: u64 = 1024;
-/// How many threads there are at most: more are faster than anybody folds.
+/// Maximum number of threads. More would decode faster than the consumer can apply.
 const THREADS: usize = 4;
-/// How many chunks of each may wait.
-const WAITING: usize = 2;
+/// Maximum number of decoded chunks queued per thread.
+const QUEUED_CHUNKS: usize = 2;
 
-/// An entry, and the batch in it.
+/// A decoded entry.
 #[derive(Debug)]
 pub struct Decoded {
     pub place: Place,
     pub kind: Kind,
-    /// Without records for entries of the journal's own.
+    /// Has no records for internal Raft entries.
     pub batch: Batch,
 }
 
 type Item = Result<Decoded, JournalError>;
 
-/// Ends after the first error that is no gap.
+/// An iterator over decoded entries. Stops after the first error other than a gap.
 #[derive(Debug)]
 pub enum Decoding<'a> {
-    /// One after another.
+    /// Decodes on the calling thread.
     Here(&'a Reader, Entries<'a>),
-    /// With the help of others.
+    /// Decodes on read-ahead threads.
     Ahead(Ahead),
-    /// Something could not be read.
+    /// A read has failed.
     Failed,
 }
 
-/// Chunks that threads decode in turn.
+/// Receives chunks from the read-ahead threads in round-robin order.
 #[derive(Debug)]
 pub struct Ahead {
     reader: Arc<Reader>,
-    /// What is in no chunk that has been taken.
+    /// The entries not yet received.
     rest: Range<u64>,
     threads: Vec<Receiver<Vec<Item>>>,
     chunk: vec::IntoIter<Item>,
 }
 
 impl Journal {
-    /// What the entries in `range` hold, as far as they are there.
+    /// Decodes the retained entries in `range`.
     pub fn decoded(&self, range: RangeInclusive<u64>) -> Decoding<'_> {
         let end = self.last().map_or(0, |last| last.min(*range.end()) + 1);
         let count = end.saturating_sub(*range.start());
-        let is_whole = *range.start() >= self.first() && self.reader.gaps().is_empty();
-        if self.reads_ahead && count > CHUNK && is_whole {
+        let is_complete = *range.start() >= self.first() && self.reader.gaps().is_empty();
+        if self.reads_ahead && count > CHUNK && is_complete {
             return Decoding::Ahead(Ahead::new(&self.reader, *range.start()..end));
         }
         Decoding::Here(&self.reader, self.reader.entries(range))
@@ -67,19 +67,19 @@ impl Ahead {
     fn new(reader: &Arc<Reader>, range: Range<u64>) -> Self {
         let count = thread::available_parallelism().map_or(1, |it| it.get().min(THREADS)) as u64;
         let threads = (0..count).map(|place| {
-            let (sender, receiver) = mpsc::sync_channel(WAITING);
+            let (sender, receiver) = mpsc::sync_channel(QUEUED_CHUNKS);
             let (reader, range) = (Arc::clone(reader), range.clone());
             let decode = move || {
                 let mut from = range.start + place * CHUNK;
                 while from < range.end {
-                    // nobody waits when enough has been read
+                    // The consumer has stopped reading.
                     if sender.send(decode_chunk(&reader, from, range.end)).is_err() {
                         break;
                     }
                     from += count * CHUNK;
                 }
             };
-            // what a thread does not do is done by whoever waits for it
+            // If the thread cannot start, the consumer decodes its chunks itself.
             drop(thread::Builder::new().name("decode".into()).spawn(decode));
             receiver
         });
@@ -117,7 +117,7 @@ impl Iterator for Decoding<'_> {
 }
 
 fn decode_chunk(reader: &Reader, start: u64, end: u64) -> Vec<Item> {
-    // with the one before it, which the first is chained to
+    // Also read the preceding entry, to verify the hash chain of the first one.
     let before = start.saturating_sub(1).max(reader.bounds().first);
     let entries = reader.entries(before..end.min(start + CHUNK));
     let is_before = |entry: &Entry| entry.index < start;
@@ -141,9 +141,8 @@ mod tests {
     use super::*;
     use crate::testing::{Step, story, written};
 
-    /// What helpers decode is what is decoded without them, and so is what is damaged.
     #[test]
-    fn helpers_change_nothing() {
+    fn read_ahead_returns_the_same_entries() {
         let mut batches = story();
         let last = batches[batches.len() - 1].clone();
         batches.extend((0..CHUNK * 5).map(|_| last.clone()));
@@ -152,7 +151,7 @@ mod tests {
         let ahead = Journal::open_with(dir.path(), &[]).expect("a journal");
         let end = here.last().expect("entries");
         let all = |journal: &Journal, range: RangeInclusive<u64>| -> Vec<_> {
-            let decoded = journal.decoded(range).map(|it| it.expect("sound"));
+            let decoded = journal.decoded(range).map(|it| it.expect("readable"));
             decoded.map(|it| (it.place, it.kind, it.batch)).collect()
         };
         for range in [0..=u64::MAX, 7..=end, 1..=CHUNK, 1..=CHUNK + 1, 3..=2 * CHUNK + 2, end..=end]
@@ -161,6 +160,6 @@ mod tests {
         }
         assert!(matches!(ahead.decoded(0..=u64::MAX), Decoding::Ahead(_)));
         let mut some = ahead.decoded(0..=u64::MAX);
-        assert!(some.next().is_some(), "and whoever helps ends when nobody reads on");
+        assert!(some.next().is_some(), "the threads must exit when the reader is dropped");
     }
 }

@@ -13,7 +13,7 @@ use crate::hex;
 use crate::moment;
 use crate::names::Names;
 
-/// Facts so far, and the wire ids for more.
+/// Accumulates facts and converts numeric ids to v1 ids.
 pub(crate) struct Describer<'a> {
     pub(crate) names: &'a Names,
     pub(crate) facts: Facts,
@@ -46,7 +46,7 @@ impl<'a> Describer<'a> {
         }
     }
 
-    /// Our numbers are counts and terms; none comes near the limit.
+    /// Adds a number. Counts and terms never come near `i64::MAX`.
     pub(crate) fn number(self, name: &'static str, number: u64) -> Self {
         self.with(name, Fact::Number(i64::try_from(number).unwrap_or(i64::MAX)))
     }
@@ -93,7 +93,7 @@ impl<'a> Describer<'a> {
         self.list("offer_ids", names)
     }
 
-    /// Whose offers these were, as far as that is known.
+    /// Adds the frameworks, agents and roles of the offers, where known.
     pub(crate) fn whose(self, ids: &[OfferId]) -> Self {
         let names = self.names;
         let found: Vec<_> = ids.iter().filter_map(|id| names.offered.find(*id)).collect();
@@ -107,7 +107,7 @@ impl<'a> Describer<'a> {
         self.text("task_id", &*key.task).framework(key.framework)
     }
 
-    /// Where a task runs, if that is known.
+    /// Adds the task's agent and role, if known.
     pub(crate) fn home(self, key: &TaskKey) -> Self {
         match self.names.placements.find(key) {
             Some((agent, role)) => self.agent(agent).text("role", &**role),
@@ -130,15 +130,15 @@ impl<'a> Describer<'a> {
 
     pub(crate) fn status(self, status: &Status) -> Self {
         let source = task_status::Source::try_from(status.source as i32);
-        let said = self
+        let described = self
             .text("state", state(status.state))
             .optional("source", source.ok().map(|source| source.as_str_name()))
             .optional("reason", status.reason.and_then(reason));
-        let said = match &status.update {
-            Some(update) => said.uuid(&update.0),
-            None => said,
+        let described = match &status.update {
+            Some(update) => described.uuid(&update.0),
+            None => described,
         };
-        said.optional("message", status.message.as_deref())
+        described.optional("message", status.message.as_deref())
     }
 }
 
@@ -147,12 +147,12 @@ pub(crate) fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
     names.into_iter().collect()
 }
 
-/// The v1 name: the numbers are the same.
+/// Returns the v1 name of a task state. The enum numbers are identical.
 pub fn state(state: TaskState) -> &'static str {
     WireState::try_from(state as i32).map_or("TASK_UNKNOWN", |state| state.as_str_name())
 }
 
-/// The v1 name, if v1 has such a reason.
+/// Returns the v1 name of a reason, if v1 defines it.
 pub fn reason(reason: Reason) -> Option<&'static str> {
     task_status::Reason::try_from(reason.0).ok().map(|reason| reason.as_str_name())
 }

@@ -10,14 +10,14 @@ use crate::journal::{Journal, JournalError};
 use crate::moment::{self, Moment};
 use crate::past::PastError;
 
-/// Where a history begins and ends.
+/// The bounds of the retained history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// First entry after which the state can be known.
+    /// The first entry after which the state can be reconstructed.
     pub first: u64,
-    /// Newest entry; none while there is nothing.
+    /// The newest entry, or `None` if the journal is empty.
     pub last: Option<u64>,
-    /// When the last decisions up to either were taken, if any was.
+    /// The times of the last batches at or before `first` and `last`, if any.
     pub times: Option<(Time, Time)>,
 }
 
@@ -33,10 +33,10 @@ impl fmt::Display for Extent {
 }
 
 impl Journal {
-    /// Where its history begins and ends.
+    /// Returns the bounds of the history.
     ///
     /// # Errors
-    /// When something cannot be read.
+    /// Fails if the journal cannot be read.
     pub fn extent(&self) -> Result<Extent, JournalError> {
         if self.is_whole() {
             return self.extent_of_entries();
@@ -45,7 +45,7 @@ impl Journal {
         self.extent_from(oldest.index, Some(oldest.state.cluster.now))
     }
 
-    /// Where the entries begin and end that can be read, if only without a state.
+    /// Returns the bounds of the readable entries, including those for which no state can be reconstructed.
     fn extent_of_entries(&self) -> Result<Extent, JournalError> {
         let first = self.first();
         let begin = self.next_time(first, self.last().map_or(first, |last| last + 1))?;
@@ -53,12 +53,12 @@ impl Journal {
     }
 
     fn extent_from(&self, first: u64, begin: Option<Time>) -> Result<Extent, JournalError> {
-        let (kept, last) = (self.first(), self.last());
-        let end = last.map_or(kept, |last| last + 1);
+        let (first_retained, last) = (self.first(), self.last());
+        let end = last.map_or(first_retained, |last| last + 1);
         let mut times = begin.map(|begin| (begin, begin));
-        // entries of the journal's own have no time: the last batch before them does
+        // Internal Raft entries have no time, so use the last batch before them.
         let mut index = end;
-        while let (Some((begin, _)), true) = (times, index > kept) {
+        while let (Some((begin, _)), true) = (times, index > first_retained) {
             index -= 1;
             if let Some(batch) = self.batch(index)? {
                 times = Some((begin, batch.at));
@@ -68,17 +68,17 @@ impl Journal {
         Ok(Extent { first, last, times })
     }
 
-    /// The entries from one moment to another, both included. What is not there yet may be asked for.
+    /// Returns the inclusive range of entries between two moments. `to` may be in the future.
     ///
     /// # Errors
-    /// When the history ends before `from` or begins after `to`, no file holds anything between them, or something cannot
-    /// be read.
+    /// Fails if the history ends before `from` or begins after `to`, the range lies in a gap, or the journal cannot be
+    /// read.
     pub fn range(&self, from: Moment, to: Moment) -> Result<RangeInclusive<u64>, PastError> {
         let end = self.last().map_or(self.first(), |last| last + 1);
         let begin = match from {
             Moment::Index(index) => index,
             Moment::Time(time) => match self.first_since(time)? {
-                // what has left the history since then is asked for, too
+                // The range includes the entries pruned since that time.
                 first if first == self.first() && self.begins_after(time).unwrap_or(true) => {
                     first.saturating_sub(1)
                 }
@@ -94,7 +94,7 @@ impl Journal {
         if let Moment::Time(time) = to
             && last.is_none_or(|last| last < begin)
         {
-            // nothing happened between the two, or nobody knows
+            // The range is empty. Fail if that is only because of a gap.
             self.last_until(time)?;
         }
         let in_gap =
@@ -109,10 +109,10 @@ impl Journal {
         }
     }
 
-    /// That a moment is not one after the newest entry.
+    /// Checks that a moment is not after the newest entry.
     ///
     /// # Errors
-    /// It is, or the journal cannot be read.
+    /// Fails if it is, or if the journal cannot be read.
     pub fn reached(&self, moment: Moment) -> Result<(), PastError> {
         let end = self.last().map_or(self.first(), |last| last + 1);
         let is_reached = match moment {
@@ -126,17 +126,17 @@ impl Journal {
         if is_reached { Ok(()) } else { Err(self.outside(moment)) }
     }
 
-    /// That there is no state at a moment, and where there are some.
+    /// Builds the error for a moment without a state, with the bounds of the history.
     pub fn outside(&self, moment: Moment) -> PastError {
         outside(moment, self.extent())
     }
 
-    /// That there is no entry at a moment, and where there are some.
+    /// Builds the error for a moment without an entry, with the bounds of the retained entries.
     pub fn not_there(&self, moment: Moment) -> PastError {
         outside(moment, self.extent_of_entries())
     }
 
-    /// The first entry that was decided at this time or later; the one to come if there is none.
+    /// Returns the first entry at or after `time`, or the next index if there is none.
     pub fn first_since(&self, time: Time) -> Result<u64, JournalError> {
         let mut low = self.first();
         let mut high = self.last().map_or(low, |last| last + 1);
@@ -150,15 +150,15 @@ impl Journal {
         Ok(low)
     }
 
-    /// Whether the oldest state that is left is of a later time.
+    /// Returns whether the oldest retained state is later than `time`.
     pub fn begins_after(&self, time: Time) -> Result<bool, JournalError> {
         Ok(!self.is_whole() && time < self.oldest_base()?.state.cluster.now)
     }
 
-    /// The last entry that was decided up to this time, if there is one.
+    /// Returns the last entry at or before `time`, if any.
     ///
     /// # Errors
-    /// When it may lie in a gap, or something cannot be read.
+    /// Fails if that entry may be in a gap, or the journal cannot be read.
     pub(crate) fn last_until(&self, time: Time) -> Result<Option<u64>, JournalError> {
         let since = self.first_since(time.after_ms(1))?;
         if let Some((first, last)) = self.gaps().find(|(_, last)| since <= *last)
@@ -169,7 +169,7 @@ impl Journal {
         Ok(since.checked_sub(1))
     }
 
-    /// The first entry of these that was decided at some time, and that time.
+    /// Returns the first entry in `from..end` that has a time, and that time.
     fn next_time(&self, from: u64, end: u64) -> Result<Option<(u64, Time)>, JournalError> {
         let gaps = self.reader.gaps();
         for index in (from..end).filter(|index| !gaps.iter().any(|gap| gap.contains(index))) {

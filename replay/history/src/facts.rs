@@ -16,24 +16,24 @@ use crate::filter::Field;
 use crate::names::Names;
 use crate::suggest::short;
 
-/// One value.
+/// The value of one field of an event or a state item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(untagged)]
 pub enum Fact {
-    /// An id, a name, or words.
+    /// An id, a name or a message.
     Text(String),
-    /// A number.
+    /// An integer.
     Number(i64),
     /// Several ids or names.
     List(Vec<String>),
 }
 
-/// What one event says: names, such as `task_id`, and values, in an order that reads well.
+/// The named fields of an event, such as `task_id`, in display order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts(pub Vec<(Cow<'static, str>, Fact)>);
 
 impl Fact {
-    /// Whether it says nothing.
+    /// Returns whether the value is an empty string or list.
     pub fn is_empty(&self) -> bool {
         match self {
             Self::Text(text) => text.is_empty(),
@@ -42,7 +42,7 @@ impl Fact {
         }
     }
 
-    /// The ids, names or words in it.
+    /// Returns the strings in the value.
     pub fn texts(&self) -> &[String] {
         match self {
             Self::Text(text) => std::slice::from_ref(text),
@@ -53,19 +53,18 @@ impl Fact {
 }
 
 impl Facts {
-    /// What is said under this name.
+    /// Returns the value of a field.
     pub fn get(&self, name: &str) -> Option<&Fact> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, fact)| fact)
     }
 
-    /// The same without the cluster's id in ids that are made of it: `S0` for an agent. Wherever names are
-    /// asked for, these will do.
+    /// Strips the cluster prefix from generated ids, which leaves `S0` for an agent. All filters accept short ids.
     #[must_use]
     pub fn shortened(mut self, cluster: &str) -> Self {
-        let made = [Field::Framework, Field::Agent, Field::Offer];
+        let generated = [Field::Framework, Field::Agent, Field::Offer];
         let shorten = |text: &mut String| *text = short(text, cluster).to_owned();
         for (name, fact) in &mut self.0 {
-            if made.iter().any(|field| field.facts().contains(&&**name)) {
+            if generated.iter().any(|field| field.facts().contains(&&**name)) {
                 match fact {
                     Fact::Text(text) => shorten(text),
                     Fact::List(list) => list.iter_mut().for_each(shorten),
@@ -115,12 +114,12 @@ impl<'de> Deserialize<'de> for Facts {
     }
 }
 
-/// An event's facts, with the wire ids of its place in the journal.
+/// Returns an event's facts, with the v1 ids valid at its position in the journal.
 pub(crate) fn of(event: &Event, names: &Names) -> Facts {
     Describer::new(names).describe(event)
 }
 
-/// `eng guarantees cpus:2;mem:64 limits cpus:4`, or `eng none`.
+/// Formats a quota as `eng guarantees cpus:2;mem:64 limits cpus:4`, or `eng none`.
 fn quota(role: &Role, quota: &Quota) -> String {
     let amounts = |word: &str, amounts: &Amounts| {
         let parts: Vec<_> = amounts.iter().map(|(name, it)| format!("{name}:{it}")).collect();
@@ -133,7 +132,7 @@ fn quota(role: &Role, quota: &Quota) -> String {
     format!("{role}{}{}", amounts("guarantees", guarantees), amounts("limits", limits))
 }
 
-/// For whom some of these are.
+/// Returns the roles for which any of the resources are reserved.
 fn reserved(resources: &[&Resources]) -> Vec<Role> {
     let roles: BTreeSet<_> =
         resources.iter().flat_map(|it| it.iter()).filter_map(Resource::role).collect();
@@ -368,7 +367,7 @@ mod tests {
 
     use super::*;
 
-    /// Every event that was ever written, one a line: number, name, and a batch in hex.
+    /// Every released event, one per line: number, name, and a batch in hex.
     const GOLDEN: &str = include_str!("../../../statemachine/tests/golden/events.txt");
 
     fn golden() -> impl Iterator<Item = Event> {
@@ -382,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn every_event_names_what_it_touches() {
+    fn every_event_has_a_subject_field() {
         for event in golden() {
             let facts = of(&event, &Names::at_start());
             // Keys of the events that concern roles, retention, calls or the whole cluster, which have no id.
@@ -402,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn no_event_says_a_thing_twice() {
+    fn event_fields_are_unique() {
         for event in golden() {
             let facts = of(&event, &Names::at_start()).0;
             let names: BTreeSet<_> = facts.iter().map(|(name, _)| &**name).collect();

@@ -6,29 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::facts::Facts;
 use crate::line::Line;
 
-/// Something that events can be asked for by.
+/// A field by which events can be filtered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
-    /// What kind of event it is.
+    /// The event kind.
     Event,
-    /// The command that it comes from.
+    /// The command that produced the event.
     Cause,
-    /// On whose behalf that was.
+    /// The principal of that command.
     Principal,
-    /// A framework that it names.
+    /// A framework that the event mentions.
     Framework,
-    /// A task that it names.
+    /// A task that the event mentions.
     Task,
-    /// An agent that it names.
+    /// An agent that the event mentions.
     Agent,
-    /// An offer or inverse offer that it names.
+    /// An offer or inverse offer that the event mentions.
     Offer,
-    /// A role that it names; those below it are part of it.
+    /// A role that the event mentions. A filter on a role also matches its descendants.
     Role,
 }
 
 impl Field {
-    /// All of them.
+    /// Every field.
     pub const ALL: [Self; 8] = [
         Self::Event,
         Self::Cause,
@@ -40,7 +40,7 @@ impl Field {
         Self::Role,
     ];
 
-    /// Its name, in questions and answers.
+    /// Returns the name used in requests and responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Event => "event",
@@ -54,7 +54,7 @@ impl Field {
         }
     }
 
-    /// Names of the facts that say it.
+    /// Returns the keys of the facts that hold this field.
     pub fn facts(self) -> &'static [&'static str] {
         match self {
             Self::Event | Self::Cause | Self::Principal => &[],
@@ -66,10 +66,10 @@ impl Field {
         }
     }
 
-    /// All that these facts name of it.
+    /// Returns this field's values in `facts`.
     pub fn named(self, facts: &Facts) -> impl Iterator<Item = &str> {
-        let said = facts.0.iter().filter(move |(name, _)| self.facts().contains(&&**name));
-        said.flat_map(|(name, fact)| {
+        let matching = facts.0.iter().filter(move |(name, _)| self.facts().contains(&&**name));
+        matching.flat_map(|(name, fact)| {
             fact.texts().iter().map(move |text| match &**name {
                 "weights" => text.rsplit_once('=').map_or(&**text, |(role, _)| role),
                 "quotas" => text.split_once(' ').map_or(&**text, |(role, _)| role),
@@ -78,7 +78,7 @@ impl Field {
         })
     }
 
-    /// All that a line says of it.
+    /// Returns this field's values in a log line.
     pub fn of(self, line: &Line) -> impl Iterator<Item = &str> {
         let own = match self {
             Self::Event => Some(&*line.event),
@@ -89,7 +89,8 @@ impl Field {
         own.into_iter().chain(self.named(&line.facts))
     }
 
-    /// Whether `name` is asked for. Of ids that begin with the cluster's the rest is enough, such as `S0`.
+    /// Returns whether `name` matches the filter value `asked`. Generated ids match without the cluster prefix, as in
+    /// `S0`.
     pub fn is_asked(self, asked: &str, name: &str) -> bool {
         let is_part = || match self {
             Self::Role => name.strip_prefix(asked).is_some_and(|below| below.starts_with('/')),
@@ -103,12 +104,12 @@ impl Field {
     }
 }
 
-/// Names that are asked for, by what they are of: one of each has to fit. Takes everything by default.
+/// Accepted values by field. One value of each field must match. The default matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter(BTreeMap<Field, BTreeSet<String>>);
 
 impl Filter {
-    /// Asks for one of these names, too; for no names, for nothing more than before.
+    /// Adds accepted values for a field. An empty list leaves the filter unchanged.
     #[must_use]
     pub fn with(mut self, field: Field, names: impl IntoIterator<Item = String>) -> Self {
         let mut names = names.into_iter().peekable();
@@ -118,32 +119,32 @@ impl Filter {
         self
     }
 
-    /// All that is asked for.
+    /// Returns every field and value of the filter.
     pub fn asked(&self) -> impl Iterator<Item = (Field, &str)> {
         self.0.iter().flat_map(|(field, names)| names.iter().map(|name| (*field, &**name)))
     }
 
-    /// What is asked for in one field.
+    /// Returns the accepted values of one field.
     pub(crate) fn names(&self, field: Field) -> impl Iterator<Item = &str> {
         self.0.get(&field).into_iter().flatten().map(|name| &**name)
     }
 
-    /// Whether anything is asked for.
+    /// Returns whether the filter matches everything.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a line is asked for.
+    /// Returns whether a line matches.
     pub fn takes(&self, line: &Line) -> bool {
         self.0.keys().all(|field| self.fits(*field, field.of(line)))
     }
 
-    /// Whether something of which these facts are known is asked for.
+    /// Returns whether an item with these facts matches.
     pub fn takes_facts(&self, facts: &Facts) -> bool {
         self.0.keys().all(|field| self.fits(*field, field.named(facts)))
     }
 
-    /// Whether one of `names` is among those that are asked for, if any are.
+    /// Returns whether one of `names` is accepted, or the field is unfiltered.
     pub(crate) fn fits<'a>(&self, field: Field, names: impl IntoIterator<Item = &'a str>) -> bool {
         let Some(asked) = self.0.get(&field) else { return true };
         names.into_iter().any(|name| asked.iter().any(|asked| field.is_asked(asked, name)))
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn one_name_of_each_field_has_to_fit() {
+    fn one_value_of_each_field_must_match() {
         check(&[], true);
         check(&[(Field::Task, "t1")], true);
         check(&[(Field::Task, "t2"), (Field::Task, "t1")], true);
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_the_cluster_makes_need_not_be_said_whole() {
+    fn generated_ids_match_without_the_cluster_prefix() {
         check(&[(Field::Agent, "c-S1")], true);
         check(&[(Field::Agent, "S1")], true);
         check(&[(Field::Agent, "1")], false);
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_is_all_below_it() {
+    fn role_matches_its_descendants() {
         check(&[(Field::Role, "eng")], true);
         check(&[(Field::Role, "eng/web")], true);
         check(&[(Field::Role, "eng/we")], false);
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn no_names_ask_for_nothing() {
+    fn empty_value_list_leaves_the_filter_empty() {
         assert!(Filter::default().with(Field::Task, []).is_empty());
     }
 }

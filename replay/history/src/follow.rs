@@ -7,47 +7,46 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::journal::{Journal, JournalError};
 
-/// How long entries may take on their way to an archive.
+/// How long to wait for pruned entries to appear in an archive.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Opens a journal anew whenever something has been written to it.
+/// Reopens a journal whenever it has been written to.
 #[derive(Debug)]
 pub struct Follow {
     dir: PathBuf,
     archives: Vec<PathBuf>,
-    /// The newest write that was there before the journal was last opened.
+    /// The newest modification time seen before the journal was last opened.
     seen: Option<SystemTime>,
-    /// Since when entries are missing that may come to an archive, and for how long they are waited for.
+    /// When the wait for missing entries to be archived began.
     awaited: Option<Instant>,
-    patience: Duration,
+    archive_timeout: Duration,
 }
 
-/// What has become of a journal that is followed.
+/// The result of polling a followed journal.
 #[derive(Debug)]
 pub enum Newer {
     /// Nothing new.
     Nothing,
-    /// There may be more in it than before.
+    /// The journal may have new entries.
     Journal(Journal),
-    /// There is more, and these first and last entries before it are waited for from now on.
+    /// There are new entries, but these ranges before them are missing. The wait for an archive has begun.
     Awaited(Vec<(u64, u64)>),
 }
 
 impl Follow {
-    /// Follows the journal in `dir`. What it lets go before that was read may lie in `archives`, or come there.
+    /// Follows the journal in `dir`. Entries pruned before they were read are looked up in `archives`.
     pub fn new(dir: &Path, archives: &[PathBuf]) -> Self {
-        let patience = if archives.is_empty() { Duration::ZERO } else { ARCHIVED_WITHIN };
+        let archive_timeout = if archives.is_empty() { Duration::ZERO } else { ARCHIVED_WITHIN };
         let (dir, archives) = (dir.to_owned(), archives.to_owned());
-        Self { dir, archives, seen: None, awaited: None, patience }
+        Self { dir, archives, seen: None, awaited: None, archive_timeout }
     }
 
-    /// The journal, if there may be more in it than when it was last given out. `next` is the first entry that will be
-    /// read.
+    /// Returns the journal if it may have grown since it was last returned. `next` is the first entry to be read.
     ///
     /// # Errors
-    /// When it cannot be opened any more.
+    /// Fails if the journal can no longer be opened.
     pub fn newer(&mut self, next: u64) -> Result<Newer, JournalError> {
-        // whatever keeps a directory from being read, opening the journal in it tells best
+        // If the directory is unreadable, opening the journal gives the better error.
         let newest = newest_write(&self.dir).ok();
         if newest.is_some() && newest == self.seen && self.awaited.is_none() {
             return Ok(Newer::Nothing);
@@ -63,7 +62,7 @@ impl Follow {
         let missing = journal.missing(next..=u64::MAX);
         let is_new = self.awaited.is_none();
         if !missing.is_empty()
-            && self.awaited.get_or_insert_with(Instant::now).elapsed() < self.patience
+            && self.awaited.get_or_insert_with(Instant::now).elapsed() < self.archive_timeout
         {
             return Ok(if is_new { Newer::Awaited(missing) } else { Newer::Nothing });
         }
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_is_given_out_again_when_it_was_written_to() {
+    fn journal_is_reopened_after_a_write() {
         let dir = written(story().into_iter().map(Step::Batch).collect());
         let mut follow = Follow::new(dir.path(), &[]);
         assert!(journal(follow.newer(0)).is_some());
@@ -106,34 +105,35 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_taken_from_an_archive_or_waited_for() {
+    fn missing_entries_are_read_from_an_archive_or_awaited() {
         let batches = Tape::of_agents().batches();
         let (dir, archive) = lacking(&batches, 20..22);
         let archives = [archive];
-        let patient = |patience| Follow { patience, ..Follow::new(dir.path(), &archives) };
-        let mut follow = patient(Duration::MAX);
+        let with_timeout =
+            |archive_timeout| Follow { archive_timeout, ..Follow::new(dir.path(), &archives) };
+        let mut follow = with_timeout(Duration::MAX);
         let Newer::Awaited(missing) = follow.newer(0).expect("readable") else { panic!("a gap") };
-        assert!(journal(follow.newer(0)).is_none(), "and it is said once");
-        let rest = journal(patient(Duration::ZERO).newer(0)).expect("the rest");
+        assert!(journal(follow.newer(0)).is_none(), "the wait is reported once");
+        let rest = journal(with_timeout(Duration::ZERO).newer(0)).expect("the rest");
         assert_eq!((rest.missing(0..=u64::MAX), rest.first()), (missing.clone(), 0));
         let behind = missing[0].1 + 1;
         assert!(journal(follow.newer(behind)).is_some(), "nothing is missing from there on");
         let later = Follow::new(dir.path(), &[dir.path().join("later")]).newer(0);
         assert!(matches!(later, Ok(Newer::Awaited(_))), "nothing is archived yet: {later:?}");
-        let whole = journal(Follow::new(dir.path(), &[]).newer(0)).expect("nobody waits");
+        let whole = journal(Follow::new(dir.path(), &[]).newer(0)).expect("no archive to wait for");
         assert_eq!(whole.missing(0..=u64::MAX), [(0, whole.first() - 1)]);
     }
 
-    /// A live master lets go of a segment while somebody reads.
+    /// A live master may prune a segment during a read.
     #[test]
-    fn what_goes_meanwhile_is_read() {
+    fn segment_pruned_during_a_read_stays_readable() {
         let batches = Tape::of_agents().batches();
         let count = batches.len();
         let steps = batches.into_iter().map(Step::Batch).collect();
         let dir = written_with(steps, |config| config.segment_bytes = 1 << 10);
         let journal = journal(Follow::new(dir.path(), &[]).newer(0)).expect("entries");
         let segment = journal.reader.path_of(journal.first());
-        assert!(!segment.ends_with("tail.redb"), "one that is closed");
+        assert!(!segment.ends_with("tail.redb"), "a sealed segment");
         fs::remove_file(segment).expect("removed");
         let read = journal.batches(0..=u64::MAX).collect::<Result<Vec<_>, _>>().expect("readable");
         assert!(read.len() >= count, "{}", read.len());

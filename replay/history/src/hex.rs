@@ -1,8 +1,8 @@
 //! Hexadecimal formatting.
 
-/// Two digits a byte.
+/// Formats bytes as lower-case hex, two digits each.
 pub fn text(bytes: &[u8]) -> String {
-    let digit = |four: u8| char::from_digit(four.into(), 16).unwrap_or('?');
+    let digit = |nibble: u8| char::from_digit(nibble.into(), 16).unwrap_or('?');
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 

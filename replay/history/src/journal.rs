@@ -10,91 +10,90 @@ use statemachine::{DecodeError, Event};
 use crate::names::Names;
 use crate::snapshot::decode;
 
-/// Where a master keeps its journal, below its work directory.
-const BELOW_WORK_DIR: &str = "journal";
-/// Whose journal it is; copies may lack it.
+/// The journal's directory inside a master's work directory.
+const JOURNAL_DIR: &str = "journal";
+/// The identity file. Copies of a journal may lack it.
 pub const MARK: &str = "identity";
-/// Files of which a journal has one at least.
+/// A journal contains at least one of these files.
 const FILES: [&str; 2] = [MARK, "tail.redb"];
 
-/// In how many entries more than the first it is looked for who leads.
-const BEGIN: u64 = 100;
+/// How many entries are searched for a `LeaderElected` event.
+const ELECTION_SEARCH_ENTRIES: u64 = 100;
 
 /// A journal, opened for reading.
 #[derive(Debug)]
 pub struct Journal {
     pub reader: Arc<Reader>,
-    /// Whether other threads may help.
+    /// Whether long reads may use read-ahead threads.
     pub(crate) reads_ahead: bool,
     dir: PathBuf,
-    /// What the ids at its end are, once somebody has asked.
+    /// The ids known at the end of the journal, computed on first use.
     pub(crate) names: OnceLock<Names>,
 }
 
-/// Why a journal cannot be read, or not further.
+/// Why a journal cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// It cannot be opened.
+    /// Opening failed.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// It cannot be read on.
+    /// Reading an entry failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// An entry is whole, and holds no batch that this version can read.
+    /// An entry is intact, but this version cannot decode its batch.
     #[error("cannot decode the events of entry {index}")]
     Batch { index: u64, source: DecodeError },
     /// A snapshot cannot be read.
     #[error("cannot read the snapshot at {index}")]
     Snapshot { index: u64, source: std::io::Error },
-    /// What is left of the history begins later than every snapshot, so nothing can be folded.
+    /// Every snapshot is older than the first retained entry, so replay has no starting point.
     #[error("cannot replay the history: it starts at entry {first} and no usable snapshot remains")]
     NoBase { first: u64 },
-    /// A snapshot is whole, and holds no state that this version can read.
+    /// A snapshot is intact, but this version cannot decode its state.
     #[error("cannot decode the snapshot at {index}")]
     State { index: u64, source: DecodeError },
 }
 
 impl Journal {
-    /// Opens the journal in `dir`: a master's work directory, the journal in it, or a copy of either. Takes little:
-    /// masters do this beside their work.
+    /// Opens the journal in `dir`: a master's work directory, its journal directory, or a copy of either. Uses no extra
+    /// threads, because running masters call it.
     ///
     /// # Errors
-    /// When there is none, or it is of another format, or damaged.
+    /// Fails if the journal is missing, corrupt or in another format.
     pub fn open(dir: &Path) -> Result<Self, JournalError> {
-        let dir = found(dir);
+        let dir = resolve_dir(dir);
         Ok(Self::new(Reader::open(&dir)?, dir, false))
     }
 
-    /// The same for a master that goes on without a part of its past: if something is missing before the entry `first`, the
-    /// history begins behind that.
+    /// Like [`open`](Self::open), but if entries before `first` are missing, the history starts after the gap.
     ///
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_since(dir: &Path, first: u64) -> Result<Self, JournalError> {
-        let dir = found(dir);
+        let dir = resolve_dir(dir);
         Ok(Self::new(Reader::open_since(&dir, first)?, dir, false))
     }
 
-    /// The same for who reads on while its master lets go of what is old.
+    /// Like [`open`](Self::open), but keeps segments open so that they stay readable when the master prunes them.
     pub(crate) fn open_held(dir: &Path) -> Result<Self, JournalError> {
-        let dir = found(dir);
+        let dir = resolve_dir(dir);
         Ok(Self::new(Reader::open_held(&dir)?, dir, false))
     }
 
-    /// Opens it together with what it and other masters have let go into archives, as one. Takes as many processors as there are, up to a
-    /// few, where much is read, and keeps files open where much is asked.
+    /// Opens the journal and archives of any of the cluster's masters as one history. Long reads use several threads,
+    /// and frequently read files stay open.
     ///
     /// # Errors
-    /// As [`open`](Self::open), and when an archive is of another history.
+    /// As [`open`](Self::open), and if an archive belongs to another history.
     pub fn open_with(dir: &Path, archives: &[PathBuf]) -> Result<Self, JournalError> {
-        let dir = found(dir);
+        let dir = resolve_dir(dir);
         let journal = Self::new(Reader::open_with(&dir, archives)?, dir, true);
         journal.check_clusters(journal.gaps())?;
         Ok(journal)
     }
 
-    /// Opens what is left of a journal of which a file is missing, or the newest entries cannot be read. Closed files
-    /// that turned out to be `damaged` count as missing.
+    /// Opens what remains of a journal with a missing file or an unreadable tail. The corrupt segments in `damaged` are
+    /// treated as missing.
     ///
     /// # Errors
     /// As [`open_with`](Self::open_with).
@@ -103,32 +102,32 @@ impl Journal {
         archives: &[PathBuf],
         damaged: &[PathBuf],
     ) -> Result<Self, JournalError> {
-        let dir = found(dir);
+        let dir = resolve_dir(dir);
         let journal = Self::new(Reader::open_without(&dir, archives, damaged)?, dir, true);
-        // all that is left may be that of archives
+        // Every remaining entry may come from an archive.
         let end = journal.last().map(|last| (last + 1, last + 1));
         journal.check_clusters(journal.gaps().chain(end))?;
         Ok(journal)
     }
 
-    /// Id of the cluster; empty as long as it has none.
+    /// Returns the cluster id, which is empty until one is assigned.
     pub fn cluster_id(&self) -> String {
         let own = &self.reader.identity().cluster_id;
         if !own.is_empty() {
             return own.clone();
         }
-        // an archive does not say whose it is, but what it holds does
-        let told = self.last().and_then(|last| self.cluster_in(self.first(), last));
-        told.map(|id| id.to_string()).unwrap_or_default()
+        // An archive has no identity file, but its entries name the cluster.
+        let recorded = self.last().and_then(|last| self.cluster_in(self.first(), last));
+        recorded.map(|id| id.to_string()).unwrap_or_default()
     }
 
-    /// No hash ties what lies before a gap to what lies behind it. What tells its cluster must name this one.
+    /// Checks that the entries before each gap belong to this cluster. The hash chain does not span gaps.
     fn check_clusters(&self, gaps: impl Iterator<Item = (u64, u64)>) -> Result<(), OpenError> {
         let cluster = self.cluster_id();
         let mut start = self.first();
         for (first, last) in gaps {
-            let told = self.cluster_in(start, first.saturating_sub(1));
-            if told.is_some_and(|told| *told != *cluster) {
+            let recorded = self.cluster_in(start, first.saturating_sub(1));
+            if recorded.is_some_and(|recorded| *recorded != *cluster) {
                 let (one, other) = (self.reader.path_of(start), self.dir.clone());
                 return Err(OpenError::Apart { one, other });
             }
@@ -137,9 +136,11 @@ impl Journal {
         Ok(())
     }
 
-    /// Which cluster entries without a gap are of, if the first of them or a snapshot say so. Damage is told by who reads on.
+    /// Returns the cluster of a contiguous range, from its first entries or a snapshot. Corruption is left for later
+    /// reads to report.
     fn cluster_in(&self, start: u64, end: u64) -> Option<Arc<str>> {
-        let begin = self.batches(start..=end.min(start + BEGIN)).map_while(Result::ok);
+        let begin =
+            self.batches(start..=end.min(start + ELECTION_SEARCH_ENTRIES)).map_while(Result::ok);
         let mut events =
             begin.flat_map(|(_, batch)| batch.records).flat_map(|record| record.events);
         let elected = events.find_map(|event| match event {
@@ -157,34 +158,34 @@ impl Journal {
         Self { reader: Arc::new(reader), reads_ahead, dir, names: OnceLock::new() }
     }
 
-    /// Index of its last entry, if it has one.
+    /// Returns the index of the last entry, if any.
     pub fn last(&self) -> Option<u64> {
         self.reader.bounds().last
     }
 
-    /// Index of the last entry that is known to be committed: it is never replaced by another.
+    /// Returns the index of the last entry known to be committed, which is never replaced.
     pub fn committed(&self) -> Option<u64> {
         self.reader.bounds().committed
     }
 
-    /// Index of the first entry that it still has.
+    /// Returns the index of the first retained entry.
     pub fn first(&self) -> u64 {
         self.reader.bounds().first
     }
 
-    /// First and last entries of what lies between its first and its last entry and is in no file: archives may
-    /// lack what was decided while their masters were away.
+    /// Returns the inclusive ranges that no file contains, between the first and last entry. An archive may lack
+    /// entries committed while its master was down.
     pub fn gaps(&self) -> impl Iterator<Item = (u64, u64)> {
         self.reader.gaps().iter().map(|gap| (*gap.start(), *gap.end()))
     }
 
-    /// First and last entries of what was committed behind its last entry, and is in no file any more.
+    /// Returns the inclusive range of committed entries after the last entry that any file still contains.
     pub fn lost(&self) -> Option<(u64, u64)> {
         let next = self.last().map_or(self.first(), |last| last + 1);
         self.committed().filter(|committed| *committed >= next).map(|committed| (next, committed))
     }
 
-    /// First and last entries of what is missing in `range`, in front of entries that are there.
+    /// Returns the inclusive ranges within `range` that are missing and precede a retained entry.
     pub fn missing(&self, range: RangeInclusive<u64>) -> Vec<(u64, u64)> {
         let Some(end) = self.last().map(|last| last.min(*range.end())) else { return Vec::new() };
         let gone = self.first().checked_sub(1).map(|last| (0, last));
@@ -193,26 +194,26 @@ impl Journal {
         missing.filter(|(first, last)| first <= last).collect()
     }
 
-    /// Whether an entry has left, or lies in a gap.
+    /// Returns whether an entry was pruned or is in a gap.
     pub fn is_gone(&self, index: u64) -> bool {
         index < self.first() || self.gaps().any(|(first, last)| (first..=last).contains(&index))
     }
 
-    /// Where it lies.
+    /// Returns the journal's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 }
 
-/// Where the journal lies that is meant.
-fn found(dir: &Path) -> PathBuf {
-    let below = dir.join(BELOW_WORK_DIR);
+/// Resolves a work directory or a journal directory to the journal directory.
+fn resolve_dir(dir: &Path) -> PathBuf {
+    let nested = dir.join(JOURNAL_DIR);
     let is_journal = |dir: &Path| FILES.iter().any(|file| dir.join(file).exists());
-    if !is_journal(dir) && is_journal(&below) { below } else { dir.to_owned() }
+    if !is_journal(dir) && is_journal(&nested) { nested } else { dir.to_owned() }
 }
 
 impl JournalError {
-    /// The closed file that is to blame, if it is one: others can be read without it.
+    /// Returns the segment that caused the error, if any. The other segments can be read without it.
     pub fn damaged_segment(&self) -> Option<&Path> {
         use ReadError::{Entry, File, Missing};
         let (Self::Read(
@@ -226,18 +227,17 @@ impl JournalError {
         name.starts_with("history-").then_some(path)
     }
 
-    /// Whether it only says that archives lack something, and what lies behind that can be read.
+    /// Returns whether the error only reports a gap, after which reading can continue.
     pub(crate) fn is_gap(&self) -> bool {
         matches!(self, Self::Read(ReadError::Gap { .. }))
     }
 
-    /// Whether it only says that nothing has been archived yet.
+    /// Returns whether the error only reports that nothing has been archived yet.
     pub fn is_unclosed(&self) -> bool {
         matches!(self, Self::Open(OpenError::Unclosed(_)))
     }
 
-    /// Whether the journal is there and damaged, rather than absent, of another version, or not to be
-    /// read by us.
+    /// Returns whether the journal is corrupt, as opposed to absent, of another version or inaccessible.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Open(error) | Self::Read(ReadError::File(error)) => {
@@ -252,7 +252,7 @@ impl JournalError {
             Self::Batch { source, .. } | Self::State { source, .. } => {
                 matches!(source, DecodeError::Malformed(_))
             }
-            // Snapshots are checked against their checksums before they are given out.
+            // Snapshot checksums are verified before the content is read.
             Self::Snapshot { .. }
             | Self::Read(ReadError::Purged { .. } | ReadError::Gap { .. }) => false,
         }

@@ -9,55 +9,55 @@ use statemachine::{Command, Event};
 
 use crate::facts::{Fact, Facts};
 
-/// Names of entries of the journal's own.
+/// Event names of internal Raft entries.
 pub(crate) const BLANK: &str = "JournalBlank";
 pub(crate) const MEMBERSHIP: &str = "JournalMembership";
 
-/// All names that events can have which masters tell.
+/// Returns the names of all state machine events.
 pub fn decision_names() -> impl Iterator<Item = &'static str> {
     Event::KINDS.iter().map(|(_, name)| *name)
 }
 
-/// All names that events of the log can have.
+/// Returns the names of all events in the log, including internal Raft entries.
 pub fn event_names() -> impl Iterator<Item = &'static str> {
     decision_names().chain([BLANK, MEMBERSHIP])
 }
 
-/// All names that the causes of events can have.
+/// Returns the names of all commands.
 pub fn cause_names() -> impl Iterator<Item = &'static str> {
     Command::NAMES.iter().copied()
 }
 
-/// What happened at one place of the journal. As JSON, one object with these fields and the facts'.
+/// One line of the event log. Its JSON form is a flat object of these fields and the facts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// Position of the entry; the events of one batch share it.
+    /// The entry's index, shared by all events of a batch.
     pub index: u64,
     /// Raft term of the entry.
     pub term: u64,
-    /// Whether the entry is known to be committed: the newest ones of a master that died may not be.
+    /// Whether the entry is known to be committed. The newest entries of a crashed master may not be.
     pub committed: bool,
-    /// When it was decided, UTC; none for entries of the journal's own.
+    /// The time of the batch in UTC, or `None` for internal Raft entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Arc<str>>,
-    /// Command that it comes from.
+    /// The command that produced the event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Arc<str>>,
-    /// On whose behalf, as the request said.
+    /// The principal of the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Arc<str>>,
-    /// The address that it came from, if an operator asked for it.
+    /// The client's address, for operator calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Arc<str>>,
-    /// Name of the event; `JournalBlank` and `JournalMembership` for entries of the journal's own.
+    /// The event's name; `JournalBlank` or `JournalMembership` for internal Raft entries.
     pub event: Cow<'static, str>,
-    /// What it says.
+    /// The event's fields.
     #[serde(flatten)]
     pub facts: Facts,
 }
 
 impl fmt::Display for Line {
-    /// Index, time, cause (for whom, and from where), event, and the facts as `name=value`.
+    /// Writes the index, time, cause, principal, origin, event, and the facts as `name=value`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>8}  ", self.index)?;
         if let (Some(time), Some(cause)) = (&self.time, &self.cause) {
@@ -84,7 +84,7 @@ impl fmt::Display for Line {
     }
 }
 
-/// Who asked for what a line tells, and from where, behind a space; nothing if it does not say.
+/// Displays a line's principal and origin, each after a space, where present.
 #[derive(Debug)]
 pub struct Caller<'a>(pub &'a Line);
 
@@ -101,7 +101,7 @@ impl fmt::Display for Caller<'_> {
     }
 }
 
-/// Text from outside must not break the line, or look like another fact.
+/// Writes untrusted text, quoted if it could break the line or be mistaken for another fact.
 pub fn word(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     if is_plain(text) { f.write_str(text) } else { write!(f, "{text:?}") }
 }
@@ -135,7 +135,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 
 fn is_plain(text: &str) -> bool {
     let plain = |c: char| !c.is_whitespace() && !steers(c) && c != '"';
-    // most text is, and bytes are looked at faster
+    // Fast path: most text is printable ASCII.
     let is_usual = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
     !text.is_empty() && (is_usual || text.chars().all(plain))
 }
@@ -159,13 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_reads_from_left_to_right() {
-        let shown = line(vec![
+    fn line_is_formatted_in_field_order() {
+        let formatted = line(vec![
             ("task_id", Fact::Text("t1".into())),
             ("offer_ids", Fact::List(vec!["a".into(), "b".into()])),
         ]);
         let expected = "       7  T  Accept  TaskLaunched  task_id=t1  offer_ids=a,b";
-        assert_eq!(shown.to_string(), expected);
+        assert_eq!(formatted.to_string(), expected);
         let by = Line { principal: Some("ops".into()), committed: false, ..line(vec![]) };
         let expected = "       7  T  Accept by ops  TaskLaunched  (not known to be committed)";
         assert_eq!(by.to_string(), expected);
@@ -174,15 +174,15 @@ mod tests {
     }
 
     #[test]
-    fn text_from_outside_cannot_break_a_line() {
-        let shown = line(vec![("message", Fact::Text("a\nb state=x".into()))]).to_string();
-        assert!(shown.ends_with(r#"message="a\nb state=x""#), "{shown}");
-        let turned = line(vec![("message", Fact::Text("a\u{202e}b".into()))]).to_string();
-        assert!(turned.ends_with(r#"message="a\u{202e}b""#), "{turned}");
+    fn untrusted_text_cannot_break_a_line() {
+        let formatted = line(vec![("message", Fact::Text("a\nb state=x".into()))]).to_string();
+        assert!(formatted.ends_with(r#"message="a\nb state=x""#), "{formatted}");
+        let bidi = line(vec![("message", Fact::Text("a\u{202e}b".into()))]).to_string();
+        assert!(bidi.ends_with(r#"message="a\u{202e}b""#), "{bidi}");
     }
 
     #[test]
-    fn a_line_is_one_flat_object() {
+    fn line_serializes_as_a_flat_object() {
         let json = serde_json::to_string(&line(vec![("status", Fact::Number(-1))]));
         let expected = r#"{"index":7,"term":2,"committed":true,"time":"T","cause":"Accept","event":"TaskLaunched","status":-1}"#;
         assert_eq!(json.expect("plain data"), expected);

@@ -7,10 +7,10 @@ use serde_json::Value;
 use statemachine::Event;
 use statemachine::task::NewExecutor;
 
-/// A name such as `task_info`, and the message as v1 has it in JSON.
+/// A field name such as `task_info`, and the message in v1 JSON.
 pub type EmbeddedMessage = (&'static str, Value);
 
-/// The messages in an event, without what the event itself says.
+/// Returns the v1 messages embedded in an event.
 pub fn of(event: &Event) -> Vec<EmbeddedMessage> {
     let executor = |new: &Option<NewExecutor>| {
         new.as_ref().and_then(|new| read::<ExecutorInfo>("executor_info", &new.payload))
@@ -42,7 +42,7 @@ pub fn of(event: &Event) -> Vec<EmbeddedMessage> {
     }
 }
 
-/// None if there is nothing, or nothing that is such a message.
+/// Decodes a payload. Returns `None` if it is empty or malformed.
 fn read<M: Message + Default + Serialize>(
     name: &'static str,
     payload: &[u8],

@@ -9,37 +9,37 @@ use statemachine::Time;
 
 use crate::past::PastError;
 
-/// The last time that has a text: the end of the year 9999.
+/// The last time that can be formatted: the end of the year 9999.
 const LAST_MS: u64 = 253_402_300_799_999;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Which moment is asked for.
+/// A point in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// Right after the entry with this index.
+    /// Immediately after the entry with this index.
     Index(u64),
-    /// After everything that was decided up to this time.
+    /// After every entry up to this time.
     Time(Time),
     /// After the newest entry.
     Now,
 }
 
-/// A text that names no moment.
+/// The error for text that is not a valid [`Moment`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is neither an index, nor a time such as 2026-11-20T14:02:03Z (UTC), nor 'now'")]
 pub struct NoMoment(String);
 
 impl Moment {
-    /// A moment from which on something is asked for: the beginning of a second or a day.
+    /// Parses the start of a range. A second or a date means its beginning.
     ///
     /// # Errors
-    /// When the text names no moment.
+    /// Fails if the text is not an index, a time or `now`.
     pub fn beginning(text: &str) -> Result<Self, NoMoment> {
         Self::read(text, false)
     }
 
-    /// A second or a day is meant to its end or from its beginning.
+    /// Parses a moment, rounding a second or a date to its end or its beginning.
     fn read(text: &str, to_end: bool) -> Result<Self, NoMoment> {
         if text == "now" {
             return Ok(Self::Now);
@@ -56,10 +56,10 @@ impl Moment {
 }
 
 impl Moment {
-    /// That this moment does not come after another, as far as both say.
+    /// Checks that this moment is not after `to`. An index and a time are not compared.
     ///
     /// # Errors
-    /// It does.
+    /// Fails if the moments are out of order.
     pub fn check_before(self, to: Self) -> Result<(), PastError> {
         let is_after = match (self, to) {
             (Self::Index(from), Self::Index(to)) => from > to,
@@ -69,7 +69,7 @@ impl Moment {
         if is_after { Err(PastError::Reversed { from: self, to }) } else { Ok(()) }
     }
 
-    /// When the second or the day begins that this is the end of; the moment itself if it is none.
+    /// Returns the start of the second, minute or day that ends at this moment, or else the moment itself.
     pub(crate) fn begin(self) -> Time {
         let Self::Time(Time(at)) = self else { return Time(0) };
         let spans = [DAY_MS, 60_000, 1000, 1];
@@ -82,7 +82,7 @@ impl Moment {
 impl FromStr for Moment {
     type Err = NoMoment;
 
-    /// A time without a fraction means all of its second, and a date all of its day.
+    /// Parses the end of a range. A time without a fraction includes its whole second, and a date its whole day.
     fn from_str(text: &str) -> Result<Self, NoMoment> {
         Self::read(text, true)
     }
@@ -98,7 +98,7 @@ impl fmt::Display for Moment {
     }
 }
 
-/// UTC in the form of RFC 3339, such as `2026-11-20T14:02:03.004Z`.
+/// Formats a time as RFC 3339 in UTC, such as `2026-11-20T14:02:03.004Z`.
 pub fn text(time: Time) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS));
     humantime::format_rfc3339_millis(time).to_string()
@@ -109,14 +109,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_time_has_a_text() {
+    fn every_time_can_be_formatted() {
         assert_eq!(text(Time(4)), "1970-01-01T00:00:00.004Z");
         assert_eq!(text(Time(951_782_400_000)), "2000-02-29T00:00:00.000Z");
         assert_eq!(text(Time(u64::MAX)), "9999-12-31T23:59:59.999Z");
     }
 
     #[test]
-    fn a_second_and_a_day_have_a_beginning() {
+    fn begin_rounds_down_to_the_second_or_day() {
         let check = |text: &str, expected| {
             assert_eq!(text.parse().map(Moment::begin), Ok(Time(expected)), "{text}");
         };
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_have_an_order() {
+    fn reversed_moments_are_rejected() {
         let check = |from: &str, to: &str, expected: Result<(), &str>| {
             let from = Moment::beginning(from).expect("a moment");
             let order = from.check_before(to.parse().expect("a moment"));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_read_as_they_are_written() {
+    fn parses_indexes_times_and_now() {
         let check = |text: &str, expected| assert_eq!(text.parse(), Ok(expected), "{text}");
         check("now", Moment::Now);
         check("1200", Moment::Index(1200));

@@ -11,32 +11,32 @@ use crate::offered::OfferOwners;
 use crate::placements::Placements;
 use crate::snapshot::Base;
 
-/// What is known of ids at one place of the journal.
+/// The v1 ids known at one position in the journal.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     cluster: Option<Arc<str>>,
     frameworks: BTreeMap<FrameworkId, Arc<str>>,
     agents: OrdMap<AgentId, Arc<str>>,
-    /// Number that the next offer gets; offers are numbered by the fold alone. None when the beginning
-    /// of the journal is gone and so is every state from before what is left.
+    /// The number of the next offer. Old events do not store offer ids, so they are counted during replay. `None` if
+    /// the start of the journal and all earlier snapshots were pruned.
     next_offer: Option<u64>,
     pub(crate) placements: Placements,
     pub(crate) offered: OfferOwners,
 }
 
 impl Names {
-    /// Those at the very beginning.
+    /// Returns the ids of an empty journal.
     pub(crate) fn at_start() -> Self {
         Self { next_offer: Some(0), ..Self::default() }
     }
 
-    /// Those of a state, for what comes right after it.
+    /// Returns the ids for the entries that directly follow `state`.
     pub fn of(state: &State) -> Self {
         let (placements, offered) = (Placements::of(state), OfferOwners::of(state));
         Self { next_offer: Some(state.cluster.offers), placements, offered, ..Self::later(state) }
     }
 
-    /// What a later state tells of what came before it.
+    /// Returns the ids that a later state supplies for earlier entries.
     pub(crate) fn later(state: &State) -> Self {
         let frameworks = state.framework_ids.iter();
         Self {
@@ -47,7 +47,7 @@ impl Names {
         }
     }
 
-    /// What is known at the end of a journal, for any place in it.
+    /// Returns the ids known at the end of the journal, which are valid for any entry.
     pub fn anywhere(journal: &Journal) -> Result<Self, JournalError> {
         if let Some(names) = journal.names.get() {
             return Ok(names.clone());
@@ -60,7 +60,7 @@ impl Names {
             let events = batch.records.iter().flat_map(|record| &record.events);
             events.for_each(|event| names.learn(event));
         }
-        // whoever reads from the beginning on learns of tasks and offers itself, except where something is missing
+        // A reader that starts at the beginning tracks tasks and offers itself, except across gaps.
         (names.placements, names.offered) = Default::default();
         for Base { state, .. } in journal.bases_behind_gaps()?.into_iter().rev() {
             names = names.behind(Placements::before(&state), OfferOwners::of(&state));
@@ -68,7 +68,7 @@ impl Names {
         Ok(journal.names.get_or_init(|| names).clone())
     }
 
-    /// With tasks and offers of an earlier place, which count for more.
+    /// Adds the tasks and offers of an earlier position, which take precedence.
     pub(crate) fn behind(self, placements: Placements, offered: OfferOwners) -> Self {
         Self {
             placements: placements.or(self.placements),
@@ -77,17 +77,17 @@ impl Names {
         }
     }
 
-    /// Takes in an event that has been shown.
+    /// Records the ids that an event assigns. Call it after rendering the event.
     pub fn learn(&mut self, event: &Event) {
         self.placements.learn(event);
-        let (first, made) = match event {
-            Event::OffersMade(made) => (made.first, made.offers.len()),
-            Event::InverseOffersMade(made) => (made.first, made.offers.len()),
+        let (first, created) = match event {
+            Event::OffersMade(created) => (created.first, created.offers.len()),
+            Event::InverseOffersMade(created) => (created.first, created.offers.len()),
             _ => (None, 0),
         };
         self.offered.learn(event, first.or(self.next_offer.map(OfferId)));
         if let Some(next) = &mut self.next_offer {
-            *next += made as u64;
+            *next += created as u64;
         }
         if let Event::LeaderElected(elected) = event {
             self.cluster = Some(elected.cluster.clone());
@@ -104,7 +104,7 @@ impl Names {
         }
     }
 
-    /// A framework that an event itself names is known only from there on.
+    /// Returns a framework's v1 id, which is known only after the event that assigns it.
     pub fn framework(&self, id: FrameworkId) -> String {
         let known = self.frameworks.get(&id);
         known.map_or_else(|| format!("framework {id}"), ToString::to_string)
@@ -118,14 +118,14 @@ impl Names {
         self.numbered('O', id.0)
     }
 
-    /// The offers that an event makes; newer events name the first themselves.
+    /// Returns the ids of the offers that an event creates. Newer events store the first id.
     pub(crate) fn next_offers(&self, first: Option<OfferId>, count: usize) -> Vec<String> {
         let first = first.map(|id| id.0).or(self.next_offer);
         let ids = first.map(|next| next..next + count as u64);
         ids.into_iter().flatten().map(|number| self.offer(OfferId(number))).collect()
     }
 
-    /// An id that is made of the cluster's (semantics 57).
+    /// Formats a generated id as Mesos does: the cluster id, a letter and a number.
     fn numbered(&self, letter: char, number: u64) -> String {
         let cluster = self.cluster.as_deref().unwrap_or("?");
         format!("{cluster}-{letter}{number}")

@@ -6,10 +6,11 @@ use imbl::OrdMap;
 use statemachine::offer::Offer;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Role, State};
 
-/// So many are kept, the newest: no event names those that go with an agent or a framework.
-const KEPT: usize = 1 << 17;
+/// Maximum number of tracked offers; the oldest are dropped. No event lists the offers removed with an agent or a
+/// framework.
+const TRACKED_MAX: usize = 1 << 17;
 
-/// Offers and inverse offers that nobody has answered yet.
+/// Outstanding offers and inverse offers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OfferOwners {
     offers: OrdMap<OfferId, Arc<Offer>>,
@@ -17,24 +18,24 @@ pub(crate) struct OfferOwners {
 }
 
 impl OfferOwners {
-    /// Those of a state, which costs nothing to keep.
+    /// Shares the offers of a state without copying them.
     pub(crate) fn of(state: &State) -> Self {
         Self { offers: state.offers.clone(), inverse: state.maintenance.offers.clone() }
     }
 
-    /// These, and others that they do not know of.
+    /// Merges in the offers of `others` that are not already tracked.
     pub(crate) fn or(self, others: Self) -> Self {
         let offers = self.offers.union(others.offers);
         Self { offers, inverse: self.inverse.union(others.inverse) }
     }
 
-    /// To whom one was made, of which agent, and for which role unless it is an inverse one.
+    /// Returns an offer's framework, agent and role. Inverse offers have no role.
     pub(crate) fn find(&self, id: OfferId) -> Option<(FrameworkId, AgentId, Option<&Role>)> {
         let offer = self.offers.get(&id).map(|it| (it.framework, it.agent, Some(&it.role)));
         offer.or_else(|| self.inverse.get(&id).map(|(agent, framework)| (*framework, *agent, None)))
     }
 
-    /// Takes in an event that has been told. Offers that it makes are numbered from `first` on.
+    /// Tracks an event after it was rendered. New offers are numbered from `first`.
     pub(crate) fn learn(&mut self, event: &Event, first: Option<OfferId>) {
         let ids = first.into_iter().flat_map(|first| (first.0..).map(OfferId));
         match event {
@@ -43,25 +44,25 @@ impl OfferOwners {
                     let (role, resources) = (it.role.clone(), it.resources.clone());
                     let (framework, agent, until) = (it.framework, it.agent, made.until);
                     let offer = Offer { id, framework, role, agent, resources, until };
-                    keep(&mut self.offers, id, Arc::new(offer));
+                    insert_bounded(&mut self.offers, id, Arc::new(offer));
                 }
             }
             Event::InverseOffersMade(made) => {
                 for (id, (framework, agent)) in ids.zip(&made.offers) {
-                    keep(&mut self.inverse, id, (*agent, *framework));
+                    insert_bounded(&mut self.inverse, id, (*agent, *framework));
                 }
             }
-            Event::OffersAccepted(it) => self.forget(&it.offers),
-            Event::OffersDeclined(it) => self.forget(&it.offers),
-            Event::OffersRescinded(it) => self.forget(&it.offers),
-            Event::InverseOffersAnswered(it) => self.forget(&it.offers),
-            Event::FrameworkResubscribed(it) => self.forget(&it.discarded),
-            Event::FrameworkUpdated(it) => self.forget(&it.rescinded),
+            Event::OffersAccepted(it) => self.remove_all(&it.offers),
+            Event::OffersDeclined(it) => self.remove_all(&it.offers),
+            Event::OffersRescinded(it) => self.remove_all(&it.offers),
+            Event::InverseOffersAnswered(it) => self.remove_all(&it.offers),
+            Event::FrameworkResubscribed(it) => self.remove_all(&it.discarded),
+            Event::FrameworkUpdated(it) => self.remove_all(&it.rescinded),
             _ => {}
         }
     }
 
-    fn forget(&mut self, ids: &[OfferId]) {
+    fn remove_all(&mut self, ids: &[OfferId]) {
         for id in ids {
             self.offers.remove(id);
             self.inverse.remove(id);
@@ -69,9 +70,9 @@ impl OfferOwners {
     }
 }
 
-fn keep<T: Clone>(to: &mut OrdMap<OfferId, T>, id: OfferId, it: T) {
+fn insert_bounded<T: Clone>(to: &mut OrdMap<OfferId, T>, id: OfferId, it: T) {
     to.insert(id, it);
-    if to.len() > KEPT
+    if to.len() > TRACKED_MAX
         && let Some(oldest) = to.get_min().map(|(id, _)| *id)
     {
         to.remove(&oldest);

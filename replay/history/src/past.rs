@@ -12,7 +12,7 @@ use crate::snapshot::Base;
 /// The state at one moment.
 #[derive(Clone, Debug)]
 pub struct Past {
-    /// The last entry that is in it.
+    /// The last applied entry.
     pub index: u64,
     /// The state after that entry.
     pub state: State,
@@ -24,29 +24,29 @@ pub enum PastError {
     /// The journal cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The moment is not in what the journal holds.
+    /// The moment is outside the retained history.
     #[error("{asked} is outside of the history, which {extent}")]
     Outside {
-        /// The moment that was asked for.
+        /// The requested moment.
         asked: String,
-        /// Where the history begins and ends.
+        /// The bounds of the history.
         extent: Extent,
     },
     /// Two moments are not in order.
     #[error("{to} comes before {from}")]
     Reversed {
-        /// The one that was to be first.
+        /// The start of the range.
         from: Moment,
-        /// The one that was to be last.
+        /// The end of the range.
         to: Moment,
     },
 }
 
 impl Journal {
-    /// The state at a moment: the newest snapshot before it, and the entries after that.
+    /// Reconstructs the state at a moment from the newest earlier snapshot and the entries after it.
     ///
     /// # Errors
-    /// When the moment is outside of the history, which is said, or something cannot be read.
+    /// Fails if the moment is outside the history or the journal cannot be read.
     pub fn past(&self, moment: Moment) -> Result<Past, PastError> {
         self.reached(moment)?;
         let at_most = match moment {
@@ -64,7 +64,7 @@ impl Journal {
             batch.apply(&mut past.state);
             past.index = place.index;
         }
-        // a time before the first decision, or the oldest state that is left, lies outside, too
+        // A time before the first batch or before the oldest retained state is also outside the history.
         let cluster = &past.state.cluster;
         let is_before = |time| time < cluster.now || cluster.events.0 == 0;
         if matches!(moment, Moment::Time(time) if is_before(time)) {
@@ -74,10 +74,10 @@ impl Journal {
         }
     }
 
-    /// The oldest state that the entries which are left can be folded into.
+    /// Returns the oldest state to which the retained entries can be applied.
     ///
     /// # Errors
-    /// When there is none, or it cannot be read.
+    /// Fails if there is none or it cannot be read.
     pub fn oldest(&self) -> Result<Past, JournalError> {
         if self.is_whole() {
             return Ok(Past { index: 0, state: State::default() });
@@ -85,7 +85,7 @@ impl Journal {
         self.oldest_base().map(|Base { index, state }| Past { index, state })
     }
 
-    /// The state after an entry; if something is missing there, the oldest one from behind that.
+    /// Returns the state after an entry or, if that needs missing entries, the oldest state after the gap.
     pub fn past_or_next(&self, index: u64) -> Result<Past, PastError> {
         match self.past(Moment::Index(index)) {
             Err(PastError::Journal(JournalError::Read(ReadError::Gap { last, .. }))) => {
@@ -95,19 +95,19 @@ impl Journal {
         }
     }
 
-    /// The oldest state behind a gap that ends with an entry.
+    /// Returns the oldest state after the gap that ends at `last`.
     pub fn past_behind(&self, last: u64) -> Result<Past, JournalError> {
         self.base_behind(last).map(|Base { index, state }| Past { index, state })
     }
 
-    /// The newest state to fold from that is not after an entry.
+    /// Returns the newest replay base at or before an entry.
     fn base_before(&self, index: u64) -> Result<Option<Past>, JournalError> {
         let base = self.base(index)?.filter(|base| base.index + 1 >= self.first());
         let past = base.map(|Base { index, state }| Past { index, state });
         Ok(past.or_else(|| self.is_whole().then(|| Past { index: 0, state: State::default() })))
     }
 
-    /// The batch of one entry, if it holds one.
+    /// Returns the batch of an entry, if it has one.
     pub fn batch(&self, index: u64) -> Result<Option<Batch>, JournalError> {
         Ok(self.batches(index..=index).next().transpose()?.map(|(_, batch)| batch))
     }
@@ -120,9 +120,9 @@ mod tests {
     use super::*;
     use crate::testing::{Step, Tape, lacking, story, with_newest_state, written};
 
-    /// The state at each index, with and without a snapshot in the way, is the fold up to there.
+    /// Checks every index, with and without a snapshot.
     #[test]
-    fn the_past_is_the_fold_up_to_there() {
+    fn state_at_an_index_equals_the_applied_entries() {
         for snapshot_after in [None, Some(4)] {
             let batches = story();
             let mut steps: Vec<_> = batches.iter().cloned().map(Step::Batch).collect();
@@ -133,7 +133,7 @@ mod tests {
             let journal = Journal::open(dir.path()).expect("a journal");
             let mut state = State::default();
             for index in 0..=journal.last().expect("entries") {
-                if let Some(batch) = journal.batch(index).expect("sound") {
+                if let Some(batch) = journal.batch(index).expect("readable") {
                     batch.apply(&mut state);
                 }
                 let past = journal.past(Moment::Index(index)).expect("inside of the history");
@@ -143,9 +143,8 @@ mod tests {
         }
     }
 
-    /// Nothing of the history that can be folded lies before it.
     #[test]
-    fn the_oldest_state_is_that_with_which_the_history_begins() {
+    fn oldest_state_starts_the_history() {
         let batches = Tape::of_agents().batches();
         for dir in [with_newest_state(&batches), lacking(&batches, 0..1).0] {
             let journal = Journal::open(dir.path()).expect("a journal");
@@ -159,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_outside_says_what_is_inside() {
+    fn out_of_range_error_gives_the_bounds() {
         let dir = written(story().into_iter().map(Step::Batch).collect());
         let journal = Journal::open(dir.path()).expect("a journal");
         let last = journal.last().expect("entries");
@@ -173,9 +172,9 @@ mod tests {
         journal.past(Moment::Time(Time(1_001_000))).expect_err("a moment after the last decision");
     }
 
-    /// There is a state for it, and it cannot be read: that is no word about the history.
+    /// An unreadable snapshot must not be reported as a moment outside the history.
     #[test]
-    fn a_damaged_snapshot_without_which_nothing_is_known_is_named() {
+    fn corrupt_base_snapshot_is_named_in_the_error() {
         let (dir, _) = lacking(&Tape::of_agents().batches(), 0..1);
         let files = || {
             std::fs::read_dir(dir.path()).expect("readable").map(|it| it.expect("a file").path())
@@ -190,14 +189,14 @@ mod tests {
         }
         let journal = Journal::open(dir.path()).expect("a journal");
         for moment in [Moment::Now, Moment::Index(journal.last().expect("entries"))] {
-            let error = journal.past(moment).expect_err("nothing to fold from");
+            let error = journal.past(moment).expect_err("no replay base");
             let is_damage = matches!(&error, PastError::Journal(error) if error.is_damage());
             assert!(is_damage && error.to_string().contains(".snap"), "{error}");
         }
         for path in &snapshots {
             std::fs::remove_file(path).expect("removed");
         }
-        let error = journal.past(Moment::Now).expect_err("nothing to fold from").to_string();
+        let error = journal.past(Moment::Now).expect_err("no replay base").to_string();
         assert!(error.contains("no usable snapshot remains"), "{error}");
     }
 }

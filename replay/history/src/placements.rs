@@ -6,12 +6,12 @@ use imbl::OrdMap;
 use statemachine::task::Task;
 use statemachine::{AgentId, Event, Role, State, TaskKey};
 
-/// The agents and roles of tasks that are not over.
+/// The agents and roles of non-terminal tasks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Placements {
-    /// Tasks of a state, which costs nothing to keep.
+    /// The tasks of the base state, shared without copying.
     known: OrdMap<TaskKey, Arc<Task>>,
-    /// Those that were launched since.
+    /// The tasks launched since the base state.
     launched: OrdMap<TaskKey, (AgentId, Role)>,
 }
 
@@ -20,26 +20,26 @@ impl Placements {
         Self { known: state.tasks.clone(), launched: OrdMap::new() }
     }
 
-    /// Those of a state for what came before it: tasks that are over by then are among them.
+    /// Returns the placements for entries before `state`, including its completed tasks.
     pub(crate) fn before(state: &State) -> Self {
-        // where one was launched again the latest counts, which comes last
+        // If a task id was reused, the latest launch comes last and wins.
         let known = tasks(state).map(|task| (task.key.clone(), task.clone()));
         Self { known: known.collect(), launched: OrdMap::new() }
     }
 
-    /// These, and others that they do not know of.
+    /// Merges in the tasks of `others` that are not already tracked.
     pub(crate) fn or(self, others: Self) -> Self {
         let known = self.known.union(others.known);
         Self { known, launched: self.launched.union(others.launched) }
     }
 
-    /// Where a task runs, if it is known.
+    /// Returns a task's agent and role, if known.
     pub(crate) fn find(&self, key: &TaskKey) -> Option<(AgentId, &Role)> {
         let launched = self.launched.get(key).map(|(agent, role)| (*agent, role));
         launched.or_else(|| self.known.get(key).map(|task| (task.agent, &task.role)))
     }
 
-    /// Takes in an event that has been told.
+    /// Tracks an event after it was rendered.
     pub(crate) fn learn(&mut self, event: &Event) {
         match event {
             Event::TaskLaunched(it) => {
@@ -54,33 +54,35 @@ impl Placements {
                     self.launched.insert(key, (it.agent, it.role.clone()));
                 }
             }
-            // one that is only lost to its framework may come back
+            // A task that was only reported as lost to its framework may come back.
             Event::TaskUpdated(it) if it.latest.is_terminal() && it.status.state.is_terminal() => {
-                self.forget(&it.key);
+                self.remove_task(&it.key);
             }
             Event::FrameworkRemoved(it) => {
                 let first = TaskKey { framework: it.id, task: "".into() };
-                let is_its = |key: &&TaskKey| key.framework == it.id;
+                let is_same_framework = |key: &&TaskKey| key.framework == it.id;
                 let known = self.known.range(first.clone()..).map(|(key, _)| key);
                 let launched = self.launched.range(first..).map(|(key, _)| key);
-                let over = known.take_while(is_its).chain(launched.take_while(is_its));
-                for key in over.cloned().collect::<Vec<_>>() {
-                    self.forget(&key);
+                let removed = known
+                    .take_while(is_same_framework)
+                    .chain(launched.take_while(is_same_framework));
+                for key in removed.cloned().collect::<Vec<_>>() {
+                    self.remove_task(&key);
                 }
             }
             _ => {}
         }
     }
 
-    fn forget(&mut self, key: &TaskKey) {
+    fn remove_task(&mut self, key: &TaskKey) {
         self.known.remove(key);
         self.launched.remove(key);
     }
 }
 
-/// All tasks that a state knows of: first those that are over, in order of their end.
+/// Iterates over all tasks of a state, starting with the completed ones in order of completion.
 pub fn tasks(state: &State) -> impl Iterator<Item = &Arc<Task>> {
-    let over = state.completed_frameworks.iter().map(|over| &over.framework);
-    let completed = over.chain(state.frameworks.values()).flat_map(|it| &it.completed);
+    let removed = state.completed_frameworks.iter().map(|removed| &removed.framework);
+    let completed = removed.chain(state.frameworks.values()).flat_map(|it| &it.completed);
     completed.chain(state.tasks.values())
 }

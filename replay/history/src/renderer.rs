@@ -11,23 +11,23 @@ use crate::line::Line;
 use crate::moment;
 use crate::names::Names;
 
-/// Where an entry stands.
+/// An entry's position in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Its position.
+    /// The entry's index.
     pub index: u64,
-    /// Its Raft term.
+    /// The entry's term.
     pub term: u64,
-    /// Whether it is known to be committed.
+    /// Whether the entry is known to be committed.
     pub committed: bool,
 }
 
-/// Knows the ids that entries up to some place have given out.
+/// Renders entries in order, tracking the ids that they assign.
 #[derive(Clone, Debug)]
 pub struct LineRenderer(Names);
 
 impl LineRenderer {
-    /// For what comes right after this state.
+    /// Creates a renderer for the entries that directly follow `state`.
     pub fn after(state: &State) -> Self {
         Self(Names::of(state))
     }
@@ -36,18 +36,18 @@ impl LineRenderer {
         Self(names)
     }
 
-    /// The events of the next batch, a line each.
+    /// Renders the next batch, one line per event.
     pub fn tell(&mut self, place: Place, batch: &Batch) -> Vec<Line> {
         self.render_matching(place, batch, &Filter::default())
     }
 
-    /// Takes in what a batch says without telling it.
+    /// Records the ids that a batch assigns, without rendering it.
     pub(crate) fn learn(&mut self, batch: &Batch) {
         let events = batch.records.iter().flat_map(|record| &record.events);
         events.for_each(|event| self.0.learn(event));
     }
 
-    /// Those that are asked for. What the rest says is learned and not put into words.
+    /// Renders the matching events. The others only contribute their ids.
     pub(crate) fn render_matching(
         &mut self,
         place: Place,
@@ -57,11 +57,11 @@ impl LineRenderer {
         let time = LazyCell::new(|| Arc::from(moment::text(batch.at)));
         let mut lines = Vec::new();
         for record in &batch.records {
-            let is_wanted = filter.fits(Field::Cause, [&*record.cause])
+            let record_matches = filter.fits(Field::Cause, [&*record.cause])
                 && filter.fits(Field::Principal, record.principal.as_deref());
             let cause = LazyCell::new(|| Arc::from(&*record.cause));
             for event in &record.events {
-                if is_wanted && filter.fits(Field::Event, [event.name()]) {
+                if record_matches && filter.fits(Field::Event, [event.name()]) {
                     let line = Line {
                         time: Some(Arc::clone(&time)),
                         cause: Some(Arc::clone(&cause)),
@@ -80,7 +80,7 @@ impl LineRenderer {
 }
 
 impl Line {
-    /// A line that says no more than its name.
+    /// Creates a line with only a position and an event name.
     pub(crate) fn at(place: Place, event: &'static str) -> Self {
         Self {
             index: place.index,
@@ -102,7 +102,7 @@ mod tests {
     use crate::testing::story;
 
     #[test]
-    fn who_begins_later_says_the_same() {
+    fn rendering_does_not_depend_on_the_start_index() {
         let (mut state, mut all) = (State::default(), LineRenderer::after(&State::default()));
         for (batch, index) in story().iter().zip(1..) {
             let place = Place { index, term: 1, committed: true };

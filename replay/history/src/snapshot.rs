@@ -7,11 +7,11 @@ use statemachine::State;
 
 use crate::journal::{Journal, JournalError};
 
-/// Before the state a master writes the index of the last entry that was folded into it, which may be
-/// one before the snapshot's own: not every entry is a batch.
+/// A snapshot starts with the index of the last applied batch. It can be lower than the snapshot's index, because not
+/// every entry is a batch.
 const INDEX_BYTES: usize = 8;
 
-/// A state, and the entry that it includes last.
+/// A snapshot's state and the last entry that it includes.
 #[derive(Clone, Debug)]
 pub struct Base {
     pub index: u64,
@@ -19,16 +19,16 @@ pub struct Base {
 }
 
 impl Journal {
-    /// The newest snapshot up to `index`.
+    /// Returns the newest snapshot up to `index`.
     pub fn base(&self, index: u64) -> Result<Option<Base>, JournalError> {
         let Some(snapshot) = self.reader.snapshot(index)? else { return Ok(None) };
         let at = snapshot.index;
-        // of others the chain has told whose they are
-        let is_apart = self.is_gone(at) && self.is_gone(at + 1);
-        if is_apart { self.own_base(snapshot) } else { decode(snapshot) }.map(Some)
+        // The hash chain proves the cluster of any snapshot next to a retained entry.
+        let is_isolated = self.is_gone(at) && self.is_gone(at + 1);
+        if is_isolated { self.own_base(snapshot) } else { decode(snapshot) }.map(Some)
     }
 
-    /// A snapshot that no entry leads to: it may be of another cluster.
+    /// Decodes a snapshot that adjoins no retained entry, and checks that it belongs to this cluster.
     pub fn own_base(&self, snapshot: Snapshot) -> Result<Base, JournalError> {
         let path = snapshot.path.clone();
         let base = decode(snapshot)?;
@@ -40,7 +40,7 @@ impl Journal {
         Ok(base)
     }
 
-    /// The oldest snapshot from which the entries that are left can be folded. There is one wherever entries have left.
+    /// Returns the oldest snapshot to which the retained entries can be applied. A pruned journal always has one.
     pub(crate) fn oldest_base(&self) -> Result<Base, JournalError> {
         let first = self.first();
         if let Some(base) = self.base_since(first.saturating_sub(1))? {
@@ -50,13 +50,13 @@ impl Journal {
         Err(JournalError::NoBase { first })
     }
 
-    /// That no damage hides a state from which an entry could be folded.
+    /// Checks that no snapshot usable as a base for an entry is corrupt.
     pub(crate) fn check_bases(&self, index: u64) -> Result<(), JournalError> {
         self.reader.verify_snapshots(self.first().saturating_sub(1)..=index)?;
         Ok(())
     }
 
-    /// The oldest snapshot that is not before an entry, and that folding can go on from.
+    /// Returns the oldest usable snapshot at or after an entry.
     pub(crate) fn base_since(&self, index: u64) -> Result<Option<Base>, JournalError> {
         for at in self.reader.snapshot_indexes()?.into_iter().filter(|at| *at >= index) {
             if let Some(base) = self.base(at)?.filter(|base| base.index == at) {
@@ -66,19 +66,19 @@ impl Journal {
         Ok(None)
     }
 
-    /// The oldest state behind a gap that ends with an entry.
+    /// Returns the oldest state after the gap that ends at `last`.
     pub(crate) fn base_behind(&self, last: u64) -> Result<Base, JournalError> {
         self.base_since(last)?.ok_or(JournalError::NoBase { first: last + 1 })
     }
 
-    /// The oldest states from after each part of the history that is missing, oldest first.
+    /// Returns the oldest state after each missing range, oldest first.
     pub(crate) fn bases_behind_gaps(&self) -> Result<Vec<Base>, JournalError> {
         let begin = (!self.is_whole()).then(|| self.first().saturating_sub(1));
         let behind = begin.into_iter().chain(self.gaps().map(|(_, last)| last));
         behind.filter_map(|index| self.base_since(index).transpose()).collect()
     }
 
-    /// Whether everything from the very first decision on is still there.
+    /// Returns whether the history starts with the very first batch.
     pub fn is_whole(&self) -> bool {
         self.reader.bounds().first <= 1
     }

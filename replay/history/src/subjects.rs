@@ -8,29 +8,29 @@ use statemachine::{AgentId, Batch, Event, FrameworkId, OfferId, OperationKey, Ta
 
 use crate::journal::Journal;
 
-/// So many offers with consecutive numbers share a subject: they are made together, and an index of each
-/// alone would be larger than what it leads to.
-const OFFERS_TOGETHER: u64 = 64;
+/// This many consecutive offers share an index key. Offers are created together, and one key per offer would make the
+/// index larger than the entries.
+const OFFERS_PER_KEY: u64 = 64;
 
-/// What a master's journal is written with. The number changes with what `things` says.
+/// The indexing rules of a master's journal. Increment `rules` when `index_keys` changes.
 pub const SUBJECTS: Subjects = Subjects { rules: 2, of: subjects };
 
-/// Something whose entries are found without reading others.
+/// An object whose entries can be found without a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexKey<'a> {
-    /// A task, of whichever framework.
+    /// A task id, in any framework.
     Task(&'a TaskId),
-    /// An offer or an inverse offer, which are numbered together.
+    /// An offer or an inverse offer; they share one id sequence.
     Offer(OfferId),
-    /// An operation that has an id, of whichever framework.
+    /// An operation id, in any framework.
     Operation(&'a OperationKey),
-    /// Where a framework begins, ends, and loses its offers; other entries about it are not found.
+    /// A framework's subscription, disconnection and removal. Its other entries are not indexed.
     Framework(FrameworkId),
-    /// Where an agent is registered and forgotten, and may lose its offers; other entries about it are not found.
+    /// An agent's registration, pruning, and the events that may remove its offers. Its other entries are not indexed.
     Agent(AgentId),
-    /// Where the maintenance schedule changes.
+    /// Changes of the maintenance schedule.
     Schedule,
-    /// Where offers were made by masters that did not write their numbers.
+    /// Offers created by old masters that did not store offer ids.
     OldOffers,
 }
 
@@ -39,7 +39,7 @@ impl From<IndexKey<'_>> for Subject {
         match thing {
             IndexKey::Task(task) => Self::new("task", task.as_bytes()),
             IndexKey::Offer(offer) => {
-                Self::new("offers", &(offer.0 / OFFERS_TOGETHER).to_le_bytes())
+                Self::new("offers", &(offer.0 / OFFERS_PER_KEY).to_le_bytes())
             }
             IndexKey::Operation(key) => Self::new("operation", key.operation.as_bytes()),
             IndexKey::Framework(id) => Self::new("framework", &id.0.to_le_bytes()),
@@ -51,74 +51,74 @@ impl From<IndexKey<'_>> for Subject {
 }
 
 fn subjects(payload: &[u8]) -> Vec<Subject> {
-    // what cannot be decoded stops the replica elsewhere
+    // An undecodable batch stops the replica when it is applied.
     let Ok(batch) = Batch::decode(payload) else { return Vec::new() };
     let mut found = Vec::new();
     for event in batch.records.iter().flat_map(|record| &record.events) {
-        things(event, &mut |thing| found.push(thing.into()));
+        index_keys(event, &mut |thing| found.push(thing.into()));
     }
     found.sort_unstable();
     found.dedup();
     found
 }
 
-fn things<'a>(event: &'a Event, name: &mut impl FnMut(IndexKey<'a>)) {
-    let mut offers = |ids: &[OfferId]| ids.iter().for_each(|id| name(IndexKey::Offer(*id)));
-    let made = |first: Option<OfferId>, count: usize| -> Vec<OfferId> {
+fn index_keys<'a>(event: &'a Event, emit: &mut impl FnMut(IndexKey<'a>)) {
+    let mut offers = |ids: &[OfferId]| ids.iter().for_each(|id| emit(IndexKey::Offer(*id)));
+    let created = |first: Option<OfferId>, count: usize| -> Vec<OfferId> {
         let ids = first.map(|first| (first.0..).take(count).map(OfferId));
         ids.into_iter().flatten().collect()
     };
     match event {
         Event::OffersMade(OffersMade { first: None, .. })
         | Event::InverseOffersMade(InverseOffersMade { first: None, .. }) => {
-            name(IndexKey::OldOffers);
+            emit(IndexKey::OldOffers);
         }
-        Event::OffersMade(it) => offers(&made(it.first, it.offers.len())),
-        Event::InverseOffersMade(it) => offers(&made(it.first, it.offers.len())),
+        Event::OffersMade(it) => offers(&created(it.first, it.offers.len())),
+        Event::InverseOffersMade(it) => offers(&created(it.first, it.offers.len())),
         Event::InverseOffersAnswered(it) => offers(&it.offers),
         Event::OffersAccepted(it) => offers(&it.offers),
         Event::OffersDeclined(it) => offers(&it.offers),
         Event::OffersRescinded(it) => offers(&it.offers),
         Event::FrameworkResubscribed(it) => offers(&it.discarded),
         Event::FrameworkUpdated(it) => offers(&it.rescinded),
-        Event::TaskLaunched(it) => name(IndexKey::Task(&it.key.task)),
-        Event::GroupLaunched(it) => it.tasks.iter().for_each(|task| name(IndexKey::Task(&task.id))),
-        Event::TaskRefused(it) => name(IndexKey::Task(&it.task)),
-        Event::TaskUpdated(it) => name(IndexKey::Task(&it.key.task)),
-        Event::TaskAcknowledged(it) => name(IndexKey::Task(&it.key.task)),
-        Event::TaskKillRequested(it) => name(IndexKey::Task(&it.key.task)),
-        Event::OperationRefused(it) => name(IndexKey::Operation(&it.key)),
-        Event::OperationAcknowledged(it) => name(IndexKey::Operation(&it.key)),
+        Event::TaskLaunched(it) => emit(IndexKey::Task(&it.key.task)),
+        Event::GroupLaunched(it) => it.tasks.iter().for_each(|task| emit(IndexKey::Task(&task.id))),
+        Event::TaskRefused(it) => emit(IndexKey::Task(&it.task)),
+        Event::TaskUpdated(it) => emit(IndexKey::Task(&it.key.task)),
+        Event::TaskAcknowledged(it) => emit(IndexKey::Task(&it.key.task)),
+        Event::TaskKillRequested(it) => emit(IndexKey::Task(&it.key.task)),
+        Event::OperationRefused(it) => emit(IndexKey::Operation(&it.key)),
+        Event::OperationAcknowledged(it) => emit(IndexKey::Operation(&it.key)),
         Event::OperationsFinished(it) => {
-            it.keys.iter().for_each(|key| name(IndexKey::Operation(key)));
+            it.keys.iter().for_each(|key| emit(IndexKey::Operation(key)));
         }
-        Event::FrameworkSubscribed(it) => name(IndexKey::Framework(it.id)),
-        Event::FrameworkDisconnected(it) => name(IndexKey::Framework(it.id)),
-        Event::FrameworkRemoved(it) => name(IndexKey::Framework(it.id)),
-        Event::AgentRegistered(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentReregistered(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentDisconnected(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentUnreachable(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentUnregistered(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentGone(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentForgotten(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentDeactivated(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentDraining(it) => name(IndexKey::Agent(it.id)),
-        Event::AgentsSpared(it) => it.agents.iter().for_each(|id| name(IndexKey::Agent(*id))),
-        Event::AgentAdopted(it) => name(IndexKey::Agent(it.id)),
-        Event::FrameworkAdopted(it) => name(IndexKey::Framework(it.id)),
-        Event::TaskAdopted(it) => name(IndexKey::Task(&it.key.task)),
-        Event::MaintenanceScheduled(_) => name(IndexKey::Schedule),
+        Event::FrameworkSubscribed(it) => emit(IndexKey::Framework(it.id)),
+        Event::FrameworkDisconnected(it) => emit(IndexKey::Framework(it.id)),
+        Event::FrameworkRemoved(it) => emit(IndexKey::Framework(it.id)),
+        Event::AgentRegistered(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentReregistered(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentDisconnected(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentUnreachable(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentUnregistered(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentGone(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentForgotten(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentDeactivated(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentDraining(it) => emit(IndexKey::Agent(it.id)),
+        Event::AgentsSpared(it) => it.agents.iter().for_each(|id| emit(IndexKey::Agent(*id))),
+        Event::AgentAdopted(it) => emit(IndexKey::Agent(it.id)),
+        Event::FrameworkAdopted(it) => emit(IndexKey::Framework(it.id)),
+        Event::TaskAdopted(it) => emit(IndexKey::Task(&it.key.task)),
+        Event::MaintenanceScheduled(_) => emit(IndexKey::Schedule),
         _ => {}
     }
 }
 
 impl Journal {
-    /// Entries that name `thing`, in order, with a few that only may: without reading all others. What
-    /// became of a task with its framework, or once its agent was forgotten, is not among them.
+    /// Returns the entries that mention `thing`, in order and without a scan. There may be false positives. Entries
+    /// that affect a task only through its framework or its agent are not included.
     ///
     /// # Errors
-    /// When a file cannot be read.
+    /// Fails if a file cannot be read.
     pub fn about(&self, thing: IndexKey<'_>) -> Result<Vec<u64>, ReadError> {
         self.reader.about(thing.into(), SUBJECTS)
     }
@@ -135,7 +135,7 @@ mod tests {
         let journal = Journal::open(dir.path()).expect("a journal");
         let names = |thing| {
             let about = journal.about(thing).expect("readable");
-            let batches = about.iter().map(|index| journal.batch(*index).expect("whole"));
+            let batches = about.iter().map(|index| journal.batch(*index).expect("readable"));
             let names = batches.flatten().map(|batch| batch.records[0].events[0].name());
             names.collect::<Vec<_>>()
         };

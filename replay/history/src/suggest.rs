@@ -7,21 +7,21 @@ use crate::facts::{Fact, Facts};
 use crate::filter::Field;
 use crate::item::Kind;
 
-/// How many are offered.
-const OFFERED: usize = 3;
-/// How alike a name has to be, between 0 and 1. `S7` and `S0` are two thirds.
-const ALIKE: f64 = 0.66;
+/// Maximum number of suggestions.
+const SUGGESTIONS_MAX: usize = 3;
+/// Minimum similarity, between 0 and 1. `S7` and `S0` score two thirds.
+const SIMILARITY_MIN: f64 = 0.66;
 
-/// Something that is asked for by a name that nothing has.
+/// The error for a name that matches nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Unknown {
-    /// What it would be, such as `task`.
+    /// The kind of object, such as `task`.
     pub what: &'static str,
-    /// What was asked for.
+    /// The requested name.
     pub name: String,
-    /// Where it is not, such as `at index 7`.
+    /// Where it was looked up, such as `at index 7`.
     pub place: String,
-    /// Names that are there and look like it, the likest first.
+    /// Similar existing names, best first.
     pub near: Vec<String>,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Unknown {
 }
 
 impl Unknown {
-    /// Something that is asked for and is not among `rows`, in which the cluster's ids begin with `cluster`.
+    /// Builds the error for a name that is not in `rows`. `cluster` is the prefix of generated ids.
     pub fn among(
         rows: &BTreeMap<Kind, Vec<Facts>>,
         cluster: &str,
@@ -47,25 +47,25 @@ impl Unknown {
     ) -> Self {
         let rows: Vec<_> =
             rows.values().flatten().map(|row| row.clone().shortened(cluster)).collect();
-        let mut alike = near_ids(name, rows.iter().flat_map(|row| field.named(row)), cluster);
-        if field == Field::Agent && alike.is_empty() {
+        let mut similar = near_ids(name, rows.iter().flat_map(|row| field.named(row)), cluster);
+        if field == Field::Agent && similar.is_empty() {
             let text = |row: &Facts, name| row.get(name).map(Fact::to_string).unwrap_or_default();
             let hosts = rows.iter().filter(|row| row.get("hostname").is_some());
             let hosts: BTreeMap<_, _> =
                 hosts.map(|row| (text(row, "hostname"), text(row, "agent_id"))).collect();
             let named = near(name, hosts.keys().map(String::as_str));
-            alike = named.iter().map(|host| format!("{} ({host})", hosts[host])).collect();
+            similar = named.iter().map(|host| format!("{} ({host})", hosts[host])).collect();
         }
-        Self { what: field.name(), name: name.into(), place, near: alike }
+        Self { what: field.name(), name: name.into(), place, near: similar }
     }
 }
 
-/// An id without the cluster's in front, which may be left out wherever ids are asked for.
+/// Strips the cluster prefix, which is optional wherever an id is accepted.
 pub(crate) fn short<'a>(id: &'a str, cluster: &str) -> &'a str {
     id.strip_prefix(cluster).and_then(|rest| rest.strip_prefix('-')).unwrap_or(id)
 }
 
-/// Those of `ids` that look like `asked`, as [`near`] has them: the cluster's own id says nothing.
+/// Like [`near`], but ignores the cluster prefix, which all ids share.
 pub fn near_ids<'a>(
     asked: &str,
     ids: impl IntoIterator<Item = &'a str>,
@@ -74,27 +74,27 @@ pub fn near_ids<'a>(
     near(short(asked, cluster), ids.into_iter().map(|id| short(id, cluster)))
 }
 
-/// Those of `names` that look like `asked`, the likest first: a part of it, or a slip of the hand.
+/// Returns the `names` that contain `asked` or resemble it, best first.
 pub fn near<'a>(asked: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let asked = asked.to_lowercase();
-    let likeness = |name: &str| {
+    let similarity = |name: &str| {
         let name = name.to_lowercase();
-        // long ids are often asked for by how they begin
+        // Long ids are often abbreviated to a prefix.
         let begin = name.get(..asked.len()).unwrap_or(&name);
-        let alike = |name| strsim::jaro_winkler(&asked, name);
-        if name.contains(&asked) { 1.0 } else { alike(begin).max(alike(&name)) }
+        let similar = |name| strsim::jaro_winkler(&asked, name);
+        if name.contains(&asked) { 1.0 } else { similar(begin).max(similar(&name)) }
     };
-    let mut alike: Vec<(f64, &str)> = Vec::new();
+    let mut similar: Vec<(f64, &str)> = Vec::new();
     for name in names.into_iter().filter(|_| !asked.is_empty()) {
-        let found = likeness(name);
-        let place = alike.partition_point(|(other, _)| *other >= found);
-        let is_new = || alike.iter().all(|(_, known)| *known != name);
-        if found >= ALIKE && place < OFFERED && is_new() {
-            alike.insert(place, (found, name));
-            alike.truncate(OFFERED);
+        let found = similarity(name);
+        let place = similar.partition_point(|(other, _)| *other >= found);
+        let is_new = || similar.iter().all(|(_, known)| *known != name);
+        if found >= SIMILARITY_MIN && place < SUGGESTIONS_MAX && is_new() {
+            similar.insert(place, (found, name));
+            similar.truncate(SUGGESTIONS_MAX);
         }
     }
-    alike.into_iter().map(|(_, name)| name.to_owned()).collect()
+    similar.into_iter().map(|(_, name)| name.to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_meant_is_offered() {
+    fn similar_names_are_suggested() {
         check("bacth", "unknown task 'bacth' at index 7; did you mean batch?");
         check("eb-4", "unknown task 'eb-4' at index 7; did you mean web-4, web-1 or web-2?");
         check("bacth-0", "unknown task 'bacth-0' at index 7; did you mean batch?");
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_alike_without_the_cluster_in_front() {
+    fn ids_are_compared_without_the_cluster_prefix() {
         let ids = ["d5d542d5-S0", "d5d542d5-S1", "d5d542d5-S123"];
         assert_eq!(near_ids("S7", ids, "d5d542d5")[..2], ["S0", "S1"]);
         assert_eq!(near_ids("d5d542d5-S12", ids, "d5d542d5")[0], "S123");

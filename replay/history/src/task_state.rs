@@ -9,14 +9,14 @@ use crate::moment::Moment;
 use crate::past::{Past, PastError};
 use crate::subjects::IndexKey;
 
-/// A task, and what it needs to be told.
+/// A task id with the frameworks and agents needed to reconstruct it.
 struct TaskScope {
     task: TaskId,
     frameworks: BTreeSet<FrameworkId>,
     agents: BTreeSet<AgentId>,
 }
 
-/// The task is never forgotten, as it is by masters.
+/// Unlike a master, this replay never prunes the task.
 const RETENTION: Retention = Retention {
     completed_frameworks: u32::MAX,
     completed_tasks_per_framework: u32::MAX,
@@ -25,40 +25,40 @@ const RETENTION: Retention = Retention {
 };
 
 impl Journal {
-    /// The state at a moment with all tasks of one id, their frameworks and agents, and nothing else: that is
-    /// found without folding the rest. A task that is over is there for as long as its launch is in the history.
-    /// None if there is no such task, or not enough of the history for it.
+    /// Returns a partial state with only the tasks of one id, their frameworks and their agents, without a full replay.
+    /// A completed task is included as long as its launch is retained. Returns `None` if there is no such task or too
+    /// little history.
     ///
     /// # Errors
-    /// When the moment is outside of the history, or something cannot be read.
+    /// Fails if the moment is outside the history or the journal cannot be read.
     pub fn past_of_task(&self, task: &str, at: Moment) -> Result<Option<Past>, PastError> {
         let Some(until) = self.last_at(at)? else { return Ok(None) };
         let mut entries = BTreeMap::new();
         let task = TaskId::from(task);
         self.gather(IndexKey::Task(&task), until, &mut entries)?;
-        let Some(alone) = TaskScope::new(task, entries.values()) else { return Ok(None) };
-        for id in &alone.frameworks {
+        let Some(partial) = TaskScope::new(task, entries.values()) else { return Ok(None) };
+        for id in &partial.frameworks {
             self.gather(IndexKey::Framework(*id), until, &mut entries)?;
         }
-        for id in &alone.agents {
+        for id in &partial.agents {
             self.gather(IndexKey::Agent(*id), until, &mut entries)?;
         }
         let mut state = self.empty_state();
         state.cluster.retention = RETENTION;
         for batch in entries.values() {
             let events = batch.records.iter().flat_map(|record| &record.events);
-            for event in events.filter(|event| alone.concerns(event)) {
+            for event in events.filter(|event| partial.concerns(event)) {
                 apply(&mut state, batch.at, event, &mut Vec::new());
             }
         }
-        if !alone.is_complete(&state) {
+        if !partial.is_complete(&state) {
             return Ok(None);
         }
         state.cluster.now = self.time_at(until)?;
         Ok(Some(Past { index: until, state }))
     }
 
-    /// The last entry up to a moment; none if none is left from up to then, though a state may be.
+    /// Returns the last entry up to a moment, or `None` if it was pruned. A state may still exist for that moment.
     pub(crate) fn last_at(&self, at: Moment) -> Result<Option<u64>, PastError> {
         let Some(last) = self.last() else { return Ok(None) };
         match at {
@@ -68,17 +68,17 @@ impl Journal {
         }
     }
 
-    /// For what is folded alone.
+    /// Returns the base state of a partial replay.
     pub(crate) fn empty_state(&self) -> State {
         let mut state = State::default();
         state.cluster.id = self.cluster_id().into();
         state
     }
 
-    /// When the last decision up to an entry was taken.
+    /// Returns the time of the last batch at or before an entry.
     pub(crate) fn time_at(&self, index: u64) -> Result<Time, JournalError> {
         for index in (self.first()..=index).rev() {
-            // the last entries may be the journal's own
+            // Internal Raft entries have no time.
             if let Some(batch) = self.batch(index)? {
                 return Ok(batch.at);
             }
@@ -86,14 +86,14 @@ impl Journal {
         Ok(Time(0))
     }
 
-    /// Adds the batches about something, up to an entry.
+    /// Adds the batches that the index lists for `key`, up to entry `until`.
     pub(crate) fn gather(
         &self,
-        thing: IndexKey<'_>,
+        key: IndexKey<'_>,
         until: u64,
         entries: &mut BTreeMap<u64, Batch>,
     ) -> Result<(), JournalError> {
-        for index in self.about(thing)?.into_iter().filter(|index| *index <= until) {
+        for index in self.about(key)?.into_iter().filter(|index| *index <= until) {
             if !entries.contains_key(&index)
                 && let Some(batch) = self.batch(index)?
             {
@@ -105,10 +105,10 @@ impl Journal {
 }
 
 impl TaskScope {
-    /// None if no such task was launched.
+    /// Returns `None` if no such task was launched.
     fn new<'a>(task: TaskId, entries: impl Iterator<Item = &'a Batch>) -> Option<Self> {
         let events = entries.flat_map(|batch| &batch.records).flat_map(|record| &record.events);
-        let places = events.filter_map(|event| match event {
+        let placements = events.filter_map(|event| match event {
             Event::TaskLaunched(it) if it.key.task == task => Some((it.key.framework, it.agent)),
             Event::TaskAdopted(it) if it.key.task == task => Some((it.key.framework, it.agent)),
             Event::GroupLaunched(it) if it.tasks.iter().any(|it| it.id == task) => {
@@ -116,7 +116,7 @@ impl TaskScope {
             }
             _ => None,
         });
-        let (frameworks, agents): (BTreeSet<_>, BTreeSet<_>) = places.unzip();
+        let (frameworks, agents): (BTreeSet<_>, BTreeSet<_>) = placements.unzip();
         (!agents.is_empty()).then_some(Self { task, frameworks, agents })
     }
 
@@ -139,7 +139,7 @@ impl TaskScope {
         }
     }
 
-    /// Whether the beginnings of all that it needs were there.
+    /// Returns whether the registrations of all required frameworks and agents were retained.
     fn is_complete(&self, state: &State) -> bool {
         let frameworks: BTreeSet<_> = state.framework_ids.values().copied().collect();
         frameworks == self.frameworks && state.agent_counts.registered == self.agents.len() as u64
@@ -155,9 +155,9 @@ mod tests {
     use crate::item::{Kind, rows};
     use crate::testing::Tape;
 
-    /// Tasks that end, that are killed with their framework, and that are forgotten with their agent.
+    /// Covers tasks that terminate, are killed with their framework, and are pruned with their agent.
     #[test]
-    fn one_task_is_what_it_is_among_all_others() {
+    fn single_task_state_matches_a_full_replay() {
         let mut tape = Tape::new();
         let agent = tape.step("RegisterAgent", |world| world.agent("cpus:8;mem:512"));
         tape.step("RegisterAgent", |world| world.agent("cpus:8;mem:512"));
@@ -184,7 +184,7 @@ mod tests {
         tape.step("Tick", |world| world.pass_ms(world.settings.agent_memory_ms));
         let dir = tape.written();
         let journal = Journal::open(dir.path()).expect("a journal");
-        let mut told = 0;
+        let mut compared = 0;
         for index in 0..=journal.last().expect("entries") {
             let at = Moment::Index(index);
             let all = journal.past(at).expect("inside of the history");
@@ -194,15 +194,18 @@ mod tests {
                     tasks.filter(|row| row.0[0].1.texts() == [task]).collect()
                 };
                 let expected = of_task(&all.state);
-                let alone = journal.past_of_task(task, at).expect("inside of the history");
-                assert_eq!(alone.is_some(), !expected.is_empty(), "{task} at {index}");
-                let Some(alone) = alone else { continue };
-                assert_eq!(of_task(&alone.state), expected, "at {index}");
-                assert_eq!((alone.index, alone.state.cluster.now), (index, all.state.cluster.now));
-                told += 1;
+                let partial = journal.past_of_task(task, at).expect("inside of the history");
+                assert_eq!(partial.is_some(), !expected.is_empty(), "{task} at {index}");
+                let Some(partial) = partial else { continue };
+                assert_eq!(of_task(&partial.state), expected, "at {index}");
+                assert_eq!(
+                    (partial.index, partial.state.cluster.now),
+                    (index, all.state.cluster.now)
+                );
+                compared += 1;
             }
         }
-        assert!(told > 30, "{told}");
+        assert!(compared > 30, "{compared}");
         journal.past_of_task("a", Moment::Index(u64::MAX)).expect_err("not yet");
     }
 }

@@ -18,20 +18,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use statemachine::{Batch, State};
 
-/// One entry.
+/// The full description of one entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shown {
-    /// Its position.
+    /// The entry's index.
     pub index: u64,
-    /// Whose it is; empty as long as the cluster has no id.
+    /// The cluster id, which is empty until one is assigned.
     pub cluster_id: String,
-    /// When it was decided, UTC; none for entries of the journal's own.
+    /// The time of the batch in UTC, or `None` for internal Raft entries.
     pub time: Option<String>,
-    /// Whether it is known to be committed: if not, it may never have taken effect.
+    /// Whether the entry is known to be committed. If not, it may never have taken effect.
     pub committed: bool,
-    /// What came of each command, in order.
+    /// One record per command, in order.
     pub records: Vec<ShownRecord>,
-    /// What differs after it; none when too little of the history is left to know.
+    /// The changes to the state, or `None` if the preceding state cannot be reconstructed.
     pub changes: Option<Vec<Change>>,
 }
 
@@ -62,28 +62,28 @@ fn mask(parent: &str, value: &mut Value) {
     }
 }
 
-/// What came of one command.
+/// The result of one command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShownRecord {
-    /// Name of the command.
+    /// The command's name.
     pub cause: Option<Arc<str>>,
-    /// On whose behalf.
+    /// The principal of the request.
     pub principal: Option<Arc<str>>,
-    /// The address that it came from, if an operator asked for it.
+    /// The client's address, for operator calls.
     pub origin: Option<Arc<str>>,
-    /// What happened.
+    /// The resulting events.
     pub events: Vec<ShownEvent>,
 }
 
-/// An event with all it says.
+/// An event with its fields and embedded messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShownEvent {
-    /// Its name.
+    /// The event's name.
     pub event: Cow<'static, str>,
-    /// What it says.
+    /// The event's fields.
     #[serde(flatten)]
     pub facts: Facts,
-    /// What frameworks or agents said in their own words.
+    /// The v1 messages that a framework or an agent sent.
     #[serde(default, deserialize_with = "read_messages", skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<EmbeddedMessage>,
 }
@@ -97,10 +97,10 @@ fn read_messages<'de, D: serde::Deserializer<'de>>(
     Ok(messages.into_iter().map(|(name, message)| (intern(&name), message)).collect())
 }
 
-/// One entry with everything it says, and what it changed.
+/// Describes one entry and the changes that it caused.
 ///
 /// # Errors
-/// When there is no such entry, or something cannot be read.
+/// Fails if there is no such entry or the journal cannot be read.
 pub fn show(journal: &Journal, index: u64) -> Result<Shown, PastError> {
     if index < journal.first() || journal.last().is_none_or(|last| index > last) {
         return Err(journal.not_there(Moment::Index(index)));
@@ -108,7 +108,7 @@ pub fn show(journal: &Journal, index: u64) -> Result<Shown, PastError> {
     let committed = journal.committed().is_some_and(|committed| index <= committed);
     let Some(batch) = journal.batch(index)? else {
         let lines = log(journal, index..=index)?.collect::<Result<Vec<Line>, JournalError>>()?;
-        let records = lines.into_iter().map(|line| told(vec![(line, Vec::new())])).collect();
+        let records = lines.into_iter().map(|line| to_record(vec![(line, Vec::new())])).collect();
         let (cluster_id, changes) = (String::new(), Some(Vec::new()));
         return Ok(Shown { index, cluster_id, time: None, committed, records, changes });
     };
@@ -133,14 +133,14 @@ pub fn show(journal: &Journal, index: u64) -> Result<Shown, PastError> {
     let records = batch.records.into_iter().map(|record| {
         let messages: Vec<_> = record.events.iter().map(messages::of).collect();
         let lines = renderer.tell(place, &Batch { at, records: vec![record] });
-        told(lines.into_iter().zip(messages).collect())
+        to_record(lines.into_iter().zip(messages).collect())
     });
     let records = records.collect();
     let time = Some(moment::text(at));
     Ok(Shown { index, cluster_id, time, committed, records, changes })
 }
 
-fn told(lines: Vec<(Line, Vec<EmbeddedMessage>)>) -> ShownRecord {
+fn to_record(lines: Vec<(Line, Vec<EmbeddedMessage>)>) -> ShownRecord {
     let first = lines.first().map(|(line, _)| line);
     let [cause, principal, origin] = first.map_or([const { None }; 3], |line| {
         [&line.cause, &line.principal, &line.origin].map(Clone::clone)
@@ -159,17 +159,17 @@ mod tests {
     use history::testing::{Step, story, written};
 
     #[test]
-    fn an_entry_is_shown_with_what_it_changed() {
+    fn entry_is_shown_with_its_state_changes() {
         let dir = written(story().into_iter().map(Step::Batch).collect());
         let journal = Journal::open(dir.path()).expect("a journal");
         let is_launch = |line: &Line| line.event == "TaskLaunched";
-        let lines = log(&journal, 0..=u64::MAX).expect("a log").map(|line| line.expect("fine"));
+        let lines = log(&journal, 0..=u64::MAX).expect("a log").map(|line| line.expect("readable"));
         let index = lines.filter(is_launch).map(|line| line.index).next().expect("a launch");
         let shown = show(&journal, index).expect("an entry");
         assert_eq!(shown.records[0].events[0].event, "TaskLaunched");
         let changes: Vec<_> = shown.changes.into_iter().flatten().collect();
         assert!(changes.iter().any(|it| it.to_string().starts_with("+ task_id=t1")), "{changes:?}");
-        assert!(show(&journal, 0).expect("the journal's own").time.is_none());
+        assert!(show(&journal, 0).expect("a Raft entry").time.is_none());
         let last = journal.last().expect("entries");
         let is_committed = journal.committed() == Some(last);
         assert_eq!(show(&journal, last).expect("an entry").committed, is_committed);

@@ -1,77 +1,77 @@
 //! Commands of the debugger.
 
-/// Forward or back in time, or in a list.
+/// A direction in time or in a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// Forward.
     On,
-    /// Back.
+    /// Backward.
     Back,
 }
 
-/// How far to go at once.
+/// The size of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stride {
-    /// To the event beside this one.
+    /// One event.
     Event,
-    /// To the entry beside this one.
+    /// One entry.
     Entry,
-    /// As many events as are seen at a time.
+    /// One screen of events.
     Screen,
-    /// To the end.
+    /// To the first or last event.
     All,
 }
 
-/// Something that has to be said first.
+/// A prompt for an action's argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Which moment to go to.
+    /// The moment to go to.
     Moment,
-    /// Which task's next event to run to.
+    /// The task whose next event to run to.
     Task,
-    /// Which kind of event to run to.
+    /// The event kind to run to.
     Event,
-    /// What text to search for.
+    /// The text to search for.
     Text,
-    /// What to watch.
+    /// The value to watch.
     Watch,
 }
 
-/// What a debugger can be told.
+/// A debugger command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Go to another event.
     Go(Way, Stride),
-    /// Ask, and then do as is said.
+    /// Open a prompt.
     Ask(Question),
     /// Run to the next violation of an invariant.
     Violation,
     /// Run to the next change of a watched value.
     Change,
-    /// Run to the next of what was searched for last.
+    /// Repeat the last search.
     Again(Way),
-    /// Watch the newest of the watched values no more.
+    /// Remove the newest watch.
     Unwatch,
-    /// List another kind of thing.
+    /// Switch the list to another kind of item.
     Look(Way),
-    /// Move what is listed.
+    /// Scroll the list.
     Scroll(Way),
-    /// Show the help, or show it no more.
+    /// Toggle the help.
     Help,
-    /// End a question, a search or the help.
+    /// Cancel a prompt or a search, or close the help.
     Stop,
-    /// End all.
+    /// Exit the debugger.
     Quit,
-    /// Add a letter to the answer of a question.
+    /// Append a character to the prompt's input.
     Type(char),
-    /// Take the last letter away.
+    /// Delete the last character of the input.
     Erase,
-    /// The answer is complete.
+    /// Submit the input.
     Answer,
 }
 
 impl Question {
-    /// How it is asked.
+    /// Returns the prompt's label.
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::Moment => "go to index or time",

@@ -8,35 +8,35 @@ use statemachine::{State, invariants};
 use super::pages::Page;
 use super::watch::Watch;
 
-/// Something that an event can be.
+/// A search condition.
 #[derive(Clone, Debug)]
 pub(super) enum Goal {
-    /// One that this filter takes; how it was asked for, and the entries that it can be in if that is known.
+    /// An event that matches a filter, with the search's label and, if indexed, the candidate entries.
     Event(Filter, String, Option<Vec<u64>>),
-    /// One with this text in its line, in small letters.
+    /// An event whose line contains this lower-case text.
     Text(String),
-    /// The end of an entry after which other invariants are broken than before.
+    /// The last event of an entry that introduces an invariant violation.
     Violation,
-    /// One that changes a watched value.
+    /// An event that changes a watched value.
     Change(Vec<Watch>),
 }
 
-/// An event that is looked for, and what there is to say of it.
+/// A matching event's position in its page, and a note about it.
 pub(super) type Hit = (usize, String);
 
 impl Goal {
-    /// An event of this kind.
+    /// Matches events of one kind.
     pub(super) fn event(name: &str) -> Self {
         Self::Event(filter(Field::Event, name), format!("event {name}"), None)
     }
 
-    /// An event that names a task. The journal's index tells where there are some.
+    /// Matches events of one task, using the journal's index.
     pub(super) fn task(journal: &Journal, name: &str) -> Result<Self, JournalError> {
         let entries = journal.about(IndexKey::Task(&name.into()))?;
         Ok(Self::Event(filter(Field::Task, name), format!("task {name}"), Some(entries)))
     }
 
-    /// Entries besides which there is nothing to be found, if that is known.
+    /// Returns the only entries that can match, if known.
     pub(super) fn entries(&self) -> Option<&[u64]> {
         match self {
             Self::Event(_, _, entries) => entries.as_deref(),
@@ -44,7 +44,7 @@ impl Goal {
         }
     }
 
-    /// All such events of a page, in order.
+    /// Returns the matching events of a page, in order.
     pub(super) fn hits(&self, page: &Page) -> Vec<Hit> {
         let lines = page.lines.iter().enumerate();
         match self {
@@ -65,7 +65,7 @@ impl Goal {
 impl std::fmt::Display for Goal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Event(_, asked, _) => f.write_str(asked),
+            Self::Event(_, label, _) => f.write_str(label),
             Self::Text(text) => write!(f, "'{text}'"),
             Self::Violation => f.write_str("an invariant violation"),
             Self::Change(_) => f.write_str("a change of a watched value"),
@@ -79,16 +79,16 @@ fn filter(field: Field, name: &str) -> Filter {
 
 fn violations(page: &Page) -> Vec<Hit> {
     let mut hits = Vec::new();
-    let mut begun = State::default();
-    page.fold(usize::MAX, |at, before, after| {
+    let mut entry_start = State::default();
+    page.replay(usize::MAX, |at, before, after| {
         if at == 0 || page.ends_entry(at - 1) {
-            begun.clone_from(before);
+            entry_start.clone_from(before);
         }
         if !page.ends_entry(at) {
             return;
         }
-        // what mends something that was broken is a change that breaks nothing
-        if !invariants::check_change(&begun, after).is_empty() {
+        // An entry that repairs a violation also shows up as a change, so check the whole state.
+        if !invariants::check_change(&entry_start, after).is_empty() {
             let texts: Vec<String> =
                 invariants::check(after).iter().map(ToString::to_string).collect();
             hits.extend((!texts.is_empty()).then(|| (at, texts.join("; "))));
@@ -100,7 +100,7 @@ fn violations(page: &Page) -> Vec<Hit> {
 fn changes(page: &Page, watches: &[Watch]) -> Vec<Hit> {
     let mut hits = Vec::new();
     let mut known: Option<Vec<String>> = None;
-    page.fold(usize::MAX, |at, before, after| {
+    page.replay(usize::MAX, |at, before, after| {
         let values = |state| watches.iter().map(|watch| watch.value(state)).collect::<Vec<_>>();
         let now = values(after);
         let was = known.replace(now.clone()).unwrap_or_else(|| values(before));

@@ -22,46 +22,46 @@ use self::watch::Watch;
 pub use action::{Action, Question, Stride, Way};
 pub use view::{Listed, View, Watched};
 
-/// Lines that what is below moves at once.
+/// Lines per scroll step of the list.
 const SCROLL: usize = 5;
 
-/// A place in the journal, and what is looked at from there.
+/// The debugger's position in the journal and its display state.
 #[derive(Debug)]
 pub struct Debugger {
     pages: Pages,
     stop: Stop,
-    /// The states before and after the event.
+    /// The states before and after the current event.
     around: (State, State),
     watches: Vec<Watch>,
     goal: Option<Goal>,
     search: Option<Search>,
-    /// What is asked, and what is typed so far.
+    /// The open prompt and its input.
     question: Option<(Question, String)>,
-    /// What is listed below; none for what the event changed.
+    /// The kind of item listed, or `None` to list the event's changes.
     listed: Option<Kind>,
     scrolled: usize,
     note: String,
     shows_help: bool,
-    /// How many events are seen at a time.
+    /// The number of visible events.
     height: usize,
     is_over: bool,
 }
 
-/// A search that is under way.
+/// A search in progress.
 #[derive(Clone, Copy, Debug)]
 struct Search {
     way: Way,
-    /// On the page that is next to be looked at.
+    /// A position on the next page to search.
     stop: Stop,
-    /// Whether only what lies beyond the stop is meant, rather than all of its page.
+    /// Whether to search only past `stop` instead of its whole page.
     is_beyond: bool,
 }
 
 impl Debugger {
-    /// Stands at a moment; none if nothing was ever decided.
+    /// Creates a debugger positioned at a moment, or returns `None` if the journal has no events.
     ///
     /// # Errors
-    /// When the moment is outside of the history, or something cannot be read.
+    /// Fails if the moment is outside the history or the journal cannot be read.
     pub fn new(journal: Journal, at: Moment) -> Result<Option<Self>, PastError> {
         let mut pages = Pages::new(journal)?;
         let Some(stop) = find(&mut pages, at)? else { return Ok(None) };
@@ -82,38 +82,38 @@ impl Debugger {
         }))
     }
 
-    /// Whether it was told to end.
+    /// Returns whether the user has quit.
     pub fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Whether a search is under way, which [`search_on`](Self::search_on) is for.
+    /// Returns whether a search is in progress, which [`search_on`](Self::search_on) continues.
     pub fn is_searching(&self) -> bool {
         self.search.is_some()
     }
 
-    /// Whether it has asked something, and waits for letters.
+    /// Returns whether a prompt is waiting for input.
     pub fn is_asking(&self) -> bool {
         self.question.is_some()
     }
 
-    /// The entry that it stands at.
+    /// Returns the index of the current entry.
     ///
     /// # Errors
-    /// When something cannot be read.
+    /// Fails if the journal cannot be read.
     pub fn index(&mut self) -> Result<u64, PastError> {
         Ok(self.line()?.index)
     }
 
-    /// The event that it stands at.
+    /// Returns the current event.
     fn line(&mut self) -> Result<Line, PastError> {
         self.pages.line(self.stop)
     }
 
-    /// Does as it is told.
+    /// Performs an action.
     ///
     /// # Errors
-    /// When something cannot be read.
+    /// Fails if the journal cannot be read.
     pub fn act(&mut self, action: Action) -> Result<(), PastError> {
         self.note.clear();
         self.search = None;
@@ -128,9 +128,9 @@ impl Debugger {
             Action::Violation => self.run(Goal::Violation),
             Action::Change if self.watches.is_empty() => self.note("no watches are set"),
             Action::Change => self.run(Goal::Change(self.watches.clone())),
-            Action::Again(way) => self.begin(way),
+            Action::Again(way) => self.start_search(way),
             Action::Unwatch => drop(self.watches.pop()),
-            Action::Look(way) => self.look(way),
+            Action::Look(way) => self.switch_list(way),
             Action::Scroll(Way::On) => self.scrolled += SCROLL,
             Action::Scroll(Way::Back) => self.scrolled = self.scrolled.saturating_sub(SCROLL),
             Action::Help => self.shows_help = !self.shows_help,
@@ -150,7 +150,7 @@ impl Debugger {
         }
     }
 
-    /// What is meant by an empty answer: something of the event that it stands at.
+    /// Returns the default for an empty input, taken from the current event.
     fn suggestion(&mut self, question: Question) -> Result<String, PastError> {
         let line = self.line()?;
         let named = |field: Field| field.named(&line.facts).next().map(str::to_owned);
@@ -173,7 +173,7 @@ impl Debugger {
             _ if text.is_empty() => {}
             Question::Moment => match Moment::beginning(&text) {
                 Ok(moment) => match find(&mut self.pages, moment) {
-                    Ok(stop) => self.stand(stop.unwrap_or(self.stop))?,
+                    Ok(stop) => self.move_to(stop.unwrap_or(self.stop))?,
                     Err(error @ PastError::Outside { .. }) => self.note(error.to_string()),
                     Err(error) => return Err(error),
                 },
@@ -190,7 +190,7 @@ impl Debugger {
         Ok(())
     }
 
-    fn stand(&mut self, stop: Stop) -> Result<(), PastError> {
+    fn move_to(&mut self, stop: Stop) -> Result<(), PastError> {
         if stop != self.stop {
             self.around = self.pages.around(stop)?;
             (self.stop, self.scrolled) = (stop, 0);
@@ -203,32 +203,32 @@ impl Debugger {
         let mut stop = self.stop;
         if stride == Stride::All {
             let end = if way == Way::On { self.pages.last()? } else { self.pages.after(0)? };
-            return self.stand(end.unwrap_or(stop));
+            return self.move_to(end.unwrap_or(stop));
         }
         for steps in 1.. {
-            let Some(next) = self.beside(stop, way)? else { break };
+            let Some(next) = self.adjacent(stop, way)? else { break };
             stop = next;
-            let is_there = match stride {
+            let has_arrived = match stride {
                 Stride::Event | Stride::All => true,
                 Stride::Entry => self.pages.line(stop)?.index != index,
                 Stride::Screen => steps >= self.height,
             };
-            if is_there {
+            if has_arrived {
                 break;
             }
         }
-        self.stand(stop)
+        self.move_to(stop)
     }
 
-    /// The event next to another.
-    fn beside(&mut self, stop: Stop, way: Way) -> Result<Option<Stop>, PastError> {
+    /// Returns the adjacent event.
+    fn adjacent(&mut self, stop: Stop, way: Way) -> Result<Option<Stop>, PastError> {
         match way {
             Way::On => self.pages.next(stop),
             Way::Back => self.pages.previous(stop),
         }
     }
 
-    fn look(&mut self, way: Way) {
+    fn switch_list(&mut self, way: Way) {
         let kinds = rows(&self.around.1).into_keys().map(Some);
         let panes: Vec<Option<Kind>> = std::iter::once(None).chain(kinds).collect();
         let at = panes.iter().position(|pane| *pane == self.listed).unwrap_or(0);
@@ -239,20 +239,20 @@ impl Debugger {
 
     fn run(&mut self, goal: Goal) {
         self.goal = Some(goal);
-        self.begin(Way::On);
+        self.start_search(Way::On);
     }
 
-    fn begin(&mut self, way: Way) {
+    fn start_search(&mut self, way: Way) {
         if self.goal.is_none() {
             return self.note("no previous search");
         }
         self.search = Some(Search { way, stop: self.stop, is_beyond: true });
     }
 
-    /// Looks through some entries more.
+    /// Searches the next page.
     ///
     /// # Errors
-    /// When something cannot be read.
+    /// Fails if the journal cannot be read.
     pub fn search_on(&mut self) -> Result<(), PastError> {
         let (Some(search), Some(goal)) = (self.search, &self.goal) else { return Ok(()) };
         let Search { way, stop, is_beyond } = search;
@@ -265,7 +265,7 @@ impl Debugger {
         };
         if let Some((hit, why)) = found {
             (self.search, self.note) = (None, why);
-            return self.stand(hit);
+            return self.move_to(hit);
         }
         let next = match (goal.entries(), way) {
             (Some(entries), _) => self.pages.nearest(entries, stop, way),
@@ -273,14 +273,14 @@ impl Debugger {
             (None, Way::Back) => self.pages.previous_page(stop)?,
         };
         if next.is_none() {
-            let where_to = if way == Way::On { "after" } else { "before" };
-            self.note = format!("no match {where_to} this event: {goal}");
+            let direction = if way == Way::On { "after" } else { "before" };
+            self.note = format!("no match {direction} this event: {goal}");
         }
         self.search = next.map(|stop| Search { way, stop, is_beyond: false });
         Ok(())
     }
 
-    /// What is searched for, and how far that is.
+    /// Describes the search in progress.
     fn progress(&self) -> Option<String> {
         let (Some(search), Some(goal)) = (self.search, &self.goal) else { return None };
         let index = self.pages.first_entry(search.stop);
@@ -288,7 +288,7 @@ impl Debugger {
     }
 }
 
-/// The first event since a moment; the last one for now.
+/// Finds the first event at or after a moment, or the last event for `now`.
 fn find(pages: &mut Pages, moment: Moment) -> Result<Option<Stop>, PastError> {
     if moment == Moment::Now {
         return pages.last();

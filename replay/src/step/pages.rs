@@ -12,16 +12,15 @@ use statemachine::{Batch, Event, State, Time, apply};
 
 use super::action::Way;
 
-/// Entries of a page.
+/// Entries per page.
 const ENTRIES: u64 = 256;
-/// So many pages before one that is far from all known ones are folded, too: who goes back from there
-/// finds them.
-const BEFORE: u64 = 16;
-/// States of so many pages are kept, and pages themselves; then every other one is let go.
-const KEPT_MAX: usize = 256;
+/// A jump to an uncached position also replays this many earlier pages, so that stepping back is fast.
+const LOOK_BACK_PAGES: u64 = 16;
+/// Limits of the cached page states and the cached pages. A full state cache drops every other state.
+const STATES_MAX: usize = 256;
 const PAGES_MAX: usize = 8;
 
-/// An event's place: its page, and how many events of the page come before it.
+/// An event's position: its page and its offset in the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Stop {
     page: u64,
@@ -29,39 +28,39 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    /// Another event of the same page.
+    /// Returns another position on the same page.
     #[must_use]
     pub(super) fn with(self, at: usize) -> Self {
         Self { at, ..self }
     }
 }
 
-/// Some entries that follow one another.
+/// A run of consecutive entries.
 #[derive(Debug)]
 pub(super) struct Page {
     before: State,
-    /// Before which event something is missing, and the state that it goes on from.
+    /// The state to resume from after each gap, by the offset of the following event.
     behind: BTreeMap<usize, State>,
     batches: Vec<(Place, Batch)>,
-    /// What each event says.
+    /// One line per event.
     pub(super) lines: Vec<Line>,
 }
 
-/// The pages of a journal.
+/// The page cache of a journal.
 #[derive(Debug)]
 pub(super) struct Pages {
     journal: Journal,
-    /// Entry after which the first state is known.
+    /// The entry after which the oldest state is known.
     first: u64,
-    /// States before pages; where something is missing, from behind that.
-    kept: BTreeMap<u64, Past>,
-    /// Those that were read last.
+    /// The state before each page or, if that is in a gap, the state after the gap.
+    states: BTreeMap<u64, Past>,
+    /// Recently read pages.
     recent: BTreeMap<u64, Arc<Page>>,
 }
 
 impl Page {
-    /// Folds its first events; `see` is told of each, with the states before and after it.
-    pub(super) fn fold(&self, count: usize, mut see: impl FnMut(usize, &State, &State)) {
+    /// Applies the first `count` events, and calls `visit` with each offset and the states before and after it.
+    pub(super) fn replay(&self, count: usize, mut visit: impl FnMut(usize, &State, &State)) {
         let mut state = self.before.clone();
         let mut effects = Vec::new();
         for (at, (time, event)) in self.events().enumerate().take(count) {
@@ -69,7 +68,7 @@ impl Page {
             state = before.clone();
             apply(&mut state, time, event, &mut effects);
             effects.clear();
-            see(at, &before, &state);
+            visit(at, &before, &state);
         }
     }
 
@@ -79,7 +78,7 @@ impl Page {
         })
     }
 
-    /// Whether this event is the last of its entry.
+    /// Returns whether this event is the last of its entry.
     pub(super) fn ends_entry(&self, at: usize) -> bool {
         let index = |at: usize| self.lines.get(at).map(|line| line.index);
         index(at) != index(at + 1)
@@ -87,24 +86,17 @@ impl Page {
 }
 
 impl Pages {
-    /// Begins to go through a journal.
-    ///
-    /// # Errors
-    /// When nothing can be folded, or read.
+    /// Creates an empty cache. Fails if the journal has no readable base state.
     pub(super) fn new(journal: Journal) -> Result<Self, PastError> {
         let first = if journal.is_whole() { 0 } else { journal.extent()?.first };
-        Ok(Self { journal, first, kept: BTreeMap::new(), recent: BTreeMap::new() })
+        Ok(Self { journal, first, states: BTreeMap::new(), recent: BTreeMap::new() })
     }
 
-    /// The journal.
     pub(super) fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// The page that a stop is on.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the page of a position.
     pub(super) fn page(&mut self, stop: Stop) -> Result<Arc<Page>, PastError> {
         if let Some(page) = self.recent.get(&stop.page) {
             return Ok(page.clone());
@@ -112,7 +104,7 @@ impl Pages {
         let before = self.before(stop.page)?;
         let page = Arc::new(self.read(stop.page, before)?);
         if self.recent.len() >= PAGES_MAX {
-            // the one that is farthest from here
+            // Evict the farthest page.
             let far = |page: &u64| page.abs_diff(stop.page);
             let farthest = self.recent.keys().copied().max_by_key(far);
             farthest.and_then(|page| self.recent.remove(&page));
@@ -121,30 +113,21 @@ impl Pages {
         Ok(page)
     }
 
-    /// What an event says.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the line of an event.
     pub(super) fn line(&mut self, stop: Stop) -> Result<Line, PastError> {
-        // stops are given out for events that are there
+        // A `Stop` is only created for an existing event.
         Ok(self.page(stop)?.lines[stop.at].clone())
     }
 
-    /// The states before and after an event.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the states before and after an event.
     pub(super) fn around(&mut self, stop: Stop) -> Result<(State, State), PastError> {
         let page = self.page(stop)?;
         let mut around = (page.before.clone(), page.before.clone());
-        page.fold(stop.at + 1, |_, before, after| around = (before.clone(), after.clone()));
+        page.replay(stop.at + 1, |_, before, after| around = (before.clone(), after.clone()));
         Ok(around)
     }
 
-    /// The first event after everything up to an entry; the last one there is, if there is none.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the first event after entry `index` or, if there is none, the last event.
     pub(super) fn after(&mut self, index: u64) -> Result<Option<Stop>, PastError> {
         let stop = Stop { page: index.max(self.first) / ENTRIES, at: 0 };
         let at = self.page(stop)?.lines.partition_point(|line| line.index <= index);
@@ -158,27 +141,18 @@ impl Pages {
         }
     }
 
-    /// The last event of all.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the last event of the journal.
     pub(super) fn last(&mut self) -> Result<Option<Stop>, PastError> {
         self.after(self.journal.last().unwrap_or(0))
     }
 
-    /// The next event.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the next event.
     pub(super) fn next(&mut self, stop: Stop) -> Result<Option<Stop>, PastError> {
         let next = Stop { at: stop.at + 1, ..stop };
         if next.at < self.page(stop)?.lines.len() { Ok(Some(next)) } else { self.next_page(stop) }
     }
 
-    /// The event before.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the previous event.
     pub(super) fn previous(&mut self, stop: Stop) -> Result<Option<Stop>, PastError> {
         match stop.at.checked_sub(1) {
             Some(at) => Ok(Some(Stop { at, ..stop })),
@@ -186,10 +160,7 @@ impl Pages {
         }
     }
 
-    /// The first event after this page.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the first event after this page.
     pub(super) fn next_page(&mut self, stop: Stop) -> Result<Option<Stop>, PastError> {
         let last = self.journal.last().unwrap_or(0) / ENTRIES;
         for page in stop.page + 1..=last {
@@ -201,10 +172,7 @@ impl Pages {
         Ok(None)
     }
 
-    /// The last event before this page.
-    ///
-    /// # Errors
-    /// When something cannot be read.
+    /// Returns the last event before this page.
     pub(super) fn previous_page(&mut self, stop: Stop) -> Result<Option<Stop>, PastError> {
         for page in (self.first / ENTRIES..stop.page).rev() {
             let stop = Stop { page, at: 0 };
@@ -215,7 +183,7 @@ impl Pages {
         Ok(None)
     }
 
-    /// The nearest page beyond this one that has one of these entries, which hold decisions.
+    /// Returns the nearest other page in one direction that contains one of `entries`, which must have events.
     pub(super) fn nearest(&self, entries: &[u64], stop: Stop, way: Way) -> Option<Stop> {
         let known = entries.iter().filter(|index| **index > self.first);
         let mut pages = known.map(|index| index / ENTRIES);
@@ -226,28 +194,28 @@ impl Pages {
         page.map(|page| Stop { page, at: 0 })
     }
 
-    /// Where the page of a stop begins, which may have no event.
+    /// Returns the first entry of a position's page, which may have no event.
     pub(super) fn first_entry(&self, stop: Stop) -> u64 {
         self.begin(stop.page)
     }
 
-    /// The first entry of a page that can be folded.
+    /// Returns the first entry of a page that can be applied.
     fn begin(&self, page: u64) -> u64 {
         (page * ENTRIES).max(self.first + 1)
     }
 
-    /// The state before a page: from the nearest one that is known, or else from the journal's snapshots.
+    /// Returns the state before a page, replayed from the nearest cached state or from a snapshot.
     fn before(&mut self, page: u64) -> Result<Past, PastError> {
-        let known = self.kept.range(..=page).next_back();
+        let known = self.states.range(..=page).next_back();
         let (mut at, mut past) = match known {
-            Some((at, past)) if page - at <= BEFORE => (*at, past.clone()),
+            Some((at, past)) if page - at <= LOOK_BACK_PAGES => (*at, past.clone()),
             _ => {
-                let at = page.saturating_sub(BEFORE).max(self.first / ENTRIES);
+                let at = page.saturating_sub(LOOK_BACK_PAGES).max(self.first / ENTRIES);
                 (at, self.journal.past_or_next(self.begin(at) - 1)?)
             }
         };
         loop {
-            self.keep(at, &past);
+            self.cache_state(at, &past);
             if at == page {
                 return Ok(past);
             }
@@ -263,15 +231,15 @@ impl Pages {
         }
     }
 
-    fn keep(&mut self, page: u64, past: &Past) {
-        if self.kept.len() >= KEPT_MAX {
+    fn cache_state(&mut self, page: u64, past: &Past) {
+        if self.states.len() >= STATES_MAX {
             let mut stays = false;
-            self.kept.retain(|_, _| {
+            self.states.retain(|_, _| {
                 stays = !stays;
                 stays
             });
         }
-        self.kept.insert(page, past.clone());
+        self.states.insert(page, past.clone());
     }
 
     fn read(&self, page: u64, Past { index, state }: Past) -> Result<Page, PastError> {
@@ -301,7 +269,7 @@ mod tests {
     use history::moment::Moment;
     use history::testing::{Step, Tape, story, with_gap, written};
 
-    /// The story, and after it more entries than a page has.
+    /// Writes the standard scenario followed by more than a page of entries.
     fn long() -> (TempDir, Pages) {
         let mut batches = story();
         let last = batches[batches.len() - 1].clone();
@@ -312,53 +280,53 @@ mod tests {
     }
 
     #[test]
-    fn forward_and_back_are_the_same_way() {
+    fn stepping_back_retraces_stepping_forward() {
         let (_dir, mut pages) = long();
-        let mut stop = pages.after(0).expect("sound").expect("an event");
+        let mut stop = pages.after(0).expect("readable").expect("an event");
         let mut way = vec![stop];
-        while let Some(next) = pages.next(stop).expect("sound") {
+        while let Some(next) = pages.next(stop).expect("readable") {
             stop = next;
             way.push(stop);
         }
-        assert_eq!(pages.last().expect("sound"), Some(stop));
+        assert_eq!(pages.last().expect("readable"), Some(stop));
         assert_eq!(way.len() as u64, story().len() as u64 + ENTRIES + 9);
         for expected in way.iter().rev().skip(1) {
-            stop = pages.previous(stop).expect("sound").expect("an event");
+            stop = pages.previous(stop).expect("readable").expect("an event");
             assert_eq!(stop, *expected);
         }
-        assert_eq!(pages.previous(stop).expect("sound"), None);
+        assert_eq!(pages.previous(stop).expect("readable"), None);
     }
 
     #[test]
-    fn the_states_around_an_event_are_those_of_the_journal() {
+    fn states_around_an_event_match_the_journal() {
         let (_dir, mut pages) = long();
         let last = pages.journal().last().expect("entries");
         for index in [5, last / 2, last] {
-            let stop = pages.after(index - 1).expect("sound").expect("an event");
-            let line = pages.line(stop).expect("sound");
+            let stop = pages.after(index - 1).expect("readable").expect("an event");
+            let line = pages.line(stop).expect("readable");
             assert_eq!(line.index, index);
-            let (before, after) = pages.around(stop).expect("sound");
+            let (before, after) = pages.around(stop).expect("readable");
             let past = |index| pages.journal().past(Moment::Index(index)).expect("a past").state;
             assert_eq!((before, after), (past(index - 1), past(index)));
         }
     }
 
     #[test]
-    fn what_is_missing_is_stepped_over() {
+    fn gaps_are_stepped_over() {
         let (_dir, journal) = with_gap(&Tape::of_agents().batches(), 20..22);
         let (first, last) = journal.gaps().next().expect("a gap");
         let mut pages = Pages::new(journal).expect("pages");
-        let mut stop = pages.last().expect("sound");
+        let mut stop = pages.last().expect("readable");
         let mut seen = Vec::new();
         while let Some(at) = stop {
-            let index = pages.line(at).expect("sound").index;
+            let index = pages.line(at).expect("readable").index;
             if seen.last() != Some(&index) {
-                let (_, after) = pages.around(at).expect("sound");
+                let (_, after) = pages.around(at).expect("readable");
                 let past = pages.journal().past(Moment::Index(index)).expect("not in the gap");
                 assert_eq!(after, past.state, "after entry {index}");
                 seen.push(index);
             }
-            stop = pages.previous(at).expect("sound");
+            stop = pages.previous(at).expect("readable");
         }
         assert!(seen.contains(&(first - 1)) && seen.contains(&(last + 2)), "{seen:?}");
     }

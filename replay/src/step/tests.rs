@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A debugger that somebody uses, and where its journal lies.
+/// A debugger and the directory of its journal.
 struct Session {
     debugger: Debugger,
     _dir: TempDir,
@@ -17,19 +17,19 @@ impl Session {
         let dir = written(batches.into_iter().map(Step::Batch).collect());
         let journal = Journal::open(dir.path()).expect("a journal");
         let at = at.parse().expect("a moment");
-        let debugger = Debugger::new(journal, at).expect("sound").expect("events");
+        let debugger = Debugger::new(journal, at).expect("readable").expect("events");
         Self { debugger, _dir: dir }
     }
 
-    /// Does these things, and what follows from them; the event that it stands at then.
+    /// Performs the actions, finishes any search, and returns the current event's name.
     fn act(&mut self, actions: &[Action]) -> String {
         for action in actions {
-            self.debugger.act(*action).expect("sound");
+            self.debugger.act(*action).expect("readable");
             while self.debugger.is_searching() {
-                self.debugger.search_on().expect("sound");
+                self.debugger.search_on().expect("readable");
             }
         }
-        self.debugger.line().expect("sound").event.into()
+        self.debugger.line().expect("readable").event.into()
     }
 
     fn answer(&mut self, question: Question, text: &str) -> String {
@@ -39,7 +39,7 @@ impl Session {
     }
 
     fn view(&mut self) -> View {
-        self.debugger.view(5).expect("sound")
+        self.debugger.view(5).expect("readable")
     }
 }
 
@@ -48,7 +48,7 @@ fn events() -> Vec<&'static str> {
 }
 
 #[test]
-fn it_steps_back_and_forward() {
+fn steps_back_and_forward() {
     let names = events();
     let mut session = Session::begin(story(), "now");
     assert_eq!(session.act(&[]), names[names.len() - 1]);
@@ -62,7 +62,7 @@ fn it_steps_back_and_forward() {
 }
 
 #[test]
-fn it_goes_where_it_is_told() {
+fn jumps_to_a_moment() {
     let mut session = Session::begin(story(), "0");
     let last = session.view().events.len();
     assert_eq!(last, 5, "as many as fit");
@@ -76,7 +76,7 @@ fn it_goes_where_it_is_told() {
 }
 
 #[test]
-fn it_runs_to_what_is_searched_for() {
+fn runs_to_a_search_match() {
     let mut session = Session::begin(story(), "0");
     assert_eq!(session.answer(Question::Task, "t1"), "TaskLaunched");
     assert_eq!(session.act(&[Action::Again(Way::On)]), "TaskUpdated");
@@ -89,7 +89,7 @@ fn it_runs_to_what_is_searched_for() {
 }
 
 #[test]
-fn it_runs_to_the_next_change_of_what_is_watched() {
+fn runs_to_the_next_change_of_a_watch() {
     let mut session = Session::begin(story(), "0");
     session.act(&[Action::Change]);
     assert_eq!(session.view().note, "no watches are set");
@@ -108,13 +108,13 @@ fn it_runs_to_the_next_change_of_what_is_watched() {
 }
 
 #[test]
-fn it_runs_to_the_next_violation() {
+fn runs_to_the_next_invariant_violation() {
     let mut batches = story();
     let is_agent = |batch: &&Batch| batch.records[0].events[0].name() == "AgentRegistered";
     let again = batches.iter().find(is_agent).expect("an agent").clone();
     batches.extend([again.clone(), again]);
     let mut session = Session::begin(batches, "0");
-    // what the agent has in use comes back while it is in use
+    // Registering the agent again frees resources that are still in use.
     assert_eq!(session.act(&[Action::Violation]), "AgentRegistered");
     let view = session.view();
     assert!(!view.note.is_empty() && view.title.contains("entry"), "{view:?}");
@@ -122,7 +122,7 @@ fn it_runs_to_the_next_violation() {
 }
 
 #[test]
-fn it_looks_around() {
+fn lists_each_kind_of_item() {
     let mut session = Session::begin(story(), "now");
     let mut kinds = Vec::new();
     loop {

@@ -10,33 +10,33 @@ use super::Debugger;
 use super::action::Way;
 use super::pages::Stop;
 
-/// Everything on the screen.
+/// The content of the screen.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct View {
-    /// Where it stands, when that was, and what it came from.
+    /// The current entry, its time and its command.
     pub title: String,
-    /// Events around the one that it stands at, a line each.
+    /// The events around the current one, one line each.
     pub events: Vec<String>,
-    /// Which of them it stands at.
+    /// The position of the current event in `events`.
     pub current: usize,
-    /// What is listed below them.
+    /// The list below the events.
     pub listed: Listed,
-    /// So many lines of the list are passed over.
+    /// The list's scroll offset, in lines.
     pub scrolled: usize,
-    /// Values that are watched.
+    /// The watched values.
     pub watches: Vec<Watched>,
-    /// A question, how far a search is, or what came of it; mostly empty.
+    /// A prompt, or a search's progress or result. Usually empty.
     pub note: String,
     /// Whether the help is shown instead.
     pub shows_help: bool,
 }
 
-/// What there is to see besides events.
+/// The content of the list pane.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Listed {
-    /// What the event changed, a line each.
+    /// The event's changes, one line each.
     Changes(Vec<String>),
-    /// All things of a kind after the event, with the cluster's id.
+    /// All items of one kind after the event, and the cluster id.
     Things(Kind, Vec<Facts>, String),
 }
 
@@ -46,22 +46,22 @@ impl Default for Listed {
     }
 }
 
-/// A value that is watched.
+/// A watched value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
-    /// What it is.
+    /// The watch's label.
     pub name: String,
-    /// What it is after the event.
+    /// The value after the event.
     pub value: String,
-    /// What it was before, if that was something else.
+    /// The value before the event, if it differs.
     pub before: Option<String>,
 }
 
 impl Debugger {
-    /// All there is to see when so many events fit on the screen.
+    /// Renders a screen with space for `height` events.
     ///
     /// # Errors
-    /// When something cannot be read.
+    /// Fails if the journal cannot be read.
     pub fn view(&mut self, height: usize) -> Result<View, PastError> {
         self.height = height.max(1);
         let (events, current) = self.events()?;
@@ -72,7 +72,7 @@ impl Debugger {
             listed: self.listed(),
             watches: self.watched(),
             scrolled: self.scrolled,
-            note: self.said()?,
+            note: self.status_line()?,
             shows_help: self.shows_help,
         })
     }
@@ -90,24 +90,24 @@ impl Debugger {
         ))
     }
 
-    /// As many events as fit, with the current one in the middle unless an end is near.
+    /// Returns the visible events, centred on the current one unless an end of the journal is near.
     fn events(&mut self) -> Result<(Vec<String>, usize), PastError> {
-        let after = self.events_beside(Way::On, self.height / 2)?.len();
-        let mut stops = self.events_beside(Way::Back, self.height - 1 - after)?;
+        let after = self.adjacent_events(Way::On, self.height / 2)?.len();
+        let mut stops = self.adjacent_events(Way::Back, self.height - 1 - after)?;
         let current = stops.len();
         stops.reverse();
         stops.push(self.stop);
-        stops.extend(self.events_beside(Way::On, self.height - 1 - current)?);
+        stops.extend(self.adjacent_events(Way::On, self.height - 1 - current)?);
         let events = stops.into_iter().map(|stop| self.event(stop)).collect::<Result<_, _>>()?;
         Ok((events, current))
     }
 
-    /// The nearest events on one side, at most `max`.
-    fn events_beside(&mut self, way: Way, max: usize) -> Result<Vec<Stop>, PastError> {
+    /// Returns at most `max` adjacent events in one direction.
+    fn adjacent_events(&mut self, way: Way, max: usize) -> Result<Vec<Stop>, PastError> {
         let mut stops = Vec::new();
         let mut last = self.stop;
         while stops.len() < max
-            && let Some(next) = self.beside(last, way)?
+            && let Some(next) = self.adjacent(last, way)?
         {
             last = next;
             stops.push(last);
@@ -115,7 +115,7 @@ impl Debugger {
         Ok(stops)
     }
 
-    /// An event in one line; the title has the rest.
+    /// Formats an event without the fields that the title shows.
     fn event(&mut self, stop: Stop) -> Result<String, PastError> {
         let line = self.pages.line(stop)?;
         let facts = line.facts.shortened(&self.around.1.cluster.id);
@@ -132,8 +132,8 @@ impl Debugger {
                 Listed::Changes(changes.map(|it| it.shortened(cluster).to_string()).collect())
             }
             Some(kind) => {
-                let things = rows(after).remove(&kind).unwrap_or_default();
-                Listed::Things(kind, things, cluster.to_string())
+                let items = rows(after).remove(&kind).unwrap_or_default();
+                Listed::Things(kind, items, cluster.to_string())
             }
         }
     }
@@ -148,7 +148,7 @@ impl Debugger {
         watched.collect()
     }
 
-    fn said(&mut self) -> Result<String, PastError> {
+    fn status_line(&mut self) -> Result<String, PastError> {
         if let Some((question, text)) = self.question.clone() {
             let suggestion = match self.suggestion(question)? {
                 none if none.is_empty() => none,

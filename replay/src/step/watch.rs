@@ -5,22 +5,22 @@ use history::suggest::{Unknown, near_ids};
 use history::timeline::shares;
 use statemachine::{AgentId, FrameworkId, Role, State, TaskKey};
 
-/// A value of the state.
+/// A value derived from the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Watch {
-    /// What is free on an agent.
+    /// An agent's free resources.
     Agent(AgentId),
-    /// How many tasks and offers a framework has.
+    /// A framework's task and offer counts.
     Framework(FrameworkId, String),
-    /// The state of a task, of whichever framework.
+    /// The state of a task, in any framework.
     Task(String),
-    /// The dominant share of what a role uses.
+    /// A role's dominant share of used resources.
     Role(Role),
 }
 
-/// Why something cannot be watched.
+/// Why a watch expression is invalid.
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub(super) enum NoWatch {
+pub(super) enum WatchError {
     #[error("invalid watch '{0}': expected agent ID, framework ID, task ID or role NAME")]
     Kind(String),
     #[error(transparent)]
@@ -28,14 +28,14 @@ pub(super) enum NoWatch {
 }
 
 impl Watch {
-    /// Reads `agent S0`, `framework ID`, `task ID` or `role NAME`. Tasks and roles may be yet to come.
-    pub(super) fn parse(text: &str, state: &State) -> Result<Self, NoWatch> {
-        let no_kind = || NoWatch::Kind(text.to_owned());
+    /// Parses `agent S0`, `framework ID`, `task ID` or `role NAME`. Tasks and roles need not exist yet.
+    pub(super) fn parse(text: &str, state: &State) -> Result<Self, WatchError> {
+        let no_kind = || WatchError::Kind(text.to_owned());
         let (kind, name) = text.trim().split_once(' ').ok_or_else(no_kind)?;
         let name = name.trim();
         let unknown = |what, names: Vec<String>| {
             let near = near_ids(name, names.iter().map(|name| &**name), &state.cluster.id);
-            NoWatch::Unknown(Unknown {
+            WatchError::Unknown(Unknown {
                 what,
                 name: name.into(),
                 place: "at this event".into(),
@@ -62,7 +62,7 @@ impl Watch {
         }
     }
 
-    /// What it is called.
+    /// Returns the watch's label.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Agent(id) => format!("agent S{} free", id.0),
@@ -72,7 +72,7 @@ impl Watch {
         }
     }
 
-    /// Its value in a state; a dash for what is not there.
+    /// Evaluates the watch, or returns a dash if its object does not exist.
     pub(super) fn value(&self, state: &State) -> String {
         let value = match self {
             Self::Agent(id) => state.agents.get(id).map(|agent| match agent.unreachable_since {
@@ -93,10 +93,10 @@ impl Watch {
     }
 }
 
-/// The state of a task that runs, or that is over and still remembered.
+/// Returns the state of an active or retained completed task.
 fn task_state(state: &State, task: &str) -> Option<String> {
-    let over = state.completed_frameworks.iter().rev().map(|it| &it.framework);
-    let found = state.frameworks.values().chain(over).find_map(|framework| {
+    let removed = state.completed_frameworks.iter().rev().map(|it| &it.framework);
+    let found = state.frameworks.values().chain(removed).find_map(|framework| {
         let live = state.tasks.get(&TaskKey { framework: framework.id, task: task.into() });
         live.or_else(|| framework.completed.iter().rev().find(|it| *it.key.task == *task))
     })?;
@@ -128,11 +128,11 @@ mod tests {
         let running = world.state.clone();
         world.must(statemachine::framework::Teardown { framework });
         let task = Watch::parse("task t1", &running).expect("known");
-        assert_eq!(task.value(&world.state), "TASK_KILLED", "it is remembered");
+        assert_eq!(task.value(&world.state), "TASK_KILLED", "a completed task");
     }
 
     #[test]
-    fn what_cannot_be_watched_says_why() {
+    fn invalid_watches_are_explained() {
         let mut world = World::new();
         world.agent("cpus:4");
         let check = |text: &str, expected: &str| {

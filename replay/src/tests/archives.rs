@@ -13,24 +13,25 @@ fn an_archive_alone_is_a_journal() {
     let tape = Tape::of_agents();
     let (_dir, archive) = lacking(&tape.batches(), 1000..1000);
     let journal = Journal::open_with(&archive, &[]).expect("a journal");
-    verify(&journal).expect("sound");
+    verify(&journal).expect("readable");
     let past = journal.past(Moment::Now).expect("a state");
     assert_eq!((Some(past.index), &*past.state.cluster.id), (journal.last(), "c"));
     assert_eq!(journal.cluster_id(), "c");
 }
 
 #[test]
-fn the_archive_of_another_cluster_is_told_across_a_gap() {
+fn archive_of_another_cluster_is_detected_across_a_gap() {
     let tape = Tape::of_agents();
     let mut batches = tape.batches();
     name_cluster(&mut batches, "other");
     let (dir, archive) = lacking(&batches, 20..22);
-    let error = Journal::open_with(dir.path(), &[archive]).expect_err("another's").to_string();
+    let error =
+        Journal::open_with(dir.path(), &[archive]).expect_err("another cluster").to_string();
     assert!(error.ends_with("belong to different histories"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_committed_last_and_is_in_no_file_is_told() {
+async fn lost_committed_entries_are_reported() {
     let mut quorum = Quorum::form(1, |config| config.segment_bytes = 1).await;
     quorum.commit(0..10).await;
     let dir = quorum.dir(1).to_path_buf();
@@ -40,7 +41,7 @@ async fn what_was_committed_last_and_is_in_no_file_is_told() {
         Some((last, journal.reader.path_of(last))).filter(|(_, path)| !path.ends_with("tail.redb"))
     };
     let (last, path) = eventually("all to be closed", newest).await;
-    // closed entries lie in the tail as well, for a moment
+    // Sealed entries also stay in the tail for a short time.
     let is_empty = || {
         let copy = tempfile::tempdir().expect("a temporary directory");
         for name in ["identity", "tail.redb"] {
@@ -53,7 +54,7 @@ async fn what_was_committed_last_and_is_in_no_file_is_told() {
     let missing = || Journal::open(&dir).expect("a journal").lost();
     assert_eq!(missing(), None);
     std::fs::remove_file(path).expect("removed");
-    // others may have been closed with it
+    // The segment may hold earlier entries too.
     assert_eq!(missing().map(|(_, end)| end), Some(last));
     for path in files(&dir, "history-") {
         std::fs::remove_file(path).expect("removed");
@@ -61,34 +62,34 @@ async fn what_was_committed_last_and_is_in_no_file_is_told() {
     assert_eq!(missing(), Some((0, last)));
 }
 
-/// It is found out when its entries are read, and then it counts as lost.
+/// The corruption is detected when the entries are read; they then count as missing.
 #[test]
-fn a_damaged_closed_file_is_as_good_as_none() {
+fn corrupt_segment_is_treated_as_missing() {
     let (_dir, dir) = lacking(&Tape::of_agents().batches(), 1000..1000);
     let closed = files(&dir, "history-");
     let path = &closed[closed.len() / 2];
     damage(path);
 
-    let told = |journal: &Journal| {
+    let read_lines = |journal: &Journal| {
         let lines = log(journal, 0..=u64::MAX)?.map(|it| it.map(|it| it.to_string()));
         lines.collect::<Result<Vec<_>, _>>()
     };
-    let whole = Journal::open_with(&dir, &[]).expect("its marks are sound");
-    let error = told(&whole).expect_err("damaged");
+    let whole = Journal::open_with(&dir, &[]).expect("its marks are intact");
+    let error = read_lines(&whole).expect_err("corrupt");
     assert_eq!(error.damaged_segment(), Some(&**path), "{error}");
-    verify(&whole).expect_err("damaged");
+    verify(&whole).expect_err("corrupt");
     let rest = Journal::open_rest(&dir, &[], std::slice::from_ref(path));
-    let rest = rest.expect("the others are sound");
+    let rest = rest.expect("the other segments are intact");
     std::fs::remove_file(path).expect("removed");
     let without = Journal::open_rest(&dir, &[], &[]).expect("the others are there");
     assert_eq!(rest.gaps().count(), 1);
     assert_eq!(rest.gaps().next(), without.gaps().next());
-    assert_eq!(told(&rest).expect("sound"), told(&without).expect("sound"));
+    assert_eq!(read_lines(&rest).expect("readable"), read_lines(&without).expect("readable"));
 }
 
-/// Its own newest entries cannot be read, and it has let go of the others.
+/// The journal's tail is unreadable and its segments are pruned.
 #[test]
-fn what_is_left_in_an_archive_must_be_of_the_same_cluster() {
+fn remaining_archive_must_belong_to_the_same_cluster() {
     let mut batches = Tape::of_agents().batches();
     let (dir, archive) = lacking(&batches, 1000..1000);
     name_cluster(&mut batches, "other");
@@ -102,5 +103,5 @@ fn what_is_left_in_an_archive_must_be_of_the_same_cluster() {
         }
     }
     Journal::open_rest(dir.path(), &[archive], &[]).expect("its own");
-    Journal::open_rest(dir.path(), &[others], &[]).expect_err("another's");
+    Journal::open_rest(dir.path(), &[others], &[]).expect_err("another cluster");
 }

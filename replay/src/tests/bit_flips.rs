@@ -12,10 +12,10 @@ use statemachine::testing::World;
 
 use crate::verify::{VerifyError, verify};
 
-/// How many places of each file are tried.
-const PLACES: usize = 60;
+/// The number of offsets tried in each file.
+const OFFSETS: usize = 60;
 
-/// A journal with a snapshot, closed segments and a tail.
+/// Writes a journal with a snapshot, segments and a tail.
 fn journal() -> tempfile::TempDir {
     let mut tape = Tape::new();
     for _ in 0..40 {
@@ -33,8 +33,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// What a journal says, if it is sound.
-fn told(dir: &Path) -> Result<Vec<String>, VerifyError> {
+/// Verifies a journal and returns its log.
+fn verified_log(dir: &Path) -> Result<Vec<String>, VerifyError> {
     let journal = Journal::open(dir)?;
     verify(&journal)?;
     let lines = log(&journal, 0..=u64::MAX)?.map(|line| line.map(|line| line.to_string()));
@@ -48,39 +48,39 @@ fn chain(error: &VerifyError) -> String {
 }
 
 #[test]
-fn a_flipped_bit_is_named_or_says_nothing() {
+fn flipped_bit_is_reported_or_harmless() {
     let dir = journal();
-    let expected = told(dir.path()).expect("a sound journal");
+    let expected = verified_log(dir.path()).expect("an intact journal");
     let files = files(dir.path());
     let names = |start: &str| files.iter().filter(|it| name(it).starts_with(start)).count();
     assert!(names("history-") > 0 && names("snapshot-") > 0, "{files:?}");
     for path in &files {
-        let whole = fs::read(path).expect("readable");
+        let original = fs::read(path).expect("readable");
         let mut found = 0;
-        for place in (0..whole.len()).step_by((whole.len() / PLACES).max(1)) {
-            let mut bytes = whole.clone();
-            bytes[place] ^= 1 << (place % 8);
+        for offset in (0..original.len()).step_by((original.len() / OFFSETS).max(1)) {
+            let mut bytes = original.clone();
+            bytes[offset] ^= 1 << (offset % 8);
             fs::write(path, bytes).expect("written");
-            match told(dir.path()) {
-                // redb has pages that it does not use, and the second of two headers
-                Ok(told) => {
+            match verified_log(dir.path()) {
+                // redb has unused pages and a second header.
+                Ok(verified_log) => {
                     assert!(
                         path.extension().is_some_and(|it| it == "redb"),
-                        "{} at {place}",
+                        "{} at {offset}",
                         path.display()
                     );
-                    assert_eq!(told, expected, "{} at {place}", path.display());
+                    assert_eq!(verified_log, expected, "{} at {offset}", path.display());
                 }
                 Err(error) => {
                     found += 1;
-                    let said = chain(&error);
-                    let is_named = said.contains(name(path)) || said.contains("entry ");
-                    assert!(is_named, "{} at {place}: {said}", path.display());
+                    let message = chain(&error);
+                    let is_named = message.contains(name(path)) || message.contains("entry ");
+                    assert!(is_named, "{} at {offset}: {message}", path.display());
                 }
             }
         }
-        fs::write(path, &whole).expect("written");
-        assert!(found > 0 || whole.is_empty(), "nothing of {} matters", path.display());
+        fs::write(path, &original).expect("written");
+        assert!(found > 0 || original.is_empty(), "no flip in {} was detected", path.display());
     }
 }
 

@@ -7,7 +7,7 @@ use statemachine::Settings;
 use crate::{Changes, show, what_if};
 use statemachine::Time;
 
-/// A journal whose decisions are a second apart, and where the first of them lies.
+/// Checks a range in a journal with one batch per second. `expected` counts batches from 1.
 fn check(from: &str, to: &str, expected: Result<(u64, u64), &str>) {
     let mut batches = story();
     for (batch, second) in batches.iter_mut().zip(1..) {
@@ -29,7 +29,7 @@ fn check(from: &str, to: &str, expected: Result<(u64, u64), &str>) {
 }
 
 #[test]
-fn times_lie_between_entries() {
+fn times_map_to_entry_ranges() {
     let time = |second: u32| format!("1970-01-01T00:00:0{second}Z");
     check(&time(2), &time(4), Ok((2, 4)));
     check("1970-01-01T00:00:02.001Z", "1970-01-01T00:00:03.999Z", Ok((3, 3)));
@@ -39,7 +39,7 @@ fn times_lie_between_entries() {
 }
 
 #[test]
-fn a_history_begins_when_its_first_state_was() {
+fn history_starts_at_the_time_of_its_first_state() {
     let tape = Tape::of_agents();
     let (dir, _) = lacking(&tape.batches(), 0..1);
     let journal = Journal::open(dir.path()).expect("a journal");
@@ -49,9 +49,9 @@ fn a_history_begins_when_its_first_state_was() {
     assert_eq!(times.map(|(begin, _)| begin), Some(begin));
 }
 
-/// `log` and `show` need no state, so they do not say that the history begins with one.
+/// `log` and `show` need no state, so their errors give the bounds of the entries.
 #[test]
-fn entries_from_before_the_oldest_state_are_there() {
+fn entries_before_the_oldest_state_are_readable() {
     let dir = with_newest_state(&Tape::of_agents().batches());
     let journal = Journal::open(dir.path()).expect("a journal");
     let first = journal.first();
@@ -63,9 +63,9 @@ fn entries_from_before_the_oldest_state_are_there() {
     assert!(log.starts_with(&expected) && shown == log, "{log}; {shown}");
 }
 
-/// As that of a master is that was away and came back with a snapshot: no entry lies before its oldest state.
+/// A master that installed a snapshot after downtime has no entry before its oldest state.
 #[test]
-fn what_was_before_a_snapshot_is_not_known() {
+fn time_before_the_oldest_snapshot_is_outside_the_history() {
     let (dir, _) = lacking(&Tape::of_agents().batches(), 0..1);
     let journal = Journal::open(dir.path()).expect("a journal");
     let Extent { first: base, times, .. } = journal.extent().expect("readable");
@@ -76,14 +76,14 @@ fn what_was_before_a_snapshot_is_not_known() {
     let error = journal.past(before).expect_err("not known").to_string();
     assert!(error.contains("is outside of the history, which goes from entry"), "{error}");
     let start = |from| *journal.range(from, Moment::Now).expect("what is left").start();
-    assert!(start(before) <= base && base <= start(at), "what has left is asked for");
+    assert!(start(before) <= base && base <= start(at), "the range includes pruned entries");
     let forecast =
         |from| what_if(&journal, (from, Moment::Now), &Changes::default(), Settings::default());
     forecast(before).expect_err("not known");
     forecast(at).expect("known");
 }
 
-/// What was decided up to then is not known.
+/// The entries up to that time are unknown.
 #[test]
 fn a_time_in_a_gap_has_no_state() {
     let tape = Tape::of_agents();

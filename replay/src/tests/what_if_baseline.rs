@@ -13,9 +13,9 @@ use statemachine::{AgentId, FrameworkId, Settings, TaskState, Time};
 
 use crate::{Changes, Forecast, Waits, what_if};
 
-const HAS: &str = "cpus:4;mem:4096";
+const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
 
-/// By how much the shares of roles are off on average, from entry `from` on.
+/// Returns the mean absolute error of the roles' shares from entry `from` on.
 fn error(tape: Tape, from: u64) -> f64 {
     let Forecast { happened, would_have, .. } = forecast(tape, from);
     assert_eq!(happened.shares.len(), would_have.shares.len());
@@ -31,18 +31,18 @@ fn forecast(tape: Tape, from: u64) -> Forecast {
     what_if(&journal, span, &Changes::default(), Settings::default()).expect("a forecast")
 }
 
-/// Two of its tasks run at a time. It takes all that it is offered, and asks for more every second.
+/// The framework runs two tasks at a time, uses every offer, and revives every second.
 #[test]
-fn whoever_revives_while_it_waits_has_waited_all_the_time() {
+fn reviving_does_not_reset_the_wait_time() {
     let mut tape = Tape::new();
     let agent = tape.step("RegisterAgent", |world| world.agent("cpus:2;mem:4096"));
     let framework = tape.step("Subscribe", |world| world.framework(&["a"]));
-    let wishes = vec![(1, 3000); 12];
-    let mut client = Client { framework, wishes, running: Vec::new(), launched: 0 };
-    for turn in 0..200 {
+    let pending = vec![(1, 3000); 12];
+    let mut client = Client { framework, pending, running: Vec::new(), launched: 0 };
+    for iterate in 0..200 {
         tape.world.now = tape.world.now.after_ms(100);
         tape.step("Tick", |world| world.must(Tick));
-        if turn % 10 == 0 && !client.wishes.is_empty() {
+        if iterate % 10 == 0 && !client.pending.is_empty() {
             client.revive(&mut tape);
         }
         client.end_tasks(&mut tape, &[agent]);
@@ -57,78 +57,86 @@ fn whoever_revives_while_it_waits_has_waited_all_the_time() {
 }
 
 #[test]
-fn what_ran_elsewhere_is_not_lost_with_an_agent() {
+fn tasks_on_other_agents_survive_an_agent_loss() {
     let mut tape = Tape::new();
-    let agents = [(); 12].map(|()| tape.step("RegisterAgent", |world| world.agent(HAS)));
+    let agents =
+        [(); 12].map(|()| tape.step("RegisterAgent", |world| world.agent(AGENT_RESOURCES)));
     let framework = tape.step("Subscribe", |world| world.framework(&["a"]));
     let used = ["t1", "t2", "t3", "t4", "t5", "t6"]
-        .map(|task| tape.step("Accept", |world| world.launch(framework, task, HAS)));
+        .map(|task| tape.step("Accept", |world| world.launch(framework, task, AGENT_RESOURCES)));
     for agent in agents.into_iter().filter(|agent| !used.contains(agent)) {
         tape.step("MarkAgentGone", |world| world.must(MarkGone { agent }));
     }
     tape.world.now = tape.world.now.after_ms(60_000);
-    tape.step("RegisterAgent", |world| world.agent(HAS));
+    tape.step("RegisterAgent", |world| world.agent(AGENT_RESOURCES));
     let off = error(tape, 14);
     assert!(off < 0.001, "{off}");
 }
 
 #[test]
-fn shares_stay_while_agents_come_and_go() {
+fn shares_match_under_agent_churn() {
     let errors = [1, 2, 3, 4].map(|seed| {
         let mut cluster = Cluster::new(seed);
-        (0..100).for_each(|_| cluster.turn());
+        (0..100).for_each(|_| cluster.iterate());
         error(cluster.tape, 8)
     });
     assert!(errors.iter().sum::<f64>() < 0.01 * errors.len() as f64, "{errors:?}");
 }
 
-/// A task that is wanted: how many processors it needs, and for how long.
+/// A pending task: its CPUs and its duration in milliseconds.
 type Demand = (usize, u64);
 
 struct Running {
     task: String,
     agent: AgentId,
     ends: Time,
-    wish: Demand,
+    demand: Demand,
 }
 
-/// A framework that launches what it wants as soon as there is room, and again what it has lost.
+/// A framework that launches pending tasks as soon as they fit, and relaunches lost tasks.
 struct Client {
     framework: FrameworkId,
-    wishes: Vec<Demand>,
+    pending: Vec<Demand>,
     running: Vec<Running>,
     launched: usize,
 }
 
-/// A cluster on which chance plays, the same for the same seed.
+/// A cluster with random demand and failures, deterministic for a seed.
 struct Cluster {
     tape: Tape,
     clients: Vec<Client>,
-    /// Those that are connected, and those that come back, and when.
+    /// Connected agents. `disconnected` lists those that will return, with the time.
     agents: Vec<AgentId>,
-    away: Vec<(AgentId, Time)>,
-    dice: u64,
+    disconnected: Vec<(AgentId, Time)>,
+    rng: u64,
 }
 
 impl Cluster {
     fn new(seed: u64) -> Self {
         let mut tape = Tape::new();
         tape.world.settings.agent_reregister_timeout_ms = 300;
-        let agents = [(); 3].map(|()| tape.step("RegisterAgent", |world| world.agent(HAS)));
+        let agents =
+            [(); 3].map(|()| tape.step("RegisterAgent", |world| world.agent(AGENT_RESOURCES)));
         let clients = ["a", "b", "b", "c"].map(|role| {
             let framework = tape.step("Subscribe", |world| world.framework(&[role]));
-            Client { framework, wishes: Vec::new(), running: Vec::new(), launched: 0 }
+            Client { framework, pending: Vec::new(), running: Vec::new(), launched: 0 }
         });
-        Self { tape, clients: clients.into(), agents: agents.into(), away: Vec::new(), dice: seed }
+        Self {
+            tape,
+            clients: clients.into(),
+            agents: agents.into(),
+            disconnected: Vec::new(),
+            rng: seed,
+        }
     }
 
-    /// A number below `sides`.
+    /// Returns a random number below `sides`.
     fn roll(&mut self, sides: u64) -> u64 {
-        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.dice >> 33) % sides
+        self.rng = self.rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.rng >> 33) % sides
     }
 
-    fn turn(&mut self) {
+    fn iterate(&mut self) {
         self.tape.world.now = self.tape.world.now.after_ms(50);
         self.tape.step("Tick", |world| world.must(Tick));
         for client in &mut self.clients {
@@ -137,8 +145,8 @@ impl Cluster {
         for client in 0..self.clients.len() {
             if self.roll(12) == 0 {
                 let ms = if self.roll(4) == 0 { 8000 } else { 500 + 100 * self.roll(10) };
-                let wish = (1 + self.roll(2) as usize, ms);
-                self.clients[client].want(&mut self.tape, wish);
+                let demand = (1 + self.roll(2) as usize, ms);
+                self.clients[client].want(&mut self.tape, demand);
             }
         }
         if self.roll(20) == 0 {
@@ -147,8 +155,8 @@ impl Cluster {
             self.lose(agent);
         }
         let now = self.tape.world.now;
-        for (agent, _) in self.away.extract_if(.., |(_, until)| *until <= now) {
-            self.tape.step("RegisterAgent", |world| come_back(world, agent));
+        for (agent, _) in self.disconnected.extract_if(.., |(_, until)| *until <= now) {
+            self.tape.step("RegisterAgent", |world| reregister(world, agent));
             self.agents.push(agent);
         }
         self.tape.step("Allocate", World::allocate);
@@ -157,39 +165,39 @@ impl Cluster {
         }
     }
 
-    /// An agent goes for a while, or for good; then another comes.
+    /// Disconnects an agent temporarily, or removes it and registers a replacement.
     fn lose(&mut self, agent: AgentId) {
-        let (fate, tape) = (self.roll(5), &mut self.tape);
-        if fate < 3 {
+        let (outcome, tape) = (self.roll(5), &mut self.tape);
+        if outcome < 3 {
             tape.step("DisconnectAgent", |world| world.disconnect(agent));
         }
-        if fate < 2 {
-            self.away.push((agent, tape.world.now.after_ms(1500)));
+        if outcome < 2 {
+            self.disconnected.push((agent, tape.world.now.after_ms(1500)));
             return;
         }
-        if fate == 3 {
+        if outcome == 3 {
             tape.step("MarkAgentGone", |world| world.must(MarkGone { agent }));
         }
-        if fate == 4 {
+        if outcome == 4 {
             let drain = DrainAgent { agent, max_grace_ns: None, mark_gone: false };
             tape.step("DrainAgent", |world| world.must(drain));
         }
         for client in &mut self.clients {
             let lost: Vec<_> = client.running.extract_if(.., |it| it.agent == agent).collect();
-            for Running { task, wish, .. } in lost {
-                if fate == 4 {
+            for Running { task, demand, .. } in lost {
+                if outcome == 4 {
                     end(tape, client.framework, &task, TaskState::Killed);
                 }
-                client.want(tape, wish);
+                client.want(tape, demand);
             }
         }
-        self.agents.push(tape.step("RegisterAgent", |world| world.agent(HAS)));
+        self.agents.push(tape.step("RegisterAgent", |world| world.agent(AGENT_RESOURCES)));
     }
 }
 
 impl Client {
-    fn want(&mut self, tape: &mut Tape, wish: Demand) {
-        self.wishes.push(wish);
+    fn want(&mut self, tape: &mut Tape, demand: Demand) {
+        self.pending.push(demand);
         self.revive(tape);
     }
 
@@ -200,13 +208,13 @@ impl Client {
 
     fn end_tasks(&mut self, tape: &mut Tape, connected: &[AgentId]) {
         let now = tape.world.now;
-        let is_over = |it: &mut Running| it.ends <= now && connected.contains(&it.agent);
-        for Running { task, .. } in self.running.extract_if(.., is_over) {
+        let has_finished = |it: &mut Running| it.ends <= now && connected.contains(&it.agent);
+        for Running { task, .. } in self.running.extract_if(.., has_finished) {
             end(tape, self.framework, &task, TaskState::Finished);
         }
     }
 
-    /// Launches all that there is room for, and refuses the rest.
+    /// Launches every pending task that fits, and declines the other offers.
     fn answer(&mut self, tape: &mut Tape) {
         let (framework, now) = (self.framework, tape.world.now);
         let mut declined = Vec::new();
@@ -215,17 +223,17 @@ impl Client {
                 let offer = &tape.world.state.offers[&offer];
                 (offer.agent, offer.resources.clone())
             };
-            let mut room = resources.scalar(&Name::Cpus).0 as usize / 1000;
+            let mut free_cpus = resources.scalar(&Name::Cpus).0 as usize / 1000;
             let mut tasks = Vec::new();
-            for wish in std::mem::take(&mut self.wishes) {
-                let Some(rest) = room.checked_sub(wish.0) else {
-                    self.wishes.push(wish);
+            for demand in std::mem::take(&mut self.pending) {
+                let Some(rest) = free_cpus.checked_sub(demand.0) else {
+                    self.pending.push(demand);
                     continue;
                 };
-                (room, self.launched) = (rest, self.launched + 1);
+                (free_cpus, self.launched) = (rest, self.launched + 1);
                 let task = format!("t{}", self.launched);
-                tasks.push(command_task(&task, agent, &format!("cpus:{};mem:64", wish.0)));
-                self.running.push(Running { task, agent, ends: now.after_ms(wish.1), wish });
+                tasks.push(command_task(&task, agent, &format!("cpus:{};mem:64", demand.0)));
+                self.running.push(Running { task, agent, ends: now.after_ms(demand.1), demand });
             }
             if tasks.is_empty() {
                 declined.push(offer);
@@ -238,7 +246,7 @@ impl Client {
             let decline = Decline { framework, offers: declined, refuse_seconds: Some(5.0) };
             tape.step("Decline", |world| world.must(decline));
         }
-        if self.wishes.is_empty() {
+        if self.pending.is_empty() {
             let suppress = Suppress { framework, roles: Vec::new() };
             tape.step("Suppress", |world| world.must(suppress));
         }
@@ -247,19 +255,19 @@ impl Client {
 
 fn end(tape: &mut Tape, framework: FrameworkId, task: &str, state: TaskState) {
     tape.step("Update", |world| {
-        world.update(framework, task, state, 1).expect("taken");
+        world.update(framework, task, state, 1).expect("a valid update");
         world.acknowledge(framework, task, 1);
     });
 }
 
-/// An agent comes back, and all that ran on it still does.
-fn come_back(world: &mut World, agent: AgentId) {
+/// Reregisters an agent with all its tasks still running.
+fn reregister(world: &mut World, agent: AgentId) {
     let tasks = world.state.agents[&agent].tasks.iter().map(|key| TaskReport {
         framework: world.state.frameworks[&key.framework].wire_id.clone(),
         task: key.task.clone(),
         state: TaskState::Running,
     });
     let (tasks, last_launch) = (tasks.collect(), world.state.cluster.events);
-    let hello = world.hello(Some(agent), HAS);
+    let hello = world.hello(Some(agent), AGENT_RESOURCES);
     world.must(Register { tasks, last_launch, ..hello });
 }

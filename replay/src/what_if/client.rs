@@ -12,51 +12,51 @@ use statemachine::{Command, TaskId};
 
 use super::Run;
 
-/// For longer than any time that is run again.
+/// Longer than any simulated period.
 const REFUSE_SECONDS: f64 = 1e9;
 
-/// An offer, and what its framework does with it.
-struct Hand<'a> {
+/// An offer and the simulated framework's response to it.
+struct Response<'a> {
     offer: &'a Offer,
     rest: Resources,
     launched: Vec<usize>,
     tasks: Vec<TaskSpec>,
-    /// Set once it would launch more on it, but not at once.
+    /// Set once another task would fit but the batch limit is reached.
     wants_more: bool,
 }
 
-/// The answers to all offers that a framework has for a role, and those of the waiting runs that each launches: `at_once`
-/// of them at most. Of several agents with room a run takes the one where it really ran, so that what becomes of an agent
-/// happens to those to whom it did.
-pub(super) fn answers<'a>(
+/// Responds to a framework's offers for one role. Returns each command with the pending runs that it launches, at most
+/// `at_once` per offer. A run prefers the agent on which it really ran, so that agent failures affect the same runs.
+pub(super) fn respond<'a>(
     offers: &[Arc<Offer>],
     waiting: impl Iterator<Item = (usize, &'a Run)>,
     at_once: usize,
 ) -> Vec<(Command, Vec<usize>)> {
-    let mut hands: Vec<_> = offers.iter().map(|offer| Hand::new(offer)).collect();
-    for (place, run) in waiting {
-        if hands.iter().all(|hand| hand.wants_more) {
+    let mut responses: Vec<_> = offers.iter().map(|offer| Response::new(offer)).collect();
+    for (position, run) in waiting {
+        if responses.iter().all(|response| response.wants_more) {
             break;
         }
-        let home = hands.iter().position(|hand| hand.offer.agent == run.agent);
-        let mut places = home.into_iter().chain(0..hands.len());
-        places.any(|at| hands[at].launch(place, &run.needs, at_once));
+        let recorded_agent =
+            responses.iter().position(|response| response.offer.agent == run.agent);
+        let mut candidates = recorded_agent.into_iter().chain(0..responses.len());
+        candidates.any(|at| responses[at].launch(position, &run.needs, at_once));
     }
-    hands.into_iter().map(Hand::answer).collect()
+    responses.into_iter().map(Response::into_command).collect()
 }
 
-impl<'a> Hand<'a> {
+impl<'a> Response<'a> {
     fn new(offer: &'a Offer) -> Self {
         let (launched, tasks, rest) = (Vec::new(), Vec::new(), offer.resources.clone());
         Self { offer, rest, launched, tasks, wants_more: false }
     }
 
-    /// Launches a run, if there is room.
+    /// Launches a run if it fits.
     fn launch(&mut self, run: usize, needs: &Amounts, at_once: usize) -> bool {
         if self.wants_more {
             return false;
         }
-        let Some(resources) = cut(&self.rest, needs) else { return false };
+        let Some(resources) = select(&self.rest, needs) else { return false };
         self.wants_more = self.launched.len() == at_once;
         if self.wants_more {
             return false;
@@ -74,7 +74,7 @@ impl<'a> Hand<'a> {
         true
     }
 
-    fn answer(self) -> (Command, Vec<usize>) {
+    fn into_command(self) -> (Command, Vec<usize>) {
         let Self { offer, launched, tasks, wants_more, .. } = self;
         let (framework, id) = (offer.framework, offer.id);
         let refuse_seconds = Some(if wants_more { 0.0 } else { REFUSE_SECONDS });
@@ -87,14 +87,14 @@ impl<'a> Hand<'a> {
     }
 }
 
-/// No client would choose such an id.
+/// Returns a task id that no real framework would use.
 pub(super) fn task_id(run: usize) -> TaskId {
     format!("what-if/{run}").into()
 }
 
-/// As much as is needed, reserved resources first; none if that is not there.
-fn cut(rest: &Resources, needs: &Amounts) -> Option<Resources> {
-    let mut cut = Resources::default();
+/// Selects `needs` from `rest`, reserved resources first, or returns `None` if they do not fit.
+fn select(rest: &Resources, needs: &Amounts) -> Option<Resources> {
+    let mut select = Resources::default();
     for (name, Scalar(amount)) in needs {
         let mut left = *amount;
         let plain = |it: &&Resource| it.name == *name && it.disk.is_none() && !it.revocable;
@@ -104,7 +104,7 @@ fn cut(rest: &Resources, needs: &Amounts) -> Option<Resources> {
             let Value::Scalar(Scalar(held)) = part.value else { continue };
             let taken = left.min(held);
             if taken > 0 {
-                cut.add(&Resource { value: Value::Scalar(Scalar(taken)), ..part.clone() });
+                select.add(&Resource { value: Value::Scalar(Scalar(taken)), ..part.clone() });
                 left -= taken;
             }
         }
@@ -112,7 +112,7 @@ fn cut(rest: &Resources, needs: &Amounts) -> Option<Resources> {
             return None;
         }
     }
-    Some(cut)
+    Some(select)
 }
 
 #[cfg(test)]
@@ -123,11 +123,11 @@ mod tests {
     use query::amounts;
 
     fn check(rest: &Resources, needs: &str, expected: Option<&Resources>) {
-        assert_eq!(cut(rest, &amounts(&resources(needs))).as_ref(), expected, "{needs}");
+        assert_eq!(select(rest, &amounts(&resources(needs))).as_ref(), expected, "{needs}");
     }
 
     #[test]
-    fn what_is_reserved_is_used_first() {
+    fn reserved_resources_are_used_first() {
         let held = reserved(&resources("cpus:1"), "a");
         let rest = plus(&held, &resources("cpus:2;mem:64"));
         check(&rest, "cpus:1", Some(&held));

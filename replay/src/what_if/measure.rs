@@ -8,58 +8,58 @@ use statemachine::resources::{Name, Quantities};
 
 use super::{Run, Totals};
 
-/// What is measured.
+/// The metrics of a period.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Measures {
-    /// What tasks of each role had.
+    /// Each role's share.
     pub shares: Vec<RoleShare>,
-    /// How long tasks waited.
+    /// The wait times of all tasks.
     pub waits: Waits,
-    /// How much of what agents had was in use.
+    /// The utilization of each resource.
     pub usage: Vec<Use>,
 }
 
 /// The dominant share of a role's tasks, from 0 to 1.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct RoleShare {
-    /// The role, without those below it.
+    /// The role, excluding its descendants.
     pub role: String,
-    /// Over the whole time.
+    /// The mean over the period.
     pub mean: f64,
-    /// Over each quarter of it.
+    /// The mean over each quarter of the period.
     pub quarters: Vec<f64>,
-    /// At its end.
+    /// The share at the end of the period.
     pub end: f64,
-    /// How long its tasks waited.
+    /// The wait times of the role's tasks.
     pub waits: Waits,
 }
 
-/// How long tasks waited that were wanted.
+/// How long tasks were pending.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Waits {
-    /// How many were launched; groups count as one.
+    /// The number of launched tasks. A task group counts as one.
     pub launched: usize,
-    /// How many still waited at the end. They count with what they have waited.
+    /// The number of tasks still pending at the end. Their wait so far is included.
     pub waiting: usize,
-    /// Half of all waited no longer.
+    /// The median wait.
     pub median_ms: u64,
-    /// Nine of ten waited no longer.
+    /// The 90th percentile of the wait.
     pub p90_ms: u64,
 }
 
-/// How much of one resource was in use, from 0 to 1.
+/// The utilization of one resource, from 0 to 1.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Use {
-    /// The resource.
+    /// The resource's name.
     pub name: String,
-    /// Over the whole time.
+    /// The mean over the period.
     pub mean: f64,
 }
 
-/// Resources whose use is told.
+/// The resources whose utilization is reported.
 const NAMES: [Name; 4] = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus];
 
-/// Into how many parts of the time shares are told.
+/// The number of sub-periods for which shares are reported.
 const PARTS: u64 = 4;
 
 pub(super) fn measure(runs: &[Run], totals: &Totals, (from, to): (Time, Time)) -> Measures {
@@ -97,13 +97,13 @@ fn sum(runs: &[Run], totals: &Totals, (from, to): (Time, Time)) -> Sums {
     let mut sums = Sums::default();
     let mut now = from;
     for (at, changes) in changes.range(..=to) {
-        sums.pass(at.since_ms(now));
+        sums.advance(at.since_ms(now));
         now = now.max(*at);
         for change in changes {
             sums.change(change);
         }
     }
-    sums.pass(to.since_ms(now));
+    sums.advance(to.since_ms(now));
     sums
 }
 
@@ -113,14 +113,14 @@ enum Change<'a> {
     Total(&'a Quantities),
 }
 
-/// What is in use now, and what was, times how long.
+/// Current usage and its integral over time.
 #[derive(Default)]
 struct Sums {
     passed_ms: u64,
     total: Quantities,
     all: Quantities,
     used: [f64; NAMES.len()],
-    /// In use, and the sum of shares.
+    /// Each role's current usage and the integral of its share.
     roles: BTreeMap<String, (Quantities, f64)>,
 }
 
@@ -139,7 +139,7 @@ impl Sums {
         }
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         if ms == 0 {
             return;
         }
@@ -174,7 +174,7 @@ impl Sums {
     }
 }
 
-/// Of those that were wanted within the time.
+/// Computes the wait times of the runs that became pending within the period.
 fn waits(runs: &[&Run], from: Time, to: Time) -> Waits {
     let all = runs.iter().filter(|run| run.known.is_none() && run.wanted >= from);
     let mut waits = Waits::default();

@@ -4,16 +4,16 @@
 //! `measure` summarizes both the recorded and the simulated outcome.
 
 mod client;
-mod known;
+mod external;
 mod measure;
-mod outside;
 mod record;
 mod show;
 mod simulate;
 #[cfg(test)]
 mod tests;
+mod validate;
 
-mod wishes;
+mod demand;
 
 use history::journal::{Journal, JournalError};
 use history::moment::{self, Moment};
@@ -29,49 +29,49 @@ use statemachine::{
 
 pub use self::measure::{Measures, RoleShare, Use, Waits};
 
-/// What is to be other than it was, from the first moment on.
+/// The changes to simulate, which apply from the start of the period.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
-    /// Roles and what they weigh, where 1 is usual.
+    /// Role weights; the default is 1.
     pub weights: Vec<(String, f64)>,
-    /// Roles and what they are guaranteed, if that is nothing, too.
+    /// Quota guarantees by role. Empty amounts remove the guarantee.
     pub guarantees: Vec<(String, Amounts)>,
-    /// Roles and what they may have at most; nothing named is no limit.
+    /// Quota limits by role. Empty amounts remove the limit.
     pub limits: Vec<(String, Amounts)>,
-    /// Agents that are not there, by their ids.
+    /// The ids of agents to remove.
     pub without_agents: Vec<String>,
-    /// Agents that are there as well, each with what it has.
+    /// The resources of each agent to add.
     pub more_agents: Vec<Amounts>,
 }
 
-/// What happened, and what would have.
+/// The recorded and the simulated outcome of a period.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Forecast {
     /// First and last entry.
     pub entries: (u64, u64),
-    /// When it begins.
+    /// The start of the period.
     pub from: String,
-    /// When it ends.
+    /// The end of the period.
     pub to: String,
-    /// As the journal has it.
+    /// The recorded outcome.
     pub happened: Measures,
-    /// As it would have been.
+    /// The simulated outcome.
     pub would_have: Measures,
 }
 
-/// Why there is no forecast.
+/// Why a simulation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WhatIfError {
-    /// The journal cannot be read, or has nothing of that time.
+    /// The journal cannot be read or does not cover the period.
     #[error(transparent)]
     Past(#[from] PastError),
     /// There is no such agent or role.
     #[error(transparent)]
     Unknown(#[from] Unknown),
-    /// No time passes between the two moments.
+    /// The period is empty.
     #[error("no events between {0} and {1}")]
     Nothing(String, String),
-    /// The quotas or weights cannot be.
+    /// The quotas or weights are invalid.
     #[error("cannot apply the weights and quotas: {0}")]
     Refused(Rejection),
     /// The allocation policy failed.
@@ -88,23 +88,24 @@ impl From<JournalError> for WhatIfError {
 /// Returns the command for one allocation cycle, given the simulated state and time.
 pub type Policy<'a> = &'a mut dyn FnMut(&State, Time) -> Result<Command, String>;
 
-/// What all agents had together, from when on.
+/// The cluster's total resources, each with the time from which it applies.
 type Totals = Vec<(Time, Quantities)>;
 
-/// Tasks that were wanted together, on one agent, and what became of them.
+/// A task, or a task group, with its demand and its run times.
 #[derive(Clone, Debug)]
 struct Run {
     framework: FrameworkId,
     role: Role,
-    /// What they use, as far as it is plain: neither volumes nor what may be taken back.
+    /// The scalar resources, excluding volumes and revocable resources.
     needs: Amounts,
     sum: Quantities,
     wanted: Time,
-    /// From when till when they held that; no end if they went on. While their agent is unreachable they hold nothing.
+    /// The intervals in which the resources were held; an open end means still running. Nothing is held while the agent
+    /// is unreachable.
     held: Vec<(Time, Option<Time>)>,
-    /// Where it really ran.
+    /// The agent on which it really ran.
     agent: AgentId,
-    /// Set for a task that was launched before the first moment.
+    /// Set for a task launched before the period.
     known: Option<TaskKey>,
 }
 
@@ -113,7 +114,7 @@ impl Run {
         self.held.first().map(|(from, _)| *from)
     }
 
-    /// When they held nothing any more; none if they went on.
+    /// Returns when the resources were last released, or `None` if they are still held.
     fn ended(&self) -> Option<Time> {
         self.held.last().and_then(|(_, to)| *to)
     }
@@ -131,10 +132,10 @@ impl Run {
     }
 }
 
-/// Runs what was wanted between two moments again. `settings` are the leader's flags, which are in no journal.
+/// Simulates the workload between two moments. `settings` are the leader's flags, which are not journaled.
 ///
 /// # Errors
-/// When the moments are outside of the history or no time passes between them, or a change cannot be.
+/// Fails if the period is empty or outside the history, or a change is invalid.
 pub fn what_if(
     journal: &Journal,
     period: (Moment, Moment),
@@ -155,8 +156,8 @@ pub fn what_if_with_policy(
     policy: Policy<'_>,
 ) -> Result<Forecast, WhatIfError> {
     let (start, record) = record::read(journal, start(journal, from)?, to)?;
-    let gone = known::agents(&start, &record, &changes.without_agents)?;
-    known::check_roles(&start, &record, changes)?;
+    let gone = validate::agents(&start, &record, &changes.without_agents)?;
+    validate::check_roles(&start, &record, changes)?;
     if record.to <= record.from {
         return Err(WhatIfError::Nothing(from.to_string(), to.to_string()));
     }
@@ -172,7 +173,7 @@ pub fn what_if_with_policy(
     })
 }
 
-/// The state after an entry, or the one that a time begins with.
+/// Returns the state after an entry, or the state at the start of a time.
 fn start(journal: &Journal, from: Moment) -> Result<Past, PastError> {
     journal.reached(from)?;
     let moment = match from {
@@ -187,7 +188,7 @@ fn start(journal: &Journal, from: Moment) -> Result<Past, PastError> {
     let next = journal.batches_left(past.index + 1..=u64::MAX).next().transpose()?;
     let now = &mut past.state.cluster.now;
     match (from, next) {
-        // before the first decision there is no time
+        // The state has no time before the first batch.
         (_, Some((_, next))) if *now == Time(0) => *now = next.at,
         (Moment::Time(time), _) => *now = time.max(*now),
         _ => {}
@@ -196,7 +197,7 @@ fn start(journal: &Journal, from: Moment) -> Result<Past, PastError> {
 }
 
 impl Changes {
-    /// Whole quotas of the roles that get another one, given what they have.
+    /// Merges the changed guarantees and limits into each role's current quota.
     fn quotas(&self, known: impl Fn(&Role) -> Quota) -> Vec<(Role, Quota)> {
         let mut quotas: Vec<(Role, Quota)> = Vec::new();
         let both = self.guarantees.iter().map(|it| (it, true));

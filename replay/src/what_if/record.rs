@@ -12,40 +12,40 @@ use statemachine::{
     AgentId, Batch, Connection, Event, FrameworkId, OfferId, Role, State, TaskKey, TaskState, Time,
 };
 
-use super::wishes::DemandEstimator;
+use super::demand::DemandEstimator;
 use super::{Run, Totals, WhatIfError};
 use query::amounts;
 
-/// What happened between two moments.
+/// The workload of a period.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct Workload {
     pub(super) from: Time,
     pub(super) to: Time,
-    /// Last entry.
+    /// The last entry.
     pub(super) last: u64,
-    /// Those that were there at the first moment, then those that were launched, in order.
+    /// The runs that existed at the start, then those launched during the period, in order.
     pub(super) runs: Vec<Run>,
-    /// What all agents had together, from when on.
+    /// The cluster's total resources over time.
     pub(super) totals: Totals,
-    /// Who came and went, and what operators changed, in order.
+    /// Framework, agent and operator changes, in order.
     pub(super) events: Vec<(Time, Event)>,
-    /// How many runs a framework launched on one offer at most.
+    /// The largest number of runs that each framework launched on one offer.
     pub(super) at_once: BTreeMap<(FrameworkId, Role), usize>,
 }
 
-/// Reads on from `start`, or from the oldest state behind what is missing, which is given back.
+/// Reads the workload from `start` or, if there is a gap, from the oldest state after it. Also returns the state used.
 pub(super) fn read(
     journal: &Journal,
     mut start: Past,
     to: Moment,
-) -> Result<(Past, Record), WhatIfError> {
+) -> Result<(Past, Workload), WhatIfError> {
     journal.reached(to)?;
     let last = match to {
         Moment::Index(_) => journal.past(to)?.index,
         Moment::Time(_) | Moment::Now => journal.last().unwrap_or(0),
     };
     let until = if let Moment::Time(time) = to { time } else { Time(u64::MAX) };
-    let mut reading = Reading::new(start.clone());
+    let mut reader = WorkloadReader::new(start.clone());
     for decoded in journal.decoded(start.index + 1..=last) {
         let Decoded { place, kind, batch } = match decoded {
             Err(error @ JournalError::Read(ReadError::Gap { last, .. })) => {
@@ -53,7 +53,7 @@ pub(super) fn read(
                 if start.state.cluster.now > until {
                     return Err(error.into());
                 }
-                reading = Reading::new(start.clone());
+                reader = WorkloadReader::new(start.clone());
                 continue;
             }
             decoded => decoded?,
@@ -65,74 +65,74 @@ pub(super) fn read(
             if batch.at > until {
                 break;
             }
-            reading.take(&batch);
+            reader.take(&batch);
         }
-        reading.record.last = place.index;
+        reader.record.last = place.index;
     }
-    Ok((start, reading.record))
+    Ok((start, reader.record))
 }
 
-struct Reading {
+struct WorkloadReader {
     state: State,
-    record: Record,
-    wishes: DemandEstimator,
-    /// When the offers on the table were made, as far as that is known.
+    record: Workload,
+    demand: DemandEstimator,
+    /// The creation time of each outstanding offer, where known.
     made: BTreeMap<OfferId, Time>,
-    /// The runs that tasks belong to, and how many of each hold something.
+    /// The run of each task. `holding` counts each run's tasks that hold resources.
     runs: BTreeMap<TaskKey, usize>,
     holding: Vec<usize>,
 }
 
-impl Reading {
+impl WorkloadReader {
     fn new(start: Past) -> Self {
         let Past { index, state } = start;
         let from = state.cluster.now;
         let totals = vec![(from, state.book.total.clone())];
         let (runs, events, at_once) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let record = Record { from, to: from, last: index, runs, totals, events, at_once };
-        let mut reading = Self {
+        let record = Workload { from, to: from, last: index, runs, totals, events, at_once };
+        let mut reader = Self {
             record,
-            wishes: DemandEstimator::default(),
+            demand: DemandEstimator::default(),
             made: BTreeMap::new(),
             runs: BTreeMap::new(),
             holding: Vec::new(),
             state: State::default(),
         };
-        // those that are unreachable may come back
+        // Unreachable tasks are included, because they may come back.
         for task in state.tasks.values().filter(|task| !task.state.is_terminal()) {
             let client = (task.key.framework, &task.role);
             let started = task.holds().then_some(from);
             let keys = vec![task.key.clone()];
-            reading.run(client, &task.resources, from, (started, task.agent, keys));
-            if let Some(run) = reading.record.runs.last_mut() {
+            reader.run(client, &task.resources, from, (started, task.agent, keys));
+            if let Some(run) = reader.record.runs.last_mut() {
                 run.known = Some(task.key.clone());
             }
         }
         for framework in state.frameworks.values() {
-            reading.begin(framework.id, &framework.description.roles, from);
+            reader.begin(framework.id, &framework.description.roles, from);
         }
-        reading.state = state;
-        reading
+        reader.state = state;
+        reader
     }
 
     fn take(&mut self, batch: &Batch) {
         let at = batch.at.max(self.record.to);
         for record in &batch.records {
-            let mut hand = Hand::default();
+            let mut acceptance = Acceptance::default();
             for event in &record.events {
-                self.read(event, at, &mut hand);
+                self.read(event, at, &mut acceptance);
                 self.note_offers(event, at);
                 statemachine::apply(&mut self.state, at, event, &mut Vec::new());
             }
-            let Some((framework, role, _)) = hand.of else { continue };
-            // whoever refuses nothing asks for the rest again at once
-            if hand.refuses {
-                self.wishes.pass(framework, &role, at, hand.rest);
-            } else if hand.launched > 0 {
-                self.wishes.leave(framework, &role, hand.rest);
+            let Some((framework, role, _)) = acceptance.of else { continue };
+            // A framework that installs no filter is asking for the remainder again at once.
+            if acceptance.has_filter {
+                self.demand.decline(framework, &role, at, acceptance.rest);
+            } else if acceptance.launched > 0 {
+                self.demand.leave(framework, &role, acceptance.rest);
             }
             let at_once = self.record.at_once.entry((framework, role)).or_default();
-            *at_once = hand.launched.max(*at_once);
+            *at_once = acceptance.launched.max(*at_once);
         }
         if self.record.totals.last().is_none_or(|(_, total)| *total != self.state.book.total) {
             self.record.totals.push((at, self.state.book.total.clone()));
@@ -147,28 +147,28 @@ impl Reading {
         }
     }
 
-    fn read(&mut self, event: &Event, at: Time, hand: &mut Hand) {
+    fn read(&mut self, event: &Event, at: Time, acceptance: &mut Acceptance) {
         match event {
             Event::OffersAccepted(event) => {
                 for id in &event.offers {
                     let made = self.made.remove(id).unwrap_or_default();
                     let Some(offer) = self.state.offers.get(id) else { continue };
-                    hand.rest.add_all(&Quantities::of(&offer.resources));
-                    hand.of = Some((offer.framework, offer.role.clone(), made));
+                    acceptance.rest.add_all(&Quantities::of(&offer.resources));
+                    acceptance.of = Some((offer.framework, offer.role.clone(), made));
                 }
             }
-            Event::OffersFiltered(_) => hand.refuses = true,
+            Event::OffersFiltered(_) => acceptance.has_filter = true,
             Event::OffersDeclined(event) => {
                 for offer in event.offers.iter().filter_map(|id| self.state.offers.get(id)) {
                     let left = Quantities::of(&offer.resources);
-                    self.wishes.pass(offer.framework, &offer.role, at, left);
+                    self.demand.decline(offer.framework, &offer.role, at, left);
                 }
             }
             Event::TaskLaunched(event) => {
                 let mut needs = event.resources.clone();
                 event.new_executor.iter().for_each(|it| needs.add_all(&it.resources));
                 let client = (event.key.framework, &event.role);
-                self.launch(client, &needs, at, hand, (event.agent, vec![event.key.clone()]));
+                self.launch(client, &needs, at, acceptance, (event.agent, vec![event.key.clone()]));
             }
             Event::GroupLaunched(event) => {
                 let mut needs = Resources::default();
@@ -177,10 +177,10 @@ impl Reading {
                 let framework = event.framework;
                 let keys = event.tasks.iter().map(|it| TaskKey { framework, task: it.id.clone() });
                 let tasks = (event.agent, keys.collect());
-                self.launch((framework, &event.role), &needs, at, hand, tasks);
+                self.launch((framework, &event.role), &needs, at, acceptance, tasks);
             }
             Event::AgentAdopted(event) => {
-                event.superseded.iter().for_each(|key| self.turn(key, false, at));
+                event.superseded.iter().for_each(|key| self.set_holding(key, false, at));
             }
             Event::FrameworkAdopted(event) => self.read_other(&event.as_subscription().into(), at),
             Event::TaskAdopted(event) if !event.task.state().is_terminal() => {
@@ -190,27 +190,27 @@ impl Reading {
             }
             Event::TaskUpdated(event) => {
                 let holds = !event.latest.is_terminal() && event.latest != TaskState::Unreachable;
-                self.turn(&event.key, holds, at);
+                self.set_holding(&event.key, holds, at);
             }
             other => self.read_other(other, at),
         }
     }
 
-    /// What is not about one task or its offers.
+    /// Reads an event that is not about one task or its offers.
     fn read_other(&mut self, event: &Event, at: Time) {
         match event {
             Event::FrameworkRemoved(event) => {
                 let tasks: Vec<_> =
                     self.state.tasks_of(event.id).map(|it| it.key.clone()).collect();
                 for key in &tasks {
-                    self.turn(key, false, at);
+                    self.set_holding(key, false, at);
                 }
             }
             Event::FrameworkSubscribed(event) => {
                 self.begin(event.id, &event.description.roles, at);
             }
             Event::FrameworkResubscribed(event) => {
-                // whom only a change of leader has cut off still wants what it wanted before
+                // A framework that was only disconnected by a leader change keeps its pending demand.
                 let before = self.state.frameworks.get(&event.id).map(|it| it.connection);
                 if !matches!(before, Some(Connection::Awaited { .. })) {
                     self.begin(event.id, &event.description.roles, at);
@@ -220,18 +220,18 @@ impl Reading {
                 let before = self.state.frameworks.get(&event.framework);
                 for role in &event.roles {
                     if before.is_some_and(|it| it.wants(role)) {
-                        self.wishes.repeat(event.framework, role, at);
+                        self.demand.repeat(event.framework, role, at);
                     } else {
-                        self.wishes.begin(event.framework, role, at);
+                        self.demand.begin(event.framework, role, at);
                     }
                 }
                 return;
             }
             Event::FrameworkUpdated(event) => {
                 let before = self.state.frameworks.get(&event.id);
-                let mut anew = event.description.roles.to_vec();
-                anew.retain(|role| !before.is_some_and(|it| it.wants(role)));
-                self.begin(event.id, &anew, at);
+                let mut added_roles = event.description.roles.to_vec();
+                added_roles.retain(|role| !before.is_some_and(|it| it.wants(role)));
+                self.begin(event.id, &added_roles, at);
             }
             Event::ExecutorEnded(_)
             | Event::WeightsUpdated(_)
@@ -251,10 +251,10 @@ impl Reading {
         self.record.events.push((at, event.clone()));
     }
 
-    /// Whatever a framework wanted for these roles before, it begins anew.
+    /// Resets a framework's demand for these roles.
     fn begin(&mut self, framework: FrameworkId, roles: &[Role], at: Time) {
         for role in roles {
-            self.wishes.begin(framework, role, at);
+            self.demand.begin(framework, role, at);
         }
     }
 
@@ -263,14 +263,14 @@ impl Reading {
         client: (FrameworkId, &Role),
         needs: &Resources,
         at: Time,
-        hand: &mut Hand,
+        acceptance: &mut Acceptance,
         (agent, keys): (AgentId, Vec<TaskKey>),
     ) {
         let sum = Quantities::of(needs);
-        hand.rest.remove_all(&sum);
-        hand.launched += 1;
-        let offered = hand.of.as_ref().map_or(at, |(_, _, made)| *made);
-        let wanted = self.wishes.since(client, &sum, offered, at);
+        acceptance.rest.remove_all(&sum);
+        acceptance.launched += 1;
+        let offered = acceptance.of.as_ref().map_or(at, |(_, _, made)| *made);
+        let wanted = self.demand.since(client, &sum, offered, at);
         self.run(client, needs, wanted, (Some(at), agent, keys));
     }
 
@@ -296,8 +296,8 @@ impl Reading {
         });
     }
 
-    /// From now on a task holds what it needs, or nothing. Those of a group end with the last of them.
-    fn turn(&mut self, key: &TaskKey, holds: bool, at: Time) {
+    /// Records whether a task holds its resources from now on. A group's run ends with its last task.
+    fn set_holding(&mut self, key: &TaskKey, holds: bool, at: Time) {
         let held = self.state.tasks.get(key).is_some_and(|task| task.holds());
         let Some(&run) = self.runs.get(key).filter(|_| held != holds) else { return };
         let (holding, run) = (&mut self.holding[run], &mut self.record.runs[run]);
@@ -313,14 +313,14 @@ impl Reading {
     }
 }
 
-/// What a framework has in hand while it accepts.
+/// The state of one ACCEPT call.
 #[derive(Default)]
-struct Hand {
-    /// What is left of its offers.
+struct Acceptance {
+    /// The unused remainder of the offers.
     rest: Quantities,
-    /// How many runs it has launched.
+    /// The number of runs launched.
     launched: usize,
-    /// Whether it does not want the rest for a while.
-    refuses: bool,
+    /// Whether the call installs an offer filter for the remainder.
+    has_filter: bool,
     of: Option<(FrameworkId, Role, Time)>,
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Forecast, Measures, RoleShare};
 
 impl fmt::Display for Forecast {
-    /// When, and a line for each thing that is measured: what happened, and what would have.
+    /// Writes the period, then one line per metric with the recorded and the simulated value.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { entries: (first, last), from, to, happened, would_have } = self;
         writeln!(f, "entries {first} to {last}, {from} to {to}")?;
@@ -17,8 +17,8 @@ impl fmt::Display for Forecast {
         line("", &|it| if std::ptr::eq(it, happened) { "RECORDED" } else { "SIMULATED" }.into())?;
         line("tasks launched", &|it| it.waits.launched.to_string())?;
         line("still waiting at the end", &|it| it.waits.waiting.to_string())?;
-        line("wait time, median", &|it| lasted(it.waits.median_ms))?;
-        line("wait time, p90", &|it| lasted(it.waits.p90_ms))?;
+        line("wait time, median", &|it| duration_text(it.waits.median_ms))?;
+        line("wait time, p90", &|it| duration_text(it.waits.p90_ms))?;
         let shares = happened.shares.iter().chain(&would_have.shares);
         let roles: BTreeSet<&str> = shares.map(|share| share.role.as_str()).collect();
         for role in roles {
@@ -28,7 +28,7 @@ impl fmt::Display for Forecast {
             line("  in each quarter, %", &|it| quarters(find(it, role)))?;
             line("  at the end", &|it| share(it, |share| share.end))?;
             let waited = |it: &Measures, of: fn(&RoleShare) -> u64| {
-                find(it, role).map_or("-".into(), |share| lasted(of(share)))
+                find(it, role).map_or("-".into(), |share| duration_text(of(share)))
             };
             line("  wait time, median", &|it| waited(it, |share| share.waits.median_ms))?;
             line("  wait time, p90", &|it| waited(it, |share| share.waits.p90_ms))?;
@@ -48,7 +48,7 @@ fn find<'a>(measures: &'a Measures, role: &str) -> Option<&'a RoleShare> {
     measures.shares.iter().find(|share| share.role == role)
 }
 
-/// `75 75 50 0`.
+/// Formats the quarterly shares as `75 75 50 0`.
 fn quarters(share: Option<&RoleShare>) -> String {
     let quarters = share.into_iter().flat_map(|share| &share.quarters);
     quarters.map(|it| format!("{:.0}", it * 100.0)).collect::<Vec<_>>().join(" ")
@@ -58,6 +58,6 @@ fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
 
-fn lasted(ms: u64) -> String {
+fn duration_text(ms: u64) -> String {
     humantime::format_duration(Duration::from_millis(ms)).to_string()
 }

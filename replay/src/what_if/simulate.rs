@@ -17,17 +17,17 @@ use statemachine::{
     Session, Settings, State, Status, TaskKey, TaskState, Time, apply, decide,
 };
 
-use super::client::{answers, task_id};
-use super::record::Record;
+use super::client::{respond, task_id};
+use super::record::Workload;
 use super::{Changes, Policy, Run, Totals, WhatIfError};
 
-/// Agents that are added have numbers that no other reaches.
+/// Added agents are numbered from here, above any real agent.
 const ADDED_FROM: u32 = u32::MAX / 2;
 
-/// Gives the runs as they would have been, and what all agents would have had.
+/// Returns the simulated runs and cluster totals.
 pub(super) fn simulate(
     state: State,
-    record: &Record,
+    record: &Workload,
     changes: &Changes,
     gone: &[AgentId],
     settings: Settings,
@@ -35,13 +35,13 @@ pub(super) fn simulate(
 ) -> Result<(Vec<Run>, Totals), WhatIfError> {
     let mut simulation = Simulation::new(state, record, settings);
     simulation.prepare(changes, gone).map_err(WhatIfError::Refused)?;
-    while let Some((at, happenings)) = simulation.agenda.pop_first() {
+    while let Some((at, due)) = simulation.queue.pop_first() {
         if at > record.to {
             break;
         }
         simulation.now = at;
-        for happening in happenings {
-            simulation.happen(happening);
+        for scheduled in due {
+            simulation.handle(scheduled);
         }
         simulation.serve(policy).map_err(WhatIfError::Policy)?;
         simulation.note_total();
@@ -49,38 +49,38 @@ pub(super) fn simulate(
     Ok((simulation.runs, simulation.totals))
 }
 
-/// What is to come.
+/// An event in the simulation's queue.
 #[derive(Clone, Copy, Debug)]
 enum ScheduledEvent {
-    /// A recorded event, by its place.
+    /// A recorded external event, by position.
     Event(usize),
-    /// A run is wanted.
-    Wanted(usize),
-    /// A run has run for as long as it did.
-    Over(usize),
+    /// A run becomes pending.
+    Pending(usize),
+    /// A run has reached its recorded duration.
+    Finished(usize),
 }
 
 pub(super) struct Simulation<'a> {
     pub(super) state: State,
     settings: Arc<Settings>,
     pub(super) now: Time,
-    pub(super) record: &'a Record,
+    pub(super) record: &'a Workload,
     pub(super) runs: Vec<Run>,
     totals: Totals,
-    agenda: BTreeMap<Time, Vec<ScheduledEvent>>,
-    /// For each run since when it runs, and for how long from then on.
+    queue: BTreeMap<Time, Vec<ScheduledEvent>>,
+    /// Each run's start time and its remaining duration from then.
     spans: Vec<(Time, Option<u64>)>,
     pub(super) waiting: BTreeMap<(FrameworkId, Role), VecDeque<usize>>,
-    /// Runs that have started and are not over.
+    /// The active runs.
     pub(super) running: BTreeMap<TaskKey, usize>,
     pub(super) gone: Vec<AgentId>,
-    /// Roles whose weight or quota is said and does not change any more.
+    /// Roles with an overridden weight or quota, which recorded updates do not change.
     pub(super) fixed: Vec<Role>,
     decisions: u64,
 }
 
 impl<'a> Simulation<'a> {
-    fn new(state: State, record: &'a Record, settings: Settings) -> Self {
+    fn new(state: State, record: &'a Workload, settings: Settings) -> Self {
         let fresh = |run: &Run| {
             let runs = run.known.is_some() && run.started() == Some(record.from);
             let held = if runs { vec![(record.from, None)] } else { Vec::new() };
@@ -96,7 +96,7 @@ impl<'a> Simulation<'a> {
             settings: Arc::new(settings),
             runs: record.runs.iter().map(fresh).collect(),
             totals: Vec::new(),
-            agenda: BTreeMap::new(),
+            queue: BTreeMap::new(),
             waiting: BTreeMap::new(),
             running: BTreeMap::new(),
             gone: Vec::new(),
@@ -105,18 +105,18 @@ impl<'a> Simulation<'a> {
             state,
             record,
         };
-        for (place, (at, _)) in record.events.iter().enumerate() {
-            simulation.plan(*at, ScheduledEvent::Event(place));
+        for (position, (at, _)) in record.events.iter().enumerate() {
+            simulation.schedule(*at, ScheduledEvent::Event(position));
         }
-        for (place, run) in record.runs.iter().enumerate() {
+        for (position, run) in record.runs.iter().enumerate() {
             match &run.known {
-                None => simulation.plan(run.wanted, ScheduledEvent::Wanted(place)),
-                // its agent was unreachable and did not bring it back
+                None => simulation.schedule(run.wanted, ScheduledEvent::Pending(position)),
+                // The run's agent was unreachable and never resumed it.
                 Some(_) if run.held.is_empty() => {}
                 Some(key) => {
-                    simulation.running.insert(key.clone(), place);
+                    simulation.running.insert(key.clone(), position);
                     if let Some(ended) = run.ended() {
-                        simulation.plan(ended, ScheduledEvent::Over(place));
+                        simulation.schedule(ended, ScheduledEvent::Finished(position));
                     }
                 }
             }
@@ -124,25 +124,25 @@ impl<'a> Simulation<'a> {
         simulation
     }
 
-    fn plan(&mut self, at: Time, happening: ScheduledEvent) {
-        self.agenda.entry(at).or_default().push(happening);
+    fn schedule(&mut self, at: Time, scheduled: ScheduledEvent) {
+        self.queue.entry(at).or_default().push(scheduled);
     }
 
-    /// Frameworks hold and want nothing at first, and everything is as it is asked for.
+    /// Rescinds all offers, suppresses all roles, and applies the changes.
     fn prepare(&mut self, changes: &Changes, gone: &[AgentId]) -> Result<(), Rejection> {
         let offers: Vec<_> = self.state.offers.keys().copied().collect();
-        self.fold(OffersRescinded { offers });
+        self.apply_event(OffersRescinded { offers });
         let frameworks: Vec<_> = self.state.frameworks.values().cloned().collect();
         for framework in frameworks {
             let roles = framework.description.roles.to_vec();
-            self.fold(RolesSuppressed { framework: framework.id, roles });
+            self.apply_event(RolesSuppressed { framework: framework.id, roles });
         }
         self.gone = gone.to_vec();
         for agent in gone {
-            self.move_away(*agent);
+            self.remove_agent(*agent);
         }
-        for (number, has) in (ADDED_FROM..).zip(&changes.more_agents) {
-            self.fold(added(AgentId(number), has));
+        for (number, amounts) in (ADDED_FROM..).zip(&changes.more_agents) {
+            self.apply_event(added(AgentId(number), amounts));
         }
         let weight = |(role, weight): &(String, f64)| {
             (Role::from(role.as_str()), ((weight * 1000.0).round() as u64).max(1))
@@ -158,35 +158,35 @@ impl<'a> Simulation<'a> {
         Ok(())
     }
 
-    /// An agent is not there. What ran on it is wanted elsewhere, for as long as it still ran.
-    fn move_away(&mut self, agent: AgentId) {
+    /// Removes an agent. Its runs become pending for their remaining duration.
+    fn remove_agent(&mut self, agent: AgentId) {
         let tasks = self.state.agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
         for key in tasks {
             if let Some(run) = self.stop(&key) {
                 self.runs[run].held.clear();
                 self.runs[run].known = None;
-                self.want_rest(run);
+                self.requeue(run);
             }
         }
-        self.fold(statemachine::agent::AgentUnregistered { id: agent, replaced: false });
+        self.apply_event(statemachine::agent::AgentUnregistered { id: agent, replaced: false });
     }
 
-    /// A task is over; gives its run.
+    /// Finishes a task and returns its run.
     pub(super) fn stop(&mut self, key: &TaskKey) -> Option<usize> {
-        self.turn(key, TaskState::Finished);
+        self.set_task_state(key, TaskState::Finished);
         let run = self.running.remove(key)?;
         self.runs[run].release(self.now);
         Some(run)
     }
 
-    /// A run that was stopped is wanted again, for the rest of its time.
-    pub(super) fn want_rest(&mut self, run: usize) {
+    /// Makes a stopped run pending again, for its remaining duration.
+    pub(super) fn requeue(&mut self, run: usize) {
         let (began, left) = &mut self.spans[run];
         *left = left.map(|ms| ms.saturating_sub(self.now.since_ms(*began)));
-        self.plan(self.now, ScheduledEvent::Wanted(run));
+        self.schedule(self.now, ScheduledEvent::Pending(run));
     }
 
-    pub(super) fn fold(&mut self, event: impl Into<Event>) {
+    pub(super) fn apply_event(&mut self, event: impl Into<Event>) {
         apply(&mut self.state, self.now, &event.into(), &mut Vec::new());
     }
 
@@ -203,47 +203,47 @@ impl<'a> Simulation<'a> {
         }
     }
 
-    fn happen(&mut self, happening: ScheduledEvent) {
-        match happening {
-            ScheduledEvent::Event(place) => {
+    fn handle(&mut self, scheduled: ScheduledEvent) {
+        match scheduled {
+            ScheduledEvent::Event(position) => {
                 let record = self.record;
-                self.take(&record.events[place].1);
+                self.take(&record.events[position].1);
             }
-            ScheduledEvent::Wanted(place) => {
-                let Run { framework, role, .. } = &self.runs[place];
+            ScheduledEvent::Pending(position) => {
+                let Run { framework, role, .. } = &self.runs[position];
                 let (framework, role) = (*framework, role.clone());
-                self.waiting.entry((framework, role.clone())).or_default().push_back(place);
-                self.fold(RolesRevived { framework, roles: vec![role] });
+                self.waiting.entry((framework, role.clone())).or_default().push_back(position);
+                self.apply_event(RolesRevived { framework, roles: vec![role] });
             }
-            ScheduledEvent::Over(place) => {
-                let (key, (began, lasts)) = (self.key(place), self.spans[place]);
-                // it may have begun anew meanwhile
-                let is_over = lasts.is_some_and(|ms| began.after_ms(ms) <= self.now);
-                if is_over {
+            ScheduledEvent::Finished(position) => {
+                let (key, (began, lasts)) = (self.key(position), self.spans[position]);
+                // The run may have been restarted since.
+                let has_finished = lasts.is_some_and(|ms| began.after_ms(ms) <= self.now);
+                if has_finished {
                     self.stop(&key);
                 }
             }
         }
     }
 
-    fn key(&self, place: usize) -> TaskKey {
-        let run = &self.runs[place];
-        let new = || TaskKey { framework: run.framework, task: task_id(place) };
+    fn key(&self, position: usize) -> TaskKey {
+        let run = &self.runs[position];
+        let new = || TaskKey { framework: run.framework, task: task_id(position) };
         run.known.clone().unwrap_or_else(new)
     }
 
-    pub(super) fn turn(&mut self, key: &TaskKey, state: TaskState) {
+    pub(super) fn set_task_state(&mut self, key: &TaskKey, state: TaskState) {
         let status = Arc::new(Status::by_master(state, Reason::RECONCILIATION, "", self.now));
-        self.fold(TaskUpdated { key: key.clone(), status, latest: state });
+        self.apply_event(TaskUpdated { key: key.clone(), status, latest: state });
     }
 
-    /// Offers what is free until nobody is offered anything more, or everybody has passed it over.
+    /// Runs allocation cycles until no offer is made or every framework has declined.
     fn serve(&mut self, policy: Policy<'_>) -> Result<(), String> {
-        let mut in_vain = 0;
-        while in_vain <= self.waiting.len() && !self.waiting.is_empty() {
-            in_vain += 1;
+        let mut idle_cycles = 0;
+        while idle_cycles <= self.waiting.len() && !self.waiting.is_empty() {
+            idle_cycles += 1;
             let cycle = policy(&self.state, self.now)?;
-            // no flag and no state refuses this command
+            // An allocation command is never rejected.
             let _ = self.decide(&cycle);
             let mut offers: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for offer in self.state.offers.values() {
@@ -255,13 +255,13 @@ impl<'a> Simulation<'a> {
             }
             for (client, offers) in offers {
                 let waiting = self.waiting.get(&client).into_iter().flatten();
-                let waiting = waiting.map(|place| (*place, &self.runs[*place]));
+                let waiting = waiting.map(|position| (*position, &self.runs[*position]));
                 let at_once = self.record.at_once.get(&client).copied().unwrap_or(1).max(1);
-                for (command, launched) in answers(&offers, waiting, at_once) {
+                for (command, launched) in respond(&offers, waiting, at_once) {
                     let _ = self.decide(&command);
                     let before = self.running.len();
                     self.start(&client, &launched);
-                    in_vain = if self.running.len() > before { 0 } else { in_vain };
+                    idle_cycles = if self.running.len() > before { 0 } else { idle_cycles };
                 }
             }
         }
@@ -269,31 +269,31 @@ impl<'a> Simulation<'a> {
     }
 
     fn start(&mut self, client: &(FrameworkId, Role), launched: &[usize]) {
-        for place in launched {
-            let key = self.key(*place);
+        for position in launched {
+            let key = self.key(*position);
             if !self.state.tasks.contains_key(&key) {
                 continue;
             }
-            self.running.insert(key, *place);
-            self.runs[*place].hold(self.now);
-            self.spans[*place].0 = self.now;
-            if let Some(lasts) = self.spans[*place].1 {
-                self.plan(self.now.after_ms(lasts), ScheduledEvent::Over(*place));
+            self.running.insert(key, *position);
+            self.runs[*position].hold(self.now);
+            self.spans[*position].0 = self.now;
+            if let Some(lasts) = self.spans[*position].1 {
+                self.schedule(self.now.after_ms(lasts), ScheduledEvent::Finished(*position));
             }
             if let Some(waiting) = self.waiting.get_mut(client) {
-                waiting.retain(|it| it != place);
+                waiting.retain(|it| it != position);
             }
         }
         if self.waiting.get(client).is_none_or(VecDeque::is_empty) {
             self.waiting.remove(client);
             let (framework, role) = client.clone();
-            self.fold(RolesSuppressed { framework, roles: vec![role] });
+            self.apply_event(RolesSuppressed { framework, roles: vec![role] });
         }
     }
 }
 
-/// An agent that never was.
-fn added(id: AgentId, has: &Amounts) -> AgentRegistered {
+/// Builds the registration of an added agent.
+fn added(id: AgentId, amounts: &Amounts) -> AgentRegistered {
     let resource = |(name, amount): (&_, &_)| Resource {
         name: Clone::clone(name),
         value: Value::Scalar(*amount),
@@ -309,7 +309,7 @@ fn added(id: AgentId, has: &Amounts) -> AgentRegistered {
         address: name,
         version: "".into(),
         capabilities: Capabilities::default(),
-        resources: has.iter().map(resource).collect::<Resources>(),
+        resources: amounts.iter().map(resource).collect::<Resources>(),
         attributes: Vec::new(),
         domain: None,
         speaks_tls: false,

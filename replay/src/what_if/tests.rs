@@ -16,19 +16,19 @@ use tempfile::TempDir;
 use super::{Changes, Forecast, what_if};
 use query::amounts;
 
-/// How many steps are recorded.
+/// The number of recorded steps.
 const STEPS: usize = 300;
-/// How many a task runs for.
+/// A task's duration, in steps.
 const LENGTH: usize = 40;
-/// After how many a framework wants one more: a little faster than the agents have room for.
+/// The steps between a framework's new tasks. Demand slightly exceeds the agents' capacity.
 const EVERY: usize = 8;
 
-/// A framework that wants a task every few steps, and launches all that it wants and has room for.
+/// A framework that adds a pending task every few steps, and launches every one that fits.
 struct Client {
     framework: FrameworkId,
     wanted: usize,
     launched: usize,
-    /// When its tasks end, and which they are.
+    /// The end step and id of each running task.
     running: Vec<(usize, String)>,
 }
 
@@ -43,7 +43,7 @@ impl Client {
         let framework = self.framework;
         for (_, task) in self.running.extract_if(.., |(end, _)| *end <= step) {
             tape.step("Update", |world| {
-                world.update(framework, &task, TaskState::Finished, 1).expect("taken");
+                world.update(framework, &task, TaskState::Finished, 1).expect("a valid update");
                 world.acknowledge(framework, &task, 1);
             });
         }
@@ -55,8 +55,8 @@ impl Client {
     fn answer(&mut self, tape: &mut Tape, step: usize, offer: OfferId) {
         let (framework, refuse_seconds) = (self.framework, Some(0.0));
         let Offer { agent, resources, .. } = Offer::clone(&tape.world.state.offers[&offer]);
-        let room = resources.scalar(&Name::Cpus).0 as usize / 1000;
-        let count = room.min(self.wanted);
+        let free_cpus = resources.scalar(&Name::Cpus).0 as usize / 1000;
+        let count = free_cpus.min(self.wanted);
         let tasks: Vec<_> = (self.launched..).take(count).map(|it| format!("t{it}")).collect();
         (self.wanted, self.launched) = (self.wanted - count, self.launched + count);
         if tasks.is_empty() {
@@ -73,7 +73,7 @@ impl Client {
     }
 }
 
-/// What happened, recorded once.
+/// Records the scenario once.
 fn recorded() -> &'static Path {
     static DIR: OnceLock<TempDir> = OnceLock::new();
     let dir = DIR.get_or_init(|| {
@@ -100,7 +100,7 @@ fn forecast(changes: &Changes) -> Forecast {
 }
 
 #[test]
-fn it_begins_with_the_first_decision() {
+fn period_starts_at_the_first_batch() {
     let journal = Journal::open(recorded()).expect("a journal");
     let from = |from| {
         let changes = Changes::default();
@@ -112,9 +112,9 @@ fn it_begins_with_the_first_decision() {
     assert_eq!(from(Moment::beginning("1970-01-01").expect("a day")), all);
 }
 
-/// What was wanted in it is not known, and neither is what became of that.
+/// The demand inside a gap and its outcome are unknown.
 #[test]
-fn it_begins_behind_what_is_missing() {
+fn period_starts_after_a_gap() {
     let (_dir, journal) = with_gap(&Tape::of_agents().batches(), 20..22);
     let (first, last) = journal.gaps().next().expect("a gap");
     let forecast = |from, to| {
@@ -125,11 +125,11 @@ fn it_begins_behind_what_is_missing() {
     let (begin, all) = forecast(0, end).expect("a forecast");
     assert!(begin > last && begin <= last + 2 && all == end, "{begin} to {all}");
     assert_eq!(forecast(3, first - 1).expect("all before it"), (4, first - 1));
-    forecast(3, last).expect_err("nobody knows how it ended");
+    forecast(3, last).expect_err("the end is in the gap");
 }
 
 #[test]
-fn a_role_that_nobody_has_is_told() {
+fn unknown_role_is_rejected() {
     let journal = Journal::open(recorded()).expect("a journal");
     let changes = Changes { weights: vec![("aa".into(), 3.0)], ..Changes::default() };
     let span = (Moment::Index(5), Moment::Now);
@@ -138,7 +138,7 @@ fn a_role_that_nobody_has_is_told() {
 }
 
 #[test]
-fn who_waits_goes_on_waiting_under_the_next_leader() {
+fn wait_time_continues_across_a_leader_change() {
     let mut tape = Tape::new();
     let framework = tape.step("Subscribe", |world| world.framework(&["a"]));
     tape.world.now = tape.world.now.after_ms(5000);
@@ -157,10 +157,10 @@ fn who_waits_goes_on_waiting_under_the_next_leader() {
 }
 
 #[test]
-fn what_an_agent_brings_back_counts_again() {
-    const HAS: &str = "cpus:2;mem:64";
+fn tasks_of_a_reregistered_agent_count_again() {
+    const AGENT_RESOURCES: &str = "cpus:2;mem:64";
     let mut tape = Tape::new();
-    let agent = tape.step("RegisterAgent", |world| world.agent(HAS));
+    let agent = tape.step("RegisterAgent", |world| world.agent(AGENT_RESOURCES));
     let framework = tape.step("Subscribe", |world| world.framework(&["a"]));
     tape.step("Accept", |world| world.launch(framework, "t", "cpus:1;mem:32"));
     tape.step("DisconnectAgent", |world| world.disconnect(agent));
@@ -169,7 +169,7 @@ fn what_an_agent_brings_back_counts_again() {
         let report =
             TaskReport { framework: "c-0000".into(), task: "t".into(), state: TaskState::Running };
         let last_launch = world.state.cluster.events;
-        let hello = world.hello(Some(agent), HAS);
+        let hello = world.hello(Some(agent), AGENT_RESOURCES);
         world.must(Register { tasks: vec![report], last_launch, ..hello })
     });
     tape.step("Subscribe", |world| world.framework(&["b"]));
@@ -192,7 +192,7 @@ fn share(measures: &super::Measures, role: &str) -> f64 {
 }
 
 #[test]
-fn without_a_change_it_comes_close_to_what_happened() {
+fn unchanged_simulation_approximates_the_record() {
     let Forecast { happened, would_have, .. } = forecast(&Changes::default());
     for role in ["a", "b"] {
         let (was, would) = (share(&happened, role), share(&would_have, role));
@@ -204,7 +204,7 @@ fn without_a_change_it_comes_close_to_what_happened() {
 }
 
 #[test]
-fn a_role_that_weighs_more_gets_more() {
+fn higher_weight_increases_the_share() {
     let weights = vec![("a".into(), 3.0)];
     let would_have = forecast(&Changes { weights, ..Changes::default() }).would_have;
     let (a, b) = (share(&would_have, "a"), share(&would_have, "b"));
@@ -212,14 +212,14 @@ fn a_role_that_weighs_more_gets_more() {
 }
 
 #[test]
-fn a_limit_holds() {
+fn quota_limit_is_enforced() {
     let limits = vec![("a".into(), amounts(&resources("cpus:1")))];
     let would_have = forecast(&Changes { limits, ..Changes::default() }).would_have;
     assert!(share(&would_have, "a") <= 0.125, "{would_have:?}");
 }
 
 #[test]
-fn more_agents_let_tasks_wait_less_and_fewer_more() {
+fn agent_count_changes_wait_times() {
     let more_agents = vec![amounts(&resources("cpus:8;mem:4096"))];
     let more = forecast(&Changes { more_agents, ..Changes::default() });
     assert!(more.would_have.waits.p90_ms < more.happened.waits.p90_ms / 2, "{more}");

@@ -28,7 +28,7 @@ pub enum Setting {
 pub struct Origin {
     pub index: u64,
     pub principal: Option<Principal>,
-    /// Whether the record rescinded offers. A filter in such a record is an operator's doing.
+    /// Whether the record rescinded offers. A filter in such a record was installed by an operator call.
     pub rescinded: bool,
 }
 

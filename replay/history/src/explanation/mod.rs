@@ -17,40 +17,40 @@ use crate::filter::Field;
 use crate::moment::text;
 use crate::suggest::{Unknown, near, near_ids};
 
-/// Why a question makes no sense.
+/// Why an [`OfferQuery`] is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// It names something that is not there.
+    /// The query names an unknown framework, role or agent.
     #[error(transparent)]
     Unknown(#[from] Unknown),
-    /// It is about a framework that is offered nothing any more.
+    /// The framework was removed, so it receives no offers.
     #[error("framework '{framework}' was removed at {}", text(*.since))]
     Over {
-        /// Its id.
+        /// The framework's id.
         framework: Arc<str>,
-        /// When it ended.
+        /// The time of removal.
         since: Time,
     },
 }
 
-/// The question as people ask it, with ids as they are on the wire.
+/// A "why no offer?" query, with v1 ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OfferQuery {
-    /// Of whom.
+    /// The framework's id.
     pub framework: String,
-    /// For which of its roles; none for all.
+    /// One of the framework's roles, or `None` for all.
     pub role: Option<String>,
-    /// On which agent, by its id or its host's name; none for all.
+    /// An agent id or hostname, or `None` for all agents.
     pub agent: Option<String>,
-    /// What an offer would have to have, beside the usual minimum.
+    /// Resources that an offer must contain, in addition to the minimum allocatable resources.
     pub needs: Amounts,
 }
 
 impl OfferQuery {
-    /// The same with the core's ids.
+    /// Resolves the query's ids in `state`. `place` describes the state in errors, as in `at index 7`.
     ///
     /// # Errors
-    /// When `state`, which is that of `place` (such as `at index 7`), does not know one of them, or the framework is over.
+    /// Fails if an id is unknown or the framework was removed.
     pub fn question(&self, state: &State, place: &str) -> Result<Question, AskError> {
         let unknown = |what, name: &str, known: &mut dyn Iterator<Item = &str>| Unknown {
             what,
@@ -61,11 +61,11 @@ impl OfferQuery {
         let is_asked =
             |it: &&Arc<Framework>| Field::Framework.is_asked(&self.framework, &it.wire_id);
         let framework = state.frameworks.values().find(is_asked).ok_or_else(|| {
-            let mut over = state.completed_frameworks.iter().rev();
-            if let Some(over) = over.find(|it| is_asked(&&it.framework)) {
+            let mut completed = state.completed_frameworks.iter().rev();
+            if let Some(completed) = completed.find(|it| is_asked(&&it.framework)) {
                 return AskError::Over {
-                    framework: over.framework.wire_id.clone(),
-                    since: over.ended_at,
+                    framework: completed.framework.wire_id.clone(),
+                    since: completed.ended_at,
                 };
             }
             let mut known = state.frameworks.values().map(|it| &*it.wire_id);
@@ -83,7 +83,7 @@ impl OfferQuery {
                 state.agents.contains_key(agent) || state.gone_agents.contains_key(agent)
             };
             let known = agent_named(state, text).filter(is_known);
-            // answers call agents by the names of their hosts
+            // Explanations list agents by hostname, so accept that too.
             let is_named = |agent: &&Arc<Agent>| *agent.description.hostname == **text;
             let mut named = state.agents.values().filter(is_named).map(|agent| agent.id);
             let only = || named.next().filter(|_| named.next().is_none());
@@ -101,7 +101,7 @@ impl OfferQuery {
     }
 }
 
-/// The agent of this id, of which what follows the cluster's is enough, whether or not it is there.
+/// Parses an agent id, with or without the cluster prefix. The agent need not exist.
 pub fn agent_named(state: &State, text: &str) -> Option<AgentId> {
     state.find_agent(text)
 }
@@ -111,7 +111,7 @@ pub fn explain(state: &State, context: &Context, question: &Question) -> Explana
     explain_with_origins(state, context, question, |_| None)
 }
 
-/// Like [`explain`], and cites the entries that set the quotas and filters in the way.
+/// Like [`explain`], and cites the entries that set the blocking quotas and filters.
 pub fn explain_with_origins(
     state: &State,
     context: &Context,
@@ -129,7 +129,7 @@ pub fn explain_with_origins(
         verdict: verdict.name().into(),
         message: causes.message(role, id, verdict),
     };
-    // the allocator has never heard of it
+    // The allocator does not track gone agents.
     let gone = question.agent.and_then(|id| Some((id, state.gone_agents.get(&id)?)));
     let gone = gone.map(|(id, gone)| AgentExplanation {
         agent_id: state.agent_text(id),
@@ -163,16 +163,16 @@ mod tests {
 
     use super::*;
 
-    fn asked(framework: &str, role: Option<&str>, agent: Option<&str>) -> OfferQuery {
+    fn query(framework: &str, role: Option<&str>, agent: Option<&str>) -> OfferQuery {
         let (role, agent) = (role.map(Into::into), agent.map(Into::into));
         OfferQuery { framework: framework.into(), role, agent, needs: Amounts::new() }
     }
 
-    fn check(asked: &OfferQuery, expected: &str) {
+    fn check(query: &OfferQuery, expected: &str) {
         let mut world = World::new();
         world.agent("cpus:4;mem:512");
         world.framework(&["eng"]);
-        let found = asked.question(&world.state, "at index 7").map(|question| {
+        let found = query.question(&world.state, "at index 7").map(|question| {
             let settings = Arc::default();
             let context = Context { now: world.now, seed: 0, principal: None, settings };
             let explanation = explain(&world.state, &context, &question);
@@ -184,24 +184,24 @@ mod tests {
     }
 
     #[test]
-    fn who_is_over_is_not_unknown() {
+    fn removed_framework_is_not_reported_as_unknown() {
         let mut world = World::new();
         let framework = world.framework(&["eng"]);
         world.must(statemachine::framework::Teardown { framework });
-        let question = asked("c-0000", None, None).question(&world.state, "at index 7");
+        let question = query("c-0000", None, None).question(&world.state, "at index 7");
         assert_eq!(question, Err(AskError::Over { framework: "c-0000".into(), since: world.now }));
     }
 
     #[test]
-    fn what_is_asked_by_name_is_answered_by_name() {
-        check(&asked("c-0000", None, None), "eng c-S0 NEXT");
-        check(&asked("0000", Some("eng"), Some("S0")), "eng c-S0 NEXT");
-        check(&asked("0000", Some("eng"), Some("node")), "eng c-S0 NEXT");
+    fn query_resolves_names_and_suggests_near_misses() {
+        check(&query("c-0000", None, None), "eng c-S0 NEXT");
+        check(&query("0000", Some("eng"), Some("S0")), "eng c-S0 NEXT");
+        check(&query("0000", Some("eng"), Some("node")), "eng c-S0 NEXT");
         let expected = "unknown framework 'c-000' at index 7; did you mean 0000?";
-        check(&asked("c-000", None, None), expected);
+        check(&query("c-000", None, None), expected);
         let expected = "unknown role 'en' of framework 'c-0000' at index 7; did you mean eng?";
-        check(&asked("c-0000", Some("en"), None), expected);
+        check(&query("c-0000", Some("en"), None), expected);
         let expected = "unknown agent 'c-S1' at index 7; did you mean S0?";
-        check(&asked("c-0000", None, Some("c-S1")), expected);
+        check(&query("c-0000", None, Some("c-S1")), expected);
     }
 }

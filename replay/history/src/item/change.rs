@@ -8,30 +8,30 @@ use super::Kind;
 use crate::facts::{Fact, Facts};
 use crate::line::word;
 
-/// One item that is not the same at two moments.
+/// An item that differs between two states.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// What kind of item.
     pub kind: Kind,
-    /// What names it.
+    /// The fields that identify the item.
     #[serde(flatten)]
     pub name: Facts,
-    /// What differs, as it was; none if the item was not there.
+    /// The old values of the changed fields, or `None` if the item was added.
     pub before: Option<Facts>,
-    /// The same, as it is afterwards; none if the item is not there any more.
+    /// The new values of the changed fields, or `None` if the item was removed.
     pub after: Option<Facts>,
 }
 
 impl Change {
-    /// The change from one to the other, if there is one. Both have the same facts in the same order.
-    /// That something is forgotten that was over is none.
+    /// Compares two versions of an item, which have the same fields in the same order. Pruning a completed item is not
+    /// a change.
     pub(super) fn between(
         kind: Kind,
         before: Option<&Facts>,
         after: Option<&Facts>,
     ) -> Option<Self> {
-        let is_over = |facts: &Facts| facts.get("ended").is_some_and(|ended| !ended.is_empty());
-        if before == after || (after.is_none() && before.is_some_and(is_over)) {
+        let is_completed =
+            |facts: &Facts| facts.get("ended").is_some_and(|ended| !ended.is_empty());
+        if before == after || (after.is_none() && before.is_some_and(is_completed)) {
             return None;
         }
         let named = after.or(before)?.0.iter().take(kind.name_facts());
@@ -47,7 +47,7 @@ impl Change {
         Some(Self { kind, name: Facts(named.cloned().collect()), before: was, after: is })
     }
 
-    /// The same with ids as [`Facts::shortened`] has them.
+    /// Shortens ids as [`Facts::shortened`] does.
     #[must_use]
     pub fn shortened(self, cluster: &str) -> Self {
         let Self { kind, name, before, after } = self;
@@ -57,10 +57,9 @@ impl Change {
 }
 
 impl fmt::Display for Change {
-    /// `+` for what is new, `-` for what is gone, `~` for what differs; then the name, and the facts as they
-    /// are, or were and are.
+    /// Writes `+` (added), `-` (removed) or `~` (changed), then the identifying fields and the values.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let said = |f: &mut fmt::Formatter<'_>, fact: &Fact| match fact {
+        let write_fact = |f: &mut fmt::Formatter<'_>, fact: &Fact| match fact {
             Fact::Number(number) => write!(f, "{number}"),
             fact if fact.is_empty() => f.write_str("none"),
             fact => word(f, &fact.to_string()),
@@ -72,7 +71,7 @@ impl fmt::Display for Change {
         })?;
         for (name, fact) in &self.name.0 {
             write!(f, " {name}=")?;
-            said(f, fact)?;
+            write_fact(f, fact)?;
         }
         let sides = (self.before.as_ref(), self.after.as_ref());
         let facts = sides.1.or(sides.0).into_iter().flat_map(|facts| &facts.0);
@@ -81,10 +80,10 @@ impl fmt::Display for Change {
             if let (Some(before), Some(_)) = sides
                 && let Some((_, was)) = before.0.get(at)
             {
-                said(f, was)?;
+                write_fact(f, was)?;
                 f.write_str(" → ")?;
             }
-            said(f, fact)?;
+            write_fact(f, fact)?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use super::view::View;
 use super::{Change, Item, Kind};
 use crate::facts::Facts;
 
-/// Everything in a state, by kind.
+/// Lists every item of a state, by kind.
 pub fn rows(state: &State) -> BTreeMap<Kind, Vec<Facts>> {
     let nothing = State::default();
     let mut rows: BTreeMap<Kind, Vec<Facts>> = BTreeMap::new();
@@ -21,7 +21,7 @@ pub fn rows(state: &State) -> BTreeMap<Kind, Vec<Facts>> {
     rows
 }
 
-/// What is not the same in two states, by kind. What was over before and is only forgotten is no change.
+/// Lists the differences between two states, by kind. Pruning a completed item is not a change.
 pub fn changes(before: &State, after: &State) -> Vec<Change> {
     let compared = compared(before, after).into_iter();
     compared
@@ -31,7 +31,7 @@ pub fn changes(before: &State, after: &State) -> Vec<Change> {
         .collect()
 }
 
-/// Things that may differ, with all that is said of them in both states.
+/// Returns the items that may differ, with their facts in both states.
 fn compared(before: &State, after: &State) -> Vec<(Item, Option<Facts>, Option<Facts>)> {
     let mut items = BTreeSet::from([Item::Cluster]);
     for task in changed(&before.tasks, &after.tasks) {
@@ -54,8 +54,8 @@ fn compared(before: &State, after: &State) -> Vec<(Item, Option<Facts>, Option<F
     items.extend(changed_roles(before, after).into_iter().map(Item::Role));
     items.extend(changed(&before.frameworks, &after.frameworks).map(Item::Framework));
     if before.completed_frameworks != after.completed_frameworks {
-        let over = [before, after].into_iter().flat_map(|state| &state.completed_frameworks);
-        items.extend(over.map(|it| Item::Framework(it.framework.id)));
+        let completed = [before, after].into_iter().flat_map(|state| &state.completed_frameworks);
+        items.extend(completed.map(|it| Item::Framework(it.framework.id)));
     }
     let frameworks = items.iter().filter_map(|item| match item {
         Item::Framework(id) => Some(*id),
@@ -72,7 +72,7 @@ fn compared(before: &State, after: &State) -> Vec<(Item, Option<Facts>, Option<F
     items.into_iter().map(both).collect()
 }
 
-/// Keys under which two maps do not have the same. What they share is not looked at.
+/// Returns the keys whose values differ. Subtrees that the maps share are skipped.
 fn changed<K: Ord + Clone, V: PartialEq>(
     before: &OrdMap<K, V>,
     after: &OrdMap<K, V>,
@@ -84,7 +84,7 @@ fn changed<K: Ord + Clone, V: PartialEq>(
     })
 }
 
-/// Reservations and volumes on an agent.
+/// Lists the reservations and volumes of an agent.
 fn reserved(agent: &Agent) -> impl Iterator<Item = Item> {
     agent.total.iter().filter_map(|resource| match resource.volume_id() {
         Some((role, id)) => Some(Item::Volume(role.clone(), id.clone(), agent.id)),
@@ -120,9 +120,8 @@ mod tests {
         changes(before, after).iter().map(|change| format!("{:?} {change}", change.kind)).collect()
     }
 
-    /// However much two states have in common in memory, what is told is the same.
     #[test]
-    fn changes_are_those_of_the_states_and_not_of_how_they_came_about() {
+    fn diff_does_not_depend_on_structural_sharing() {
         let copy = |state: &State| State::decode(&state.encode()).expect("a state");
         let mut states = vec![State::default()];
         for batch in story() {
@@ -139,44 +138,44 @@ mod tests {
     }
 
     #[test]
-    fn a_task_is_told_from_its_launch_to_its_end() {
+    fn diff_covers_a_task_from_launch_to_completion() {
         let mut world = World::new();
         let framework = world.framework(&["a"]);
         world.agent("cpus:4;mem:64");
-        let told = |world: &mut World, act: &dyn Fn(&mut World)| {
+        let diff = |world: &mut World, act: &dyn Fn(&mut World)| {
             let before = world.state.clone();
             act(world);
-            let mut told = text(&before, &world.state);
-            told.retain(|change| change.starts_with("Task"));
-            told
+            let mut diff = text(&before, &world.state);
+            diff.retain(|change| change.starts_with("Task"));
+            diff
         };
-        let launched = told(&mut world, &|world| {
+        let launched = diff(&mut world, &|world| {
             world.launch(framework, "t", "cpus:1");
         });
         let expected = "Task + task_id=t framework_id=c-0000  state=TASK_STAGING  agent_id=c-S0  role=a  \
                         resources=cpus:1  launched=1970-01-01T00:16:40.000Z";
         assert_eq!(launched, [expected]);
-        let ended = told(&mut world, &|world| {
-            world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+        let ended = diff(&mut world, &|world| {
+            world.update(framework, "t", TaskState::Finished, 1).expect("a valid update");
         });
         let expected = "Task ~ task_id=t framework_id=c-0000  state=TASK_STAGING → TASK_FINISHED  \
                         unacknowledged=none → TASK_FINISHED  message=none → reported  \
                         ended=none → 1970-01-01T00:16:40.000Z";
         assert_eq!(ended, [expected]);
-        let acknowledged = told(&mut world, &|world| {
+        let acknowledged = diff(&mut world, &|world| {
             world.pass_ms(1000);
             world.acknowledge(framework, "t", 1);
         });
         let expected = "Task ~ task_id=t framework_id=c-0000  unacknowledged=TASK_FINISHED → none";
         assert_eq!(acknowledged, [expected]);
-        let over = told(&mut world, &|world| {
+        let completed = diff(&mut world, &|world| {
             world.must(statemachine::framework::Teardown { framework });
         });
-        assert_eq!(over, [""; 0], "it was over before");
+        assert_eq!(completed, [""; 0], "the task was already completed");
     }
 
     #[test]
-    fn every_thing_of_a_kind_says_the_same_of_itself() {
+    fn items_of_a_kind_have_the_same_fields() {
         let mut world = World::new();
         let first = world.framework(&["a", "b"]);
         world.framework(&["c"]);

@@ -14,11 +14,11 @@ use statemachine::{AgentId, ExecutorKey, FrameworkId, OfferId, OperationKey, Rol
 pub use change::Change;
 pub use differ::{changes, rows};
 
-/// What kind of item it is.
+/// The kind of a state item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// The cluster itself: who leads it.
+    /// The cluster and its leader.
     Cluster,
     /// A framework.
     Framework,
@@ -28,22 +28,22 @@ pub enum Kind {
     Task,
     /// A custom executor.
     Executor,
-    /// An offer on the table.
+    /// An outstanding offer.
     Offer,
-    /// An operation that its framework follows.
+    /// An operation for which the framework requested feedback.
     Operation,
     /// A role, with its weight and quota.
     Role,
-    /// What is reserved for a role on an agent.
+    /// The resources reserved for a role on an agent.
     Reservation,
     /// A persistent volume.
     Volume,
-    /// A machine that the maintenance schedule names.
+    /// A machine in the maintenance schedule.
     Machine,
 }
 
 impl Kind {
-    /// What several of them are called.
+    /// Returns the plural name.
     pub fn plural(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -60,7 +60,7 @@ impl Kind {
         }
     }
 
-    /// How many facts it takes to name one of them; they come first.
+    /// Returns the number of leading facts that identify an item of this kind.
     pub fn name_facts(self) -> usize {
         match self {
             Self::Executor | Self::Volume => 3,
@@ -70,7 +70,7 @@ impl Kind {
     }
 }
 
-/// What names one item in the core.
+/// An item's key in the state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     Cluster,

@@ -20,30 +20,31 @@ use crate::facts::{Fact, Facts};
 use crate::moment;
 use crate::names::Names;
 
-/// One state, and what is looked up in it.
+/// A state with the lookup tables needed to describe its items.
 pub(super) struct View<'a> {
     state: &'a State,
     names: Names,
-    /// Frameworks that are over.
-    over: BTreeMap<FrameworkId, &'a CompletedFramework>,
-    /// Tasks that are over, of those frameworks that are looked at.
+    completed_frameworks: BTreeMap<FrameworkId, &'a CompletedFramework>,
+    /// Completed tasks of the selected frameworks.
     ended: BTreeMap<TaskKey, &'a Arc<Task>>,
-    /// Used or offered in each role.
+    /// Resources used by or offered to each role.
     held: BTreeMap<&'a Role, &'a Quantities>,
-    /// How many frameworks take offers in each role.
+    /// The number of frameworks subscribed to each role.
     subscribers: BTreeMap<&'a Role, u64>,
 }
 
 impl<'a> View<'a> {
     pub(super) fn new(state: &'a State, frameworks: &BTreeSet<FrameworkId>) -> Self {
-        let over = state.completed_frameworks.iter().map(|it| (it.framework.id, &**it)).collect();
+        let completed_frameworks =
+            state.completed_frameworks.iter().map(|it| (it.framework.id, &**it)).collect();
         let held = state.book.held.by_role().map(|(role, held)| (role, &held.quantities)).collect();
         let mut subscribers = BTreeMap::new();
         for role in state.frameworks.values().flat_map(|it| it.description.roles.iter()) {
             *subscribers.entry(role).or_default() += 1;
         }
         let names = Names::of(state);
-        let mut view = Self { state, names, over, ended: BTreeMap::new(), held, subscribers };
+        let mut view =
+            Self { state, names, completed_frameworks, ended: BTreeMap::new(), held, subscribers };
         for id in frameworks {
             let ended = view.framework(*id).into_iter().flat_map(|it| &it.completed);
             view.ended.extend(ended.map(|task| (task.key.clone(), task)));
@@ -51,17 +52,17 @@ impl<'a> View<'a> {
         view
     }
 
-    /// Tasks that are over, of those frameworks that are looked at.
+    /// Returns the completed tasks of the selected frameworks.
     pub(super) fn ended(&self) -> impl Iterator<Item = &TaskKey> {
         self.ended.keys()
     }
 
     fn framework(&self, id: FrameworkId) -> Option<&'a Framework> {
         let live = self.state.frameworks.get(&id).map(AsRef::as_ref);
-        live.or_else(|| self.over.get(&id).map(|it| &*it.framework))
+        live.or_else(|| self.completed_frameworks.get(&id).map(|it| &*it.framework))
     }
 
-    /// What is said of an item, if it is there.
+    /// Describes an item, or returns `None` if the state does not contain it.
     pub(super) fn facts(&self, item: &Item) -> Option<Facts> {
         let new = Describer::new(&self.names);
         let described = match item {
@@ -70,14 +71,14 @@ impl<'a> View<'a> {
                 let new = new.text("cluster_id", &*cluster.id).number("leader", cluster.leader);
                 new.number("leader_term", cluster.term).time("elected", cluster.elected_at)
             }
-            Item::Framework(id) => self.say_framework(new, self.framework(*id)?),
+            Item::Framework(id) => self.describe_framework(new, self.framework(*id)?),
             Item::Agent(id) => match self.state.agents.get(id) {
-                Some(agent) => self.say_agent(new, agent),
-                None => self.say_gone(new, *id)?,
+                Some(agent) => self.describe_agent(new, agent),
+                None => self.describe_gone_agent(new, *id)?,
             },
             Item::Task(key) => {
                 let task = self.state.tasks.get(key).or_else(|| self.ended.get(key).copied())?;
-                say_task(new, task)
+                describe_task(new, task)
             }
             Item::Executor(key) => {
                 let executor = self.state.executors.get(key)?;
@@ -95,19 +96,20 @@ impl<'a> View<'a> {
                     .moment("until", offer.until)
             }
             Item::Operation(key) => {
-                let followed = self.state.operations.get(key)?;
+                let tracked = self.state.operations.get(key)?;
                 new.text("operation_id", &*key.operation)
                     .framework(key.framework)
-                    .agent(followed.agent)
-                    .text("operation", operation(followed.kind))
-                    .resources("consumed", &followed.consumed)
-                    .resources("converted", &followed.converted)
-                    .moment("finished", followed.finished_at)
+                    .agent(tracked.agent)
+                    .text("operation", operation(tracked.kind))
+                    .resources("consumed", &tracked.consumed)
+                    .resources("converted", &tracked.converted)
+                    .moment("finished", tracked.finished_at)
             }
-            Item::Role(role) => self.say_role(new, role)?,
+            Item::Role(role) => self.describe_role(new, role)?,
             Item::Reservation(role, agent) => {
-                let is_meant = |it: &Resource| it.role() == Some(role) && it.volume_id().is_none();
-                let reserved = self.state.agents.get(agent)?.total.filtered(is_meant);
+                let is_reservation =
+                    |it: &Resource| it.role() == Some(role) && it.volume_id().is_none();
+                let reserved = self.state.agents.get(agent)?.total.filtered(is_reservation);
                 let reserved = Some(reserved).filter(|reserved| !reserved.is_empty())?;
                 let new = new.text("role", &**role).agent(*agent);
                 new.resources("resources", &reserved)
@@ -133,8 +135,8 @@ impl<'a> View<'a> {
         Some(described.facts)
     }
 
-    fn say_framework<'n>(&self, new: Describer<'n>, it: &Framework) -> Describer<'n> {
-        let ended = self.over.get(&it.id).map(|it| it.ended_at);
+    fn describe_framework<'n>(&self, new: Describer<'n>, it: &Framework) -> Describer<'n> {
+        let ended = self.completed_frameworks.get(&it.id).map(|it| it.ended_at);
         let state = match it.connection {
             _ if ended.is_some() => "COMPLETED",
             Connection::Connected(_) => "ACTIVE",
@@ -154,7 +156,7 @@ impl<'a> View<'a> {
             .moment("ended", ended)
     }
 
-    fn say_agent<'n>(&self, new: Describer<'n>, it: &Agent) -> Describer<'n> {
+    fn describe_agent<'n>(&self, new: Describer<'n>, it: &Agent) -> Describer<'n> {
         let connection = match it.connection {
             _ if it.unreachable_since.is_some() => Some("UNREACHABLE"),
             Connection::Connected(_) => None,
@@ -179,7 +181,7 @@ impl<'a> View<'a> {
             .moment("ended", None)
     }
 
-    fn say_gone<'n>(&self, new: Describer<'n>, id: AgentId) -> Option<Describer<'n>> {
+    fn describe_gone_agent<'n>(&self, new: Describer<'n>, id: AgentId) -> Option<Describer<'n>> {
         let gone = self.state.gone_agents.get(&id)?;
         let nothing = Resources::default();
         let new = new.agent(id).text("hostname", &*gone.hostname).names("state", ["GONE"]);
@@ -189,7 +191,7 @@ impl<'a> View<'a> {
         Some(new.number("tasks", 0).names("lingering", [""; 0]).moment("ended", Some(gone.at)))
     }
 
-    fn say_role<'n>(&self, new: Describer<'n>, role: &Role) -> Option<Describer<'n>> {
+    fn describe_role<'n>(&self, new: Describer<'n>, role: &Role) -> Option<Describer<'n>> {
         let weight = self.state.weights.get(role);
         let quota = self.state.quotas.get(role);
         let held = self.held.get(role).copied().filter(|held| !held.is_empty());
@@ -211,12 +213,12 @@ impl<'a> View<'a> {
     }
 }
 
-fn say_task<'n>(new: Describer<'n>, it: &Task) -> Describer<'n> {
+fn describe_task<'n>(new: Describer<'n>, it: &Task) -> Describer<'n> {
     let info = TaskInfo::decode(&*it.payload).unwrap_or_default();
     let newest = it.pending.as_ref().or(it.statuses.last());
     let message = newest.and_then(|status| status.message.as_deref());
     let pending = it.pending.as_ref().map(|status| state(status.state));
-    // it leaves the books once its framework has acknowledged that, or is over itself
+    // A task is completed once its framework has acknowledged the terminal update or was removed.
     let ended = newest.filter(|status| it.state.is_terminal() && status.state.is_terminal());
     let ended = ended.map(|status| status.at).or(it.completed_at);
     new.task(&it.key)
@@ -233,20 +235,20 @@ fn say_task<'n>(new: Describer<'n>, it: &Task) -> Describer<'n> {
         .moment("ended", ended)
 }
 
-/// `cpus:2;mem:64`.
+/// Formats amounts as `cpus:2;mem:64`.
 fn amounts(amounts: &Amounts) -> String {
     let parts: Vec<_> = amounts.iter().map(|(name, it)| format!("{name}:{it}")).collect();
     parts.join(";")
 }
 
-/// When a machine goes out of service and comes back.
+/// Returns the start and end of a maintenance window.
 fn window(it: Unavailability) -> (Time, Option<Time>) {
     let time = |ns: i64| Time(u64::try_from(ns / 1_000_000).unwrap_or(0));
     (time(it.start_ns), it.duration_ns.map(|duration| time(it.start_ns.saturating_add(duration))))
 }
 
 impl Describer<'_> {
-    /// Nothing is said as an empty text.
+    /// Adds a time, or an empty string for `None`.
     fn moment(self, name: &'static str, time: Option<Time>) -> Self {
         self.text(name, time.map(moment::text).unwrap_or_default())
     }

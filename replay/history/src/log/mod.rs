@@ -22,29 +22,28 @@ use crate::renderer::{LineRenderer, Place};
 use crate::subjects::IndexKey;
 use crate::suggest::{Unknown, near};
 
-/// How many entries are looked through for the last lines at first; then so many times as many.
+/// The initial window searched for the last lines, in entries, and its growth factor.
 const LAST_ENTRIES: u64 = 4096;
 const LAST_GROWTH: u64 = 16;
 
-/// Where names are looked for that nothing has.
-const HERE: &str = "in this journal";
+/// The location given in "unknown name" errors.
+const LOCATION: &str = "in this journal";
 
-/// Lines in order of the journal; ends after the first error.
+/// An iterator over log lines in journal order. Stops after the first error.
 #[derive(Debug)]
 pub struct Log<'a> {
     entries: Source<'a>,
-    /// Right after the last entry of its range.
+    /// One past the last entry of the range.
     end: u64,
     place: Bookmark,
     lines: VecDeque<Line>,
 }
 
-/// Where entries come from.
 #[derive(Debug)]
 enum Source<'a> {
-    /// One after another.
+    /// A sequential scan.
     All(Decoding<'a>),
-    /// Those of which the journal's index knows that they may be asked for.
+    /// The candidate entries from the journal's index.
     Found(&'a Journal, std::vec::IntoIter<u64>),
 }
 
@@ -53,7 +52,7 @@ impl Iterator for Source<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         match self {
-            // whoever reads the log is told of gaps before
+            // Callers report gaps before they read the log.
             Self::All(entries) => entries.find(|it| !matches!(it, Err(error) if error.is_gap())),
             Self::Found(journal, found) => {
                 let index = found.next()?;
@@ -63,41 +62,41 @@ impl Iterator for Source<'_> {
     }
 }
 
-/// Where a log was left, to go on there when the journal has more.
+/// A position from which a log can resume when the journal has grown.
 #[derive(Clone, Debug)]
 pub struct Bookmark {
-    /// The first entry that is shown next.
+    /// The next entry to render.
     next: u64,
     renderer: LineRenderer,
     filter: Filter,
 }
 
-/// The lines of the entries in `range`, as far as they are there.
+/// Returns the lines of the retained entries in `range`.
 ///
 /// # Errors
-/// When a snapshot that tells the ids of what came before cannot be read.
+/// Fails if the snapshot that supplies earlier ids cannot be read.
 pub fn log(journal: &Journal, range: RangeInclusive<u64>) -> Result<Log<'_>, JournalError> {
     let first = journal.first();
     let from = (*range.start()).max(first);
-    // one from before the first entry says nothing of what came between them
+    // A snapshot older than the first retained entry misses the ids assigned in between.
     let base = journal.base(from.saturating_sub(1))?.filter(|base| base.index + 1 >= first);
     let is_known = (base.is_some() || journal.is_whole()) && journal.gaps().next().is_none();
     let start = base.as_ref().map_or(first, |base| base.index + 1);
     let mut names = base.map_or_else(Names::at_start, |base| Names::of(&base.state));
     if !is_known {
-        // what was named in a part that is missing is known only to later states
+        // Only later states know the ids assigned in a missing range.
         let Names { placements, offered, .. } = names;
         names = Names::anywhere(journal)?.behind(placements, offered);
     }
     let place =
         Bookmark { next: from, renderer: LineRenderer::knowing(names), filter: Filter::default() };
-    Ok(place.go_on_from(journal, start, *range.end()))
+    Ok(place.resume_from(journal, start, *range.end()))
 }
 
-/// The lines in `range` that are asked for. Where that is tasks or offers, other entries are not read.
+/// Returns the matching lines in `range`. A filter on tasks or offers uses the index instead of a scan.
 ///
 /// # Errors
-/// When a snapshot or an index cannot be read.
+/// Fails if a snapshot or an index cannot be read.
 pub fn search<'a>(
     journal: &'a Journal,
     range: RangeInclusive<u64>,
@@ -106,46 +105,46 @@ pub fn search<'a>(
     let Some(mut found) = found(journal, filter)? else {
         return Ok(log(journal, range)?.only(filter.clone()));
     };
-    // those before the range say where tasks were launched
+    // Entries before the range are kept, because they record where tasks were launched.
     found.retain(|index| (journal.first()..=*range.end()).contains(index));
     let renderer = LineRenderer::knowing(Names::anywhere(journal)?);
     let place = Bookmark { next: *range.start(), renderer, filter: filter.clone() };
-    let mut log = place.go_on_from(journal, *range.start(), *range.end());
+    let mut log = place.resume_from(journal, *range.start(), *range.end());
     log.entries = Source::Found(journal, found.into_iter());
     Ok(log)
 }
 
-/// The offer that an id, or the end of one, names.
+/// Parses a full or short offer id.
 pub fn offer_number(text: &str) -> Option<OfferId> {
     text.rsplit('O').next()?.parse().ok().map(OfferId)
 }
 
-/// Entries that the index names for what is asked for; none if it does not know of such.
+/// Returns the index's candidate entries for the filter, or `None` if the index cannot serve it.
 fn found(journal: &Journal, filter: &Filter) -> Result<Option<Vec<u64>>, JournalError> {
     let tasks: Vec<TaskId> = filter.names(Field::Task).map(TaskId::from).collect();
     let offers: Vec<OfferId> = filter.names(Field::Offer).filter_map(offer_number).collect();
-    let things: Vec<IndexKey<'_>> = match (&*tasks, &*offers) {
+    let keys: Vec<IndexKey<'_>> = match (&*tasks, &*offers) {
         ([], []) => return Ok(None),
         ([], offers) => offers.iter().copied().map(IndexKey::Offer).collect(),
         (tasks, _) => tasks.iter().map(IndexKey::Task).collect(),
     };
-    // only who counts all offers knows the numbers of those
+    // Old entries do not store offer ids, which only a full scan can count.
     if tasks.is_empty() && !journal.about(IndexKey::OldOffers)?.is_empty() {
         return Ok(None);
     }
     let mut found = Vec::new();
-    for thing in things {
-        found.extend(journal.about(thing)?);
+    for key in keys {
+        found.extend(journal.about(key)?);
     }
     found.sort_unstable();
     found.dedup();
     Ok(Some(found))
 }
 
-/// The last `count` lines in `range` that are asked for, and where the log goes on after it.
+/// Returns the last `count` matching lines in `range`, and the position after them.
 ///
 /// # Errors
-/// When something cannot be read.
+/// Fails if the journal cannot be read.
 pub fn last(
     journal: &Journal,
     range: RangeInclusive<u64>,
@@ -174,35 +173,35 @@ pub fn last(
     }
 }
 
-/// A name that is asked for and that nothing in the whole journal has, with those that look like it among all
-/// that is known at its end. Of what is known there the events may have left the history.
+/// Finds a filter value that occurs nowhere in the journal, with suggestions from the newest state. An item in that
+/// state is known even if its events were pruned.
 ///
 /// # Errors
-/// When something cannot be read.
+/// Fails if the journal cannot be read.
 pub fn unknown(journal: &Journal, filter: &Filter) -> Result<Option<Unknown>, PastError> {
     for asked in filter.names(Field::Principal) {
         if let Some(unknown) = unknown_principal(journal, asked)? {
             return Ok(Some(unknown));
         }
     }
-    // what may happen can be asked for before it has
-    let is_thing = |field: Field| !field.facts().is_empty();
-    for (field, name) in filter.asked().filter(|(field, _)| is_thing(*field)) {
-        let alone = Filter::default().with(field, [name.to_owned()]);
-        if search(journal, 0..=u64::MAX, &alone)?.next().transpose()?.is_none() {
+    // Event and command names are valid even if they have not occurred yet.
+    let is_object = |field: Field| !field.facts().is_empty();
+    for (field, name) in filter.asked().filter(|(field, _)| is_object(*field)) {
+        let single = Filter::default().with(field, [name.to_owned()]);
+        if search(journal, 0..=u64::MAX, &single)?.next().transpose()?.is_none() {
             let state = journal.past(Moment::Now)?.state;
             let rows = rows(&state);
-            if rows.values().flatten().any(|row| alone.takes_facts(row)) {
+            if rows.values().flatten().any(|row| single.takes_facts(row)) {
                 continue;
             }
             let (cluster, asked) = (&state.cluster.id, (field, name));
-            return Ok(Some(Unknown::among(&rows, cluster, asked, HERE.to_owned())));
+            return Ok(Some(Unknown::among(&rows, cluster, asked, LOCATION.to_owned())));
         }
     }
     Ok(None)
 }
 
-/// A principal on whose behalf nothing was ever decided; only a whole history tells.
+/// Reports a principal that no record names. Only a complete history can establish that.
 fn unknown_principal(journal: &Journal, asked: &str) -> Result<Option<Unknown>, JournalError> {
     if !journal.is_whole() {
         return Ok(None);
@@ -215,29 +214,29 @@ fn unknown_principal(journal: &Journal, asked: &str) -> Result<Option<Unknown>, 
     if known().any(|principal| principal == asked) {
         return Ok(None);
     }
-    let (what, name, place) = (Field::Principal.name(), asked.to_owned(), HERE.to_owned());
+    let (what, name, place) = (Field::Principal.name(), asked.to_owned(), LOCATION.to_owned());
     Ok(Some(Unknown { what, name, place, near: near(asked, known()) }))
 }
 
 impl Bookmark {
-    /// The first entry that is shown next.
+    /// Returns the next entry to render.
     pub fn next(&self) -> u64 {
         self.next
     }
 
-    /// The lines after it, up to the entry `to`. What is missing between is passed over: what it named is learnt anew.
+    /// Resumes the log, up to entry `to`. Skips missing entries and reloads the ids that they assigned.
     ///
     /// # Errors
-    /// When a snapshot that tells those names cannot be read.
+    /// Fails if the snapshot that supplies those ids cannot be read.
     pub fn go_on(self, journal: &Journal, to: u64) -> Result<Log<'_>, JournalError> {
         let next = self.next;
         if journal.missing(next..=to).is_empty() {
-            return Ok(self.go_on_from(journal, next, to));
+            return Ok(self.resume_from(journal, next, to));
         }
         Ok(log(journal, next..=to)?.only(self.filter))
     }
 
-    fn go_on_from(self, journal: &Journal, start: u64, to: u64) -> Log<'_> {
+    fn resume_from(self, journal: &Journal, start: u64, to: u64) -> Log<'_> {
         let entries = Source::All(journal.decoded(start..=to));
         let end = journal.last().map_or(0, |last| last.min(to) + 1);
         Log { entries, end, place: self, lines: VecDeque::new() }
@@ -245,14 +244,14 @@ impl Bookmark {
 }
 
 impl Log<'_> {
-    /// Shows what is asked for and nothing else.
+    /// Restricts the log to matching lines.
     #[must_use]
     pub fn only(mut self, filter: Filter) -> Self {
         self.place.filter = filter;
         self
     }
 
-    /// Where it is, once all of it has been read.
+    /// Returns the position after the log, which must have been read to its end.
     pub fn end(mut self) -> Bookmark {
         self.place.next = self.place.next.max(self.end);
         self.place
@@ -268,14 +267,14 @@ impl Log<'_> {
         if *kind == Kind::Normal {
             self.lines.extend(renderer.render_matching(*place, batch, filter));
         } else {
-            self.lines.extend(Some(own(*place, *kind)).filter(|line| filter.takes(line)));
+            self.lines.extend(Some(raft_line(*place, *kind)).filter(|line| filter.takes(line)));
         }
         *next = place.index + 1;
     }
 }
 
-/// What is said of an entry of the journal's own.
-fn own(place: Place, kind: Kind) -> Line {
+/// Renders an internal Raft entry.
+fn raft_line(place: Place, kind: Kind) -> Line {
     if kind == Kind::Membership {
         return Line::at(place, MEMBERSHIP);
     }

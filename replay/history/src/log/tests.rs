@@ -8,9 +8,9 @@ use statemachine::{AgentId, TaskState};
 use super::*;
 use crate::testing::{Step, Tape, lacking, story, with_gap, written};
 
-fn shown(journal: &Journal, range: RangeInclusive<u64>) -> Vec<Line> {
-    let log = log(journal, range).expect("snapshots are fine");
-    log.collect::<Result<_, _>>().expect("entries are fine")
+fn read_lines(journal: &Journal, range: RangeInclusive<u64>) -> Vec<Line> {
+    let log = log(journal, range).expect("readable");
+    log.collect::<Result<_, _>>().expect("readable")
 }
 
 fn events(lines: &[Line]) -> Vec<&str> {
@@ -18,26 +18,25 @@ fn events(lines: &[Line]) -> Vec<&str> {
     events.filter(|event| !event.starts_with("Journal")).collect()
 }
 
-/// gaps 29
 #[test]
-fn every_event_is_a_line_in_order() {
+fn every_event_is_one_line_in_order() {
     let story = story();
     let names: Vec<_> = story.iter().map(|batch| batch.records[0].events[0].name()).collect();
     let dir = written(story.iter().cloned().map(Step::Batch).collect());
     let journal = Journal::open(dir.path()).expect("a journal");
-    assert_eq!(events(&shown(&journal, 0..=u64::MAX)), names);
+    assert_eq!(events(&read_lines(&journal, 0..=u64::MAX)), names);
 }
 
 #[test]
-fn ids_are_those_of_the_wire_wherever_the_log_begins() {
+fn lines_have_v1_ids_from_any_start_index() {
     let mut steps: Vec<_> = story().into_iter().map(Step::Batch).collect();
     steps.insert(4, Step::Snapshot);
     let dir = written(steps);
     let journal = Journal::open(dir.path()).expect("a journal");
-    let all = shown(&journal, 0..=u64::MAX);
+    let all = read_lines(&journal, 0..=u64::MAX);
     for line in &all {
         let same = all.iter().filter(|other| other.index >= line.index).cloned();
-        assert_eq!(shown(&journal, line.index..=u64::MAX), same.collect::<Vec<_>>());
+        assert_eq!(read_lines(&journal, line.index..=u64::MAX), same.collect::<Vec<_>>());
     }
     let text: Vec<_> = all.iter().map(ToString::to_string).collect();
     assert!(text.iter().any(|line| line.contains("offer_ids=c-O0")), "{text:#?}");
@@ -45,11 +44,11 @@ fn ids_are_those_of_the_wire_wherever_the_log_begins() {
 }
 
 #[test]
-fn a_range_ends_where_it_says() {
+fn range_bounds_are_inclusive() {
     let dir = written(story().into_iter().map(Step::Batch).collect());
     let journal = Journal::open(dir.path()).expect("a journal");
-    let all = shown(&journal, 0..=u64::MAX);
-    let some = shown(&journal, 3..=4);
+    let all = read_lines(&journal, 0..=u64::MAX);
+    let some = read_lines(&journal, 3..=4);
     assert_eq!(
         some,
         all.into_iter().filter(|line| (3..=4).contains(&line.index)).collect::<Vec<_>>()
@@ -69,33 +68,36 @@ fn of_task(name: &str) -> Filter {
 }
 
 #[test]
-fn what_is_not_asked_for_is_left_out() {
+fn filter_omits_other_lines() {
     let (_dir, journal) = journal();
-    let all = shown(&journal, 0..=u64::MAX);
+    let all = read_lines(&journal, 0..=u64::MAX);
     let of_task = log(&journal, 0..=u64::MAX).expect("a log").only(of_task("t1"));
-    let of_task: Vec<_> = of_task.collect::<Result<_, _>>().expect("entries are fine");
+    let of_task: Vec<_> = of_task.collect::<Result<_, _>>().expect("readable");
     assert_eq!(events(&of_task), ["TaskLaunched", "TaskUpdated", "TaskAcknowledged"]);
     assert!(of_task.iter().all(|line| all.contains(line)), "the same lines");
 }
 
 #[test]
-fn what_became_of_a_task_is_found_by_its_agent_and_role() {
+fn task_updates_match_agent_and_role_filters() {
     let (_dir, journal) = journal();
     let updates = of_task("t1").with(Field::Event, ["TaskUpdated".to_owned()]);
     let expected = log(&journal, 0..=u64::MAX).expect("a log").only(updates);
-    let expected: Vec<_> = expected.collect::<Result<_, _>>().expect("entries are fine");
+    let expected: Vec<_> = expected.collect::<Result<_, _>>().expect("readable");
     for (field, name) in [(Field::Agent, "S0"), (Field::Role, "*")] {
         let filter = Filter::default().with(field, [name.to_owned()]);
         let filter = filter.with(Field::Event, ["TaskUpdated".to_owned()]);
         for from in 0..=expected[0].index {
             let found = search(&journal, from..=u64::MAX, &filter).expect("a log");
-            assert!(found.map(|line| line.expect("fine")).eq(expected.clone()), "{name} {from}");
+            assert!(
+                found.map(|line| line.expect("readable")).eq(expected.clone()),
+                "{name} {from}"
+            );
         }
     }
 }
 
 #[test]
-fn the_index_finds_all_that_is_asked_for() {
+fn indexed_search_equals_a_full_scan() {
     let (_dir, journal) = journal();
     let of = |field: Field, name: &str| Filter::default().with(field, [name.to_owned()]);
     let offers = of(Field::Offer, "O0");
@@ -103,7 +105,7 @@ fn the_index_finds_all_that_is_asked_for() {
         let read = log(&journal, 0..=u64::MAX).expect("a log").only(filter.clone());
         let mut found = search(&journal, 0..=u64::MAX, &filter).expect("an index");
         assert!(matches!(found.entries, Source::Found(..)));
-        let lines = |log: &mut Log<'_>| log.map(|line| line.expect("fine")).collect::<Vec<_>>();
+        let lines = |log: &mut Log<'_>| log.map(|line| line.expect("readable")).collect::<Vec<_>>();
         let mut read = read;
         assert_eq!(lines(&mut found), lines(&mut read), "{filter:?}");
         assert_eq!(found.end().next, read.end().next);
@@ -111,9 +113,9 @@ fn the_index_finds_all_that_is_asked_for() {
 }
 
 #[test]
-fn the_last_lines_are_those_of_the_whole_log() {
+fn last_returns_the_tail_of_the_log() {
     let (_dir, journal) = journal();
-    let all = shown(&journal, 0..=u64::MAX);
+    let all = read_lines(&journal, 0..=u64::MAX);
     for count in 0..=all.len() + 1 {
         let (lines, _) = last(&journal, 0..=u64::MAX, &Filter::default(), count).expect("a log");
         assert_eq!(lines, &all[all.len().saturating_sub(count)..], "{count}");
@@ -121,21 +123,21 @@ fn the_last_lines_are_those_of_the_whole_log() {
 }
 
 #[test]
-fn a_log_goes_on_where_it_was_left() {
+fn log_resumes_from_a_bookmark() {
     let (_dir, journal) = journal();
-    let all = shown(&journal, 0..=u64::MAX);
+    let all = read_lines(&journal, 0..=u64::MAX);
     for index in 0..=journal.last().expect("entries") {
         let mut log = log(&journal, 0..=index).expect("a log");
-        let mut lines: Vec<_> = (&mut log).collect::<Result<_, _>>().expect("fine");
+        let mut lines: Vec<_> = (&mut log).collect::<Result<_, _>>().expect("readable");
         let rest = log.end().go_on(&journal, u64::MAX).expect("a log");
-        lines.extend(rest.map(|line| line.expect("fine")));
+        lines.extend(rest.map(|line| line.expect("readable")));
         assert_eq!(lines, all, "left after {index}");
     }
 }
 
-/// As when its master went on from the snapshot of another.
+/// This happens when a master installs a snapshot from the leader.
 #[test]
-fn a_log_goes_on_behind_what_is_missing() {
+fn log_resumes_after_a_gap() {
     let (dir, journal) = with_gap(&Tape::of_agents().batches(), 20..22);
     let left = Journal::open(dir.path()).expect("a journal");
     let (first, last) = journal.gaps().next().expect("a gap");
@@ -145,25 +147,25 @@ fn a_log_goes_on_behind_what_is_missing() {
     for (journal, last) in [(&journal, last), (&left, left.first() - 1)] {
         assert_eq!(journal.missing(place.next()..=u64::MAX), [(first, last)]);
         let rest = place.clone().go_on(journal, u64::MAX).expect("a log");
-        let rest: Vec<_> = rest.map(|line| line.expect("fine")).collect();
-        assert_eq!(rest, shown(journal, last + 1..=u64::MAX));
+        let rest: Vec<_> = rest.map(|line| line.expect("readable")).collect();
+        assert_eq!(rest, read_lines(journal, last + 1..=u64::MAX));
         assert!(!rest.is_empty());
     }
 }
 
 #[test]
-fn names_that_nothing_has_are_told_with_those_that_look_like_them() {
+fn unknown_names_are_reported_with_suggestions() {
     let (_dir, journal) = journal();
     assert_eq!(unknown(&journal, &of_task("t1")).expect("a log"), None);
     let unknown = unknown(&journal, &of_task("t")).expect("a log").expect("no such task");
     let text = "unknown task 't' in this journal; did you mean t1?";
     assert_eq!(unknown.to_string(), text);
     let never = Filter::default().with(Field::Event, ["AgentGone".to_owned()]);
-    assert_eq!(super::unknown(&journal, &never).expect("a log"), None, "it may happen yet");
+    assert_eq!(super::unknown(&journal, &never).expect("a log"), None, "a valid event name");
 }
 
 #[test]
-fn whose_events_have_left_the_history_is_not_unknown() {
+fn task_with_pruned_events_is_not_unknown() {
     let mut tape = Tape::new();
     tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
     let framework = tape.step("Subscribe", |world| world.framework(&["*"]));
@@ -177,9 +179,9 @@ fn whose_events_have_left_the_history_is_not_unknown() {
     assert_eq!((found, unknown(&journal, &of_task("early")).expect("a log")), (0, None));
 }
 
-/// Nor does it matter what an older snapshot does not know yet.
+/// An older snapshot that lacks later ids must not affect the result.
 #[test]
-fn a_journal_that_forgets_says_the_same_of_what_is_left() {
+fn pruned_journal_renders_retained_entries_identically() {
     let mut tape = Tape::of_agents();
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
     for task in (0..30).map(|number| format!("t{number}")) {
@@ -201,12 +203,16 @@ fn a_journal_that_forgets_says_the_same_of_what_is_left() {
     let early = left.base(oldest).expect("readable").expect("the old one").state;
     assert!(early.frameworks.is_empty() && left.first() > oldest + 1, "{oldest} {}", left.first());
     for from in left.first()..=left.last().expect("entries") {
-        assert_eq!(shown(&left, from..=u64::MAX), shown(&whole, from..=u64::MAX), "{from}");
+        assert_eq!(
+            read_lines(&left, from..=u64::MAX),
+            read_lines(&whole, from..=u64::MAX),
+            "{from}"
+        );
     }
 }
 
 #[test]
-fn what_becomes_of_an_offer_is_found_by_whose_it_was() {
+fn offer_events_match_framework_agent_and_role_filters() {
     let mut tape = Tape::new();
     tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
@@ -219,13 +225,13 @@ fn what_becomes_of_an_offer_is_found_by_whose_it_was() {
     for (field, name) in [(Field::Framework, "0000"), (Field::Agent, "S0"), (Field::Role, "eng")] {
         let filter = Filter::default().with(field, [name.to_owned()]);
         let found = search(&journal, 0..=u64::MAX, &filter).expect("a log");
-        let found: Vec<_> = found.map(|line| line.expect("fine")).collect();
+        let found: Vec<_> = found.map(|line| line.expect("readable")).collect();
         assert_eq!(events(&found).last(), Some(&"OffersDeclined"), "{name}: {found:?}");
     }
 }
 
 #[test]
-fn a_slip_of_the_hand_is_told_for_hosts_and_principals() {
+fn misspelled_hosts_and_principals_get_suggestions() {
     let mut tape = Tape::new();
     tape.step_by("alice", "RegisterAgent", |world| {
         world.agent("cpus:1;mem:64");
@@ -246,7 +252,7 @@ fn a_slip_of_the_hand_is_told_for_hosts_and_principals() {
 }
 
 #[test]
-fn a_reservation_is_found_by_its_role() {
+fn reservation_matches_its_role_filter() {
     let mut tape = Tape::new();
     tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
@@ -257,6 +263,6 @@ fn a_reservation_is_found_by_its_role() {
     let journal = Journal::open(dir.path()).expect("a journal");
     let filter = Filter::default().with(Field::Role, ["eng".to_owned()]);
     let found = search(&journal, 0..=u64::MAX, &filter).expect("a log");
-    let found: Vec<_> = found.map(|line| line.expect("fine")).collect();
+    let found: Vec<_> = found.map(|line| line.expect("readable")).collect();
     assert!(events(&found).contains(&"ResourcesConverted"), "{found:?}");
 }

@@ -20,22 +20,22 @@ use tokio::sync::oneshot;
 
 use crate::journal::Journal;
 
-/// How long anything may take that should happen soon.
+/// Timeout for every wait.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// What is written, in order.
+/// One write to the journal.
 #[derive(Debug)]
 pub enum Step {
     Batch(Batch),
     Snapshot,
 }
 
-/// A journal's directory, as its master left it.
+/// Writes a journal and returns its directory.
 pub fn written(steps: Vec<Step>) -> TempDir {
     written_with(steps, |_| ())
 }
 
-/// The same with other settings.
+/// Like [`written`], with a modified configuration.
 pub fn written_with(steps: Vec<Step>, set: fn(&mut Config)) -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -45,7 +45,7 @@ pub fn written_with(steps: Vec<Step>, set: fn(&mut Config)) -> TempDir {
     dir
 }
 
-/// The journal of these batches, read with an archive that lacks the segments with some of them.
+/// Opens a journal of these batches with an archive that lacks the segments of the batches in `lacks`.
 pub fn with_gap(batches: &[Batch], lacks: Range<u64>) -> (TempDir, Journal) {
     let (dir, archive) = lacking(batches, lacks);
     let journal = Journal::open_with(dir.path(), &[archive]).expect("a journal with a gap");
@@ -53,12 +53,12 @@ pub fn with_gap(batches: &[Batch], lacks: Range<u64>) -> (TempDir, Journal) {
     (dir, journal)
 }
 
-/// The same, not read yet, and its archive. There is a snapshot after each batch.
+/// Like [`with_gap`], but returns the unopened journal and its archive. Each batch is followed by a snapshot.
 pub fn lacking(batches: &[Batch], lacks: Range<u64>) -> (TempDir, PathBuf) {
     let steps = batches.iter().flat_map(|batch| [Step::Batch(batch.clone()), Step::Snapshot]);
     let mut steps: Vec<_> = steps.collect();
     if lacks.start < batches.len() as u64 {
-        // what comes after the newest snapshot cannot go, so that there always is more behind the gap
+        // Entries after the newest snapshot cannot be pruned, so some always follow the gap.
         steps.pop();
     }
     let dir = written_with(steps, |config| {
@@ -66,7 +66,7 @@ pub fn lacking(batches: &[Batch], lacks: Range<u64>) -> (TempDir, PathBuf) {
         config.retention.max_bytes = Some(1);
         config.archive_dir = Some(config.dir.join("archive"));
     });
-    remove_left(dir.path());
+    remove_pruned_segments(dir.path());
     let archive = dir.path().join("archive");
     let whole = Journal::open_with(dir.path(), std::slice::from_ref(&archive)).expect("a journal");
     let first = whole.last().expect("entries") + 1 - batches.len() as u64;
@@ -85,8 +85,8 @@ pub fn lacking(batches: &[Batch], lacks: Range<u64>) -> (TempDir, PathBuf) {
     (dir, archive)
 }
 
-/// Removes what a master has let go of, and may have stopped before it removed.
-fn remove_left(dir: &Path) {
+/// Deletes pruned segments that the journal had not yet deleted when it shut down.
+fn remove_pruned_segments(dir: &Path) {
     let first = Journal::open(dir).expect("a journal").first();
     for path in ::journal::testing::files(dir, "history-") {
         let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
@@ -97,15 +97,15 @@ fn remove_left(dir: &Path) {
     }
 }
 
-/// The journal that is left of these batches when its oldest state is that of its end, with entries from before.
+/// Writes a pruned journal whose only snapshot is at its end, with some earlier entries retained.
 pub fn with_newest_state(batches: &[Batch]) -> TempDir {
-    // retention runs beside, and may have let go of those, too
-    let mut made = std::iter::repeat_with(|| with_last_snapshot(batches));
+    // Retention runs concurrently and may have pruned the earlier entries too.
+    let mut attempts = std::iter::repeat_with(|| with_last_snapshot(batches));
     let has_more = |dir: &TempDir| {
         let journal = Journal::open(dir.path()).expect("a journal");
         journal.extent().expect("readable").first > journal.first()
     };
-    made.find(has_more).expect("one at last")
+    attempts.find(has_more).expect("one at last")
 }
 
 fn with_last_snapshot(batches: &[Batch]) -> TempDir {
@@ -121,7 +121,7 @@ fn with_last_snapshot(batches: &[Batch]) -> TempDir {
     dir
 }
 
-/// Makes these batches those of another cluster.
+/// Changes the cluster id in these batches.
 pub fn name_cluster(batches: &mut [Batch], name: &str) {
     let records = batches.iter_mut().flat_map(|batch| &mut batch.records);
     for event in records.flat_map(|record| &mut record.events) {
@@ -131,7 +131,7 @@ pub fn name_cluster(batches: &mut [Batch], name: &str) {
     }
 }
 
-/// One batch for each event of a small world in which something happens.
+/// Returns one batch per event of a short scenario that runs one task.
 pub fn story() -> Vec<Batch> {
     let mut world = World::new();
     let framework = world.framework(&["*"]);
@@ -145,25 +145,25 @@ pub fn story() -> Vec<Batch> {
     world.events.into_iter().map(|event| Batch { at, records: vec![record(event)] }).collect()
 }
 
-/// A small world whose steps are batches of their own, each a while after the one before.
+/// Records each step of a test cluster as one batch, at a fixed interval.
 #[derive(Debug)]
 pub struct Tape {
     pub world: World,
     batches: Vec<Batch>,
-    taken: usize,
+    recorded: usize,
 }
 
 impl Tape {
-    /// How long a step takes.
+    /// The interval between steps.
     pub const STEP_MS: u64 = 10;
 
     pub fn new() -> Self {
-        let mut tape = Self { world: World::new(), batches: Vec::new(), taken: 0 };
+        let mut tape = Self { world: World::new(), batches: Vec::new(), recorded: 0 };
         tape.cut("Lead", None);
         tape
     }
 
-    /// Sixty agents register: more than the tests' smallest segments hold.
+    /// Registers sixty agents, which is more than the tests' smallest segments hold.
     pub fn of_agents() -> Self {
         let mut tape = Self::new();
         for _ in 0..60 {
@@ -172,7 +172,7 @@ impl Tape {
         tape
     }
 
-    /// Does something, which becomes a batch if something comes of it.
+    /// Runs a step and records its events, if any, as a batch.
     pub fn step<T>(&mut self, cause: &str, step: impl FnOnce(&mut World) -> T) -> T {
         self.world.now = self.world.now.after_ms(Self::STEP_MS);
         let done = step(&mut self.world);
@@ -180,28 +180,28 @@ impl Tape {
         done
     }
 
-    /// The same on somebody's behalf.
-    pub fn step_by(&mut self, who: &str, cause: &str, step: impl FnOnce(&mut World)) {
+    /// Like [`step`](Self::step), with a principal.
+    pub fn step_by(&mut self, principal_name: &str, cause: &str, step: impl FnOnce(&mut World)) {
         self.world.now = self.world.now.after_ms(Self::STEP_MS);
         step(&mut self.world);
-        self.cut(cause, Some(who.into()));
+        self.cut(cause, Some(principal_name.into()));
     }
 
     fn cut(&mut self, cause: &str, principal: Option<Principal>) {
-        let events = self.world.events[self.taken..].to_vec();
-        self.taken = self.world.events.len();
+        let events = self.world.events[self.recorded..].to_vec();
+        self.recorded = self.world.events.len();
         if !events.is_empty() {
             let record = Record { cause: cause.into(), principal, origin: None, events };
             self.batches.push(Batch { at: self.world.now, records: vec![record] });
         }
     }
 
-    /// All batches so far.
+    /// Returns the batches recorded so far.
     pub fn batches(&self) -> Vec<Batch> {
         self.batches.clone()
     }
 
-    /// The journal of it all.
+    /// Writes the recorded batches to a journal.
     pub fn written(self) -> TempDir {
         written(self.batches.into_iter().map(Step::Batch).collect())
     }
@@ -209,13 +209,13 @@ impl Tape {
 
 async fn write(config: Config, steps: Vec<Step>) {
     let (dir, segment_bytes) = (config.dir.clone(), config.segment_bytes);
-    let forgets = config.retention.max_bytes.is_some();
+    let prunes = config.retention.max_bytes.is_some();
     let mut snapshot_at = 0;
-    let machine = Box::new(Folded(State::default()));
+    let machine = Box::new(TestMachine(State::default()));
     let network = MemoryNetwork::default();
     let opened = ::journal::Journal::open(config, machine, network.transport(1)).await;
     let journal = opened.expect("a new journal opens");
-    // the same in all journals, so that equal steps make equal ones
+    // A fixed incarnation makes equal steps produce equal journals.
     let member = Member { address: "memory:1".into(), incarnation: "1".into() };
     journal.form([(1, member)].into(), "c").await.expect("one member is a quorum");
     let mut leadership = journal.leadership();
@@ -234,7 +234,7 @@ async fn write(config: Config, steps: Vec<Step>) {
         };
         let (sender, receiver) = oneshot::channel();
         journal.propose(term, Bytes::from(batch.encode()), move |outcome| {
-            // a test that has failed meanwhile does not listen
+            // The receiver is gone if the test has already failed.
             let _ = sender.send(outcome);
         });
         proposed.push(receiver);
@@ -243,13 +243,13 @@ async fn write(config: Config, steps: Vec<Step>) {
         }
     }
     committed(&mut proposed).await;
-    // segments are closed by and by, and at least half of what a snapshot has goes
+    // Segments are closed in the background. Retention prunes at least half of the entries that a snapshot covers.
     let waits = segment_bytes < Config::new(&dir, 1).segment_bytes;
     let closed = async {
         let is_closed = || {
-            // no segment may be left of what goes
-            let has_gone = journal.status().first_index >= snapshot_at / 2;
-            if forgets { has_gone } else { !waits || has_segment(&dir) }
+            // Retention may leave no segment at all.
+            let is_pruned = journal.status().first_index >= snapshot_at / 2;
+            if prunes { is_pruned } else { !waits || has_segment(&dir) }
         };
         while !is_closed() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -259,7 +259,7 @@ async fn write(config: Config, steps: Vec<Step>) {
     journal.shutdown().await;
 }
 
-/// Waits for all that was proposed: so one write takes many.
+/// Waits for all pending proposals, so that they can share a write.
 async fn committed(proposed: &mut Vec<oneshot::Receiver<Outcome>>) {
     for receiver in proposed.drain(..) {
         let outcome = tokio::time::timeout(DEADLINE, receiver).await.expect("an answer in time");
@@ -275,9 +275,9 @@ fn has_segment(dir: &Path) -> bool {
     })
 }
 
-struct Folded(State);
+struct TestMachine(State);
 
-impl Machine for Folded {
+impl Machine for TestMachine {
     fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError> {
         let batch = Batch::decode(&entry.payload);
         batch.map_err(|error| ApplyError(error.to_string()))?.apply(&mut self.0);
@@ -285,7 +285,7 @@ impl Machine for Folded {
     }
 
     fn snapshot(&self) -> Box<dyn SnapshotSource> {
-        Box::new(Frozen(self.0.encode()))
+        Box::new(EncodedState(self.0.encode()))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
@@ -296,11 +296,11 @@ impl Machine for Folded {
     }
 }
 
-struct Frozen(Vec<u8>);
+struct EncodedState(Vec<u8>);
 
-impl SnapshotSource for Frozen {
+impl SnapshotSource for EncodedState {
     fn write(&self, to: &mut dyn Write) -> io::Result<()> {
-        // as a master does: first the entry that was folded last, which nobody here asks for
+        // A master first writes the index of the last applied entry, which these tests do not read.
         to.write_all(&[0; 8])?;
         to.write_all(&self.0)
     }

@@ -8,7 +8,7 @@ const SECOND: u64 = 1000;
 const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
-/// Distances in milliseconds that people count in.
+/// Round tick intervals, in milliseconds.
 const STEPS: [u64; 28] = [
     1,
     10,
@@ -40,7 +40,7 @@ const STEPS: [u64; 28] = [
     1000 * DAY,
 ];
 
-/// Times between `from` and `to` at a round distance, at most `max` of them, each with its text.
+/// Returns at most `max` labelled ticks between `from` and `to`, at a round interval.
 pub(super) fn times(from: Time, to: Time, max: u64) -> Vec<(Time, String)> {
     let length = to.since_ms(from);
     let fits = |step: &&u64| length / **step < max;
@@ -49,9 +49,9 @@ pub(super) fn times(from: Time, to: Time, max: u64) -> Vec<(Time, String)> {
     (first..=to.0 / step).map(|number| Time(number * step)).map(|at| (at, text(at, step))).collect()
 }
 
-/// As much of a time as tells it from its neighbours.
+/// Formats only the part of a time that distinguishes it from the adjacent ticks.
 fn text(at: Time, step: u64) -> String {
-    let whole = moment::text(at);
+    let full = moment::text(at);
     let part = match step {
         _ if at.0.is_multiple_of(DAY) && step >= MINUTE => 0..10,
         DAY.. => 0..10,
@@ -59,10 +59,10 @@ fn text(at: Time, step: u64) -> String {
         SECOND.. => 11..19,
         _ => 11..23,
     };
-    whole[part].to_owned()
+    full[part].to_owned()
 }
 
-/// Values from 0 at a round distance, the last of them not below `top`.
+/// Returns ticks from 0 at a round interval. The last is not below `top`.
 pub(super) fn values(top: f64) -> Vec<f64> {
     let magnitude = 10f64.powf((top / 4.0).log10().floor());
     let steps = [1.0, 2.0, 2.5, 5.0, 10.0].map(|factor| factor * magnitude);

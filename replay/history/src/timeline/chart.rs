@@ -16,15 +16,15 @@ const LEGEND: f64 = 1004.0;
 /// Top and bottom of the two panels.
 const SHARES: (f64, f64) = (112.0, 352.0);
 const TASKS: (f64, f64) = (404.0, 644.0);
-/// Where the signs of elections stand, above the panels; those of losses stand above them.
-const SIGNS: f64 = 86.0;
+/// The y position of election markers, above the panels. Agent loss markers are one row higher.
+const MARKERS: f64 = 86.0;
 const LINE: f64 = 20.0;
-/// Roles with a line of their own: those that used most.
+/// Maximum number of roles drawn. Those with the largest total share are chosen.
 const ROLES_MAX: usize = 8;
-/// Marks on the axis of time.
+/// Maximum number of ticks on the time axis.
 const TIMES_MAX: u64 = 10;
 
-/// Told apart by those who see fewer colours, too (Okabe and Ito).
+/// The colour-blind-safe palette of Okabe and Ito.
 const BLUE: &str = "#0072b2";
 const ORANGE: &str = "#e69f00";
 const GREEN: &str = "#009e73";
@@ -35,7 +35,7 @@ const BLACK: &str = "#222222";
 const GREY: &str = "#999999";
 const COLOURS: [&str; ROLES_MAX] = [BLUE, ORANGE, GREEN, PURPLE, SKY, RED, BLACK, GREY];
 
-/// What tasks are shown as, from the bottom up.
+/// The stacked task categories, from the bottom up.
 const STATES: [(&str, &str, &[TaskState]); 5] = [
     ("running", BLUE, &[TaskState::Running]),
     ("staging or starting", SKY, &[TaskState::Staging, TaskState::Starting]),
@@ -45,10 +45,10 @@ const STATES: [(&str, &str, &[TaskState]); 5] = [
 ];
 
 impl Timeline {
-    /// The picture.
+    /// Renders the timeline as an SVG document.
     pub fn svg(&self) -> String {
         let mut svg = String::new();
-        // writing to memory cannot fail
+        // Writing to a `String` cannot fail.
         let _ = Chart { line: self, svg: &mut svg }.draw();
         svg
     }
@@ -68,30 +68,34 @@ impl Chart<'_> {
         writeln!(self.svg, r##"<rect width="100%" height="100%" fill="#ffffff"/>"##)?;
         let Timeline { cluster, from, to, .. } = self.line;
         let title = format!("Cluster {cluster}");
-        writeln!(self.svg, r#"<text x="{LEFT}" y="28" font-size="18">{}</text>"#, plain(&title))?;
+        writeln!(
+            self.svg,
+            r#"<text x="{LEFT}" y="28" font-size="18">{}</text>"#,
+            escape_xml(&title)
+        )?;
         let range = format!("{} to {} (UTC)", moment::text(*from), moment::text(*to));
         self.text((LEFT, 50.0), "start", &range)?;
         self.shares()?;
         self.tasks()?;
         self.gaps()?;
-        self.signs(&self.line.elections, BLACK, "leader changed", 0.0)?;
-        self.signs(&self.line.losses, RED, "agent lost", 1.0)?;
+        self.markers(&self.line.elections, BLACK, "leader changed", 0.0)?;
+        self.markers(&self.line.losses, RED, "agent lost", 1.0)?;
         writeln!(self.svg, "</svg>")
     }
 
-    /// A line for each role.
+    /// Draws one line per role.
     fn shares(&mut self) -> fmt::Result {
         let roles = self.roles();
         let shares = self.line.samples.iter().flat_map(|sample| sample.shares.values());
         let top = shares.copied().fold(0.01, f64::max);
         let percent = |value: f64| format!("{}%", (value * 1000.0).round() / 10.0);
         let top = self.panel(SHARES, "Dominant share by role", top, percent)?;
-        for (place, (role, colour)) in roles.iter().zip(COLOURS).enumerate() {
+        for (position, (role, colour)) in roles.iter().zip(COLOURS).enumerate() {
             let share = |shares: &BTreeMap<Role, f64>| shares.get(role).copied().unwrap_or(0.0);
             let points = self.steps(SHARES, top, |at| share(&self.line.samples[at].shares));
             let style = format!(r#"fill="none" stroke="{colour}" stroke-width="2""#);
             writeln!(self.svg, r#"<path d="M{}" {style}/>"#, points.join("L"))?;
-            self.legend((SHARES.0, place), colour, role)?;
+            self.legend((SHARES.0, position), colour, role)?;
         }
         let all: BTreeSet<&Role> =
             self.line.samples.iter().flat_map(|sample| sample.shares.keys()).collect();
@@ -104,7 +108,7 @@ impl Chart<'_> {
         }
     }
 
-    /// Those that used most of all, by name.
+    /// Returns the roles with the largest total share, sorted by name.
     fn roles(&self) -> Vec<Role> {
         let mut sums: BTreeMap<&Role, f64> = BTreeMap::new();
         for (role, share) in self.line.samples.iter().flat_map(|sample| &sample.shares) {
@@ -118,25 +122,25 @@ impl Chart<'_> {
         roles
     }
 
-    /// An area for each state, one upon the other.
+    /// Draws one stacked area per task category.
     fn tasks(&mut self) -> fmt::Result {
         let counts: Vec<_> =
             self.line.samples.iter().map(|sample| stacked(&sample.tasks)).collect();
         let top = counts.iter().map(|sums| sums[STATES.len()]).fold(4.0, f64::max);
         let top = self.panel(TASKS, "Tasks", top, |value| value.to_string())?;
-        for (place, (name, colour, _)) in STATES.iter().enumerate() {
-            let upper = self.steps(TASKS, top, |at| counts[at][place + 1]);
-            let mut lower = self.steps(TASKS, top, |at| counts[at][place]);
+        for (position, (name, colour, _)) in STATES.iter().enumerate() {
+            let upper = self.steps(TASKS, top, |at| counts[at][position + 1]);
+            let mut lower = self.steps(TASKS, top, |at| counts[at][position]);
             lower.reverse();
             let area = [upper, lower].concat().join("L");
             writeln!(self.svg, r#"<path d="M{area}Z" fill="{colour}" fill-opacity="0.8"/>"#)?;
-            // from the top down, as they lie
-            self.legend((TASKS.0, STATES.len() - 1 - place), colour, name)?;
+            // List the legend in the order of the areas, from the top down.
+            self.legend((TASKS.0, STATES.len() - 1 - position), colour, name)?;
         }
         Ok(())
     }
 
-    /// Covers the times of which nothing is known.
+    /// Shades the periods without history.
     fn gaps(&mut self) -> fmt::Result {
         for Gap { entries: (first, last), from, to } in &self.line.gaps {
             let x = self.x(*from);
@@ -151,7 +155,7 @@ impl Chart<'_> {
         Ok(())
     }
 
-    /// The frame of a panel, with its axes; the value at its top.
+    /// Draws a panel's title and axes, and returns the value at its top.
     fn panel(
         &mut self,
         (top, bottom): (f64, f64),
@@ -177,7 +181,7 @@ impl Chart<'_> {
         Ok(highest)
     }
 
-    /// Corners of a line that stays at each sample's value until the next.
+    /// Returns the points of a step line that holds each sample's value until the next.
     fn steps(&self, panel: (f64, f64), top: f64, value: impl Fn(usize) -> f64) -> Vec<String> {
         let mut points = Vec::new();
         let mut before = None;
@@ -194,31 +198,30 @@ impl Chart<'_> {
         points
     }
 
-    /// Something that happened: a sign above the panels and a line through them. What lies too close to be
-    /// told apart is one.
-    fn signs(&mut self, times: &[Time], colour: &str, name: &str, place: f64) -> fmt::Result {
+    /// Draws a marker above the panels and a line through them for each time. Times on the same pixel are merged.
+    fn markers(&mut self, times: &[Time], colour: &str, name: &str, position: f64) -> fmt::Result {
         let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
         for time in times {
             *counts.entry(self.x(*time).round() as u32).or_default() += 1;
         }
         for (x, count) in &counts {
-            let y = SIGNS - place * 13.0;
+            let y = MARKERS - position * 13.0;
             let ends = format!(r#"x1="{x}" x2="{x}" y1="{y}" y2="{}""#, TASKS.1);
             let dashes = r#"stroke-dasharray="4 4" stroke-opacity="0.7""#;
             writeln!(self.svg, "<g><title>{name}: {count}</title>")?;
             writeln!(self.svg, r#"<line {ends} stroke="{colour}" {dashes}/>"#)?;
-            self.sign((f64::from(*x), y), colour, place)?;
+            self.marker((f64::from(*x), y), colour, position)?;
             writeln!(self.svg, "</g>")?;
         }
-        let y = 28.0 + place * LINE;
-        self.sign((LEGEND + 7.0, y - 4.0), colour, place)?;
+        let y = 28.0 + position * LINE;
+        self.marker((LEGEND + 7.0, y - 4.0), colour, position)?;
         self.text((LEGEND + 22.0, y), "start", &format!("{name}: {}", times.len()))
     }
 
-    /// A triangle that points down for the first kind, a cross for the second.
-    fn sign(&mut self, (x, y): (f64, f64), colour: &str, place: f64) -> fmt::Result {
+    /// Draws a downward triangle in row 0, otherwise a cross.
+    fn marker(&mut self, (x, y): (f64, f64), colour: &str, position: f64) -> fmt::Result {
         let (left, right, top, bottom) = (x - 5.0, x + 5.0, y - 5.0, y + 5.0);
-        if place == 0.0 {
+        if position == 0.0 {
             let corners = format!("M{left} {top}H{right}L{x} {bottom}Z");
             writeln!(self.svg, r#"<path d="{corners}" fill="{colour}"/>"#)
         } else {
@@ -227,16 +230,16 @@ impl Chart<'_> {
         }
     }
 
-    fn legend(&mut self, (top, place): (f64, usize), colour: &str, name: &str) -> fmt::Result {
-        let y = top + LINE * place as f64;
+    fn legend(&mut self, (top, position): (f64, usize), colour: &str, name: &str) -> fmt::Result {
+        let y = top + LINE * position as f64;
         let size = r#"width="14" height="14""#;
         writeln!(self.svg, r#"<rect x="{LEGEND}" y="{y}" {size} fill="{colour}"/>"#)?;
         self.text((LEGEND + 22.0, y + 11.0), "start", &shortened(name))
     }
 
     fn text(&mut self, (x, y): (f64, f64), anchor: &str, text: &str) -> fmt::Result {
-        let place = format!(r#"x="{x:.1}" y="{y:.1}" text-anchor="{anchor}""#);
-        writeln!(self.svg, r#"<text {place} fill="{BLACK}">{}</text>"#, plain(text))
+        let position = format!(r#"x="{x:.1}" y="{y:.1}" text-anchor="{anchor}""#);
+        writeln!(self.svg, r#"<text {position} fill="{BLACK}">{}</text>"#, escape_xml(text))
     }
 
     fn x(&self, time: Time) -> f64 {
@@ -245,23 +248,23 @@ impl Chart<'_> {
     }
 }
 
-/// How high a part of the whole lies in a panel.
+/// Converts a fraction of a panel's range to a y position.
 fn height((top, bottom): (f64, f64), part: f64) -> f64 {
     bottom - (bottom - top) * part
 }
 
-/// How many tasks are in the first so many of [`STATES`].
+/// Returns the cumulative task counts in the order of [`STATES`].
 fn stacked(tasks: &BTreeMap<TaskState, usize>) -> [f64; STATES.len() + 1] {
     let mut sums = [0.0; STATES.len() + 1];
     for (state, count) in tasks {
-        let place = STATES.iter().position(|(_, _, states)| states.contains(state));
-        let place = place.unwrap_or(STATES.len() - 1);
-        sums[place + 1..].iter_mut().for_each(|sum| *sum += *count as f64);
+        let position = STATES.iter().position(|(_, _, states)| states.contains(state));
+        let position = position.unwrap_or(STATES.len() - 1);
+        sums[position + 1..].iter_mut().for_each(|sum| *sum += *count as f64);
     }
     sums
 }
 
-/// A name that fits beside the panels; its end tells more than its beginning.
+/// Truncates a role name to fit the legend, keeping its more specific end.
 fn shortened(name: &str) -> String {
     const LENGTH_MAX: usize = 22;
     let length = name.chars().count();
@@ -271,8 +274,8 @@ fn shortened(name: &str) -> String {
     format!("…{}", name.chars().skip(length - LENGTH_MAX + 1).collect::<String>())
 }
 
-/// Text that cannot be taken for a part of the picture.
-fn plain(text: &str) -> String {
+/// Escapes text for SVG.
+fn escape_xml(text: &str) -> String {
     let text: String = text.chars().filter(|c| !crate::steers(*c)).collect();
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
@@ -300,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn all_of_a_timeline_is_in_its_picture() {
+    fn chart_contains_all_series() {
         let svg = line(&["a<b".into(), "eng".into()], 4).svg();
         let shown = ["a&lt;b", ">eng<", "running", "leader changed: 1", "agent lost: 2", "40%"];
         for text in shown {
@@ -309,13 +312,13 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_without_length_has_a_picture() {
+    fn zero_length_timeline_renders() {
         let svg = line(&[], 1).svg();
         assert!(!svg.contains("NaN") && !svg.contains("inf"), "{svg}");
     }
 
     #[test]
-    fn of_many_roles_those_that_used_most_are_shown() {
+    fn only_the_largest_roles_are_drawn() {
         let names: Vec<_> = (0..20).map(|number| format!("role-{number}")).collect();
         let svg = line(&names, 2).svg();
         assert_eq!(svg.matches(">role-").count(), ROLES_MAX);
@@ -323,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_long_name_is_shown() {
+    fn long_names_keep_their_end() {
         assert_eq!(shortened("engineering"), "engineering");
         assert_eq!(shortened("company/engineering/team/web"), "…/engineering/team/web".to_owned());
     }

@@ -13,47 +13,47 @@ use crate::journal::Journal;
 use crate::moment::Moment;
 use crate::past::PastError;
 
-/// However long the time is, so many moments of it are looked at, at even distances.
+/// The number of evenly spaced samples, whatever the length of the period.
 const SAMPLES: u64 = 800;
 
-/// Samples of a time, and what happened in it.
+/// Samples and notable events of a period.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Timeline {
     /// The cluster's id.
     pub cluster: String,
-    /// When it begins.
+    /// The start of the period.
     pub from: Time,
-    /// When it ends.
+    /// The end of the period.
     pub to: Time,
-    /// In order; each holds until the next.
+    /// Samples in time order. Each is valid until the next.
     pub samples: Vec<Sample>,
     /// Changes of leader.
     pub elections: Vec<Time>,
     /// Agents that became unreachable or were marked gone.
     pub losses: Vec<Time>,
-    /// What is missing of the history.
+    /// Missing parts of the history.
     pub gaps: Vec<Gap>,
 }
 
-/// A time of which nothing is known.
+/// A period without history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Gap {
-    /// First and last entry that no file holds.
+    /// The first and last missing entry.
     pub entries: (u64, u64),
-    /// When the last state before it was.
+    /// The time of the last state before the gap.
     pub from: Time,
-    /// When the first state after it was.
+    /// The time of the first state after the gap.
     pub to: Time,
 }
 
 /// The cluster at one time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// When.
+    /// The time of the sample.
     pub at: Time,
-    /// The dominant share of what each role uses; offers are not in it.
+    /// Each role's dominant share of used resources, excluding offers.
     pub shares: BTreeMap<Role, f64>,
-    /// How many tasks are in each state; those that are over only until that is acknowledged.
+    /// Task counts by state. Terminal tasks count until their update is acknowledged.
     pub tasks: BTreeMap<TaskState, usize>,
 }
 
@@ -67,7 +67,7 @@ impl Sample {
     }
 }
 
-/// The dominant share of what each role uses, if it uses anything; offers are not in it.
+/// Returns the dominant share of each role that uses resources, excluding offers.
 pub fn shares(state: &State) -> BTreeMap<Role, f64> {
     let held = state.book.held.by_role();
     let mut used: BTreeMap<&Role, Quantities> =
@@ -83,10 +83,10 @@ pub fn shares(state: &State) -> BTreeMap<Role, f64> {
 }
 
 impl Journal {
-    /// What went on between two moments, as far as the history goes.
+    /// Samples the retained history between two moments.
     ///
     /// # Errors
-    /// When one of them is outside of the history, they are not in order, or something cannot be read.
+    /// Fails if a moment is outside the history, the moments are out of order, or the journal cannot be read.
     pub fn timeline(&self, from: Moment, to: Moment) -> Result<Timeline, PastError> {
         from.check_before(to)?;
         let end = self.past(to)?;
@@ -94,7 +94,7 @@ impl Journal {
         let mut batches = self.next_after(past.index, end.index).peekable();
         let begin = match (from, batches.peek()) {
             (Moment::Time(time), _) => time,
-            // before the first decision there is no time
+            // The state has no time before the first batch.
             (_, Some(Ok(Next::Batch(_, batch)))) if past.state.cluster.now == Time(0) => batch.at,
             _ => past.state.cluster.now,
         };
@@ -110,11 +110,11 @@ impl Journal {
             losses: Vec::new(),
             gaps: Vec::new(),
         };
-        // nothing changes up to a decision
+        // The state does not change between batches.
         let due_after = |at: Time| begin.after_ms((at.since_ms(begin) / step + 1) * step);
         let mut due = begin;
-        for decided in batches {
-            let batch = match decided? {
+        for next in batches {
+            let batch = match next? {
                 Next::Batch(_, batch) => batch,
                 Next::Behind(entries, behind) => {
                     line.skip(entries, &past.state, &behind.state);
@@ -146,7 +146,7 @@ impl Timeline {
         }
     }
 
-    /// Passes over entries that are missing between two states.
+    /// Records a gap between two states.
     fn skip(&mut self, entries: (u64, u64), before: &State, after: &State) {
         let (from, to) = (before.cluster.now.max(self.from), after.cluster.now);
         self.samples.push(Sample { at: from, shares: BTreeMap::new(), tasks: BTreeMap::new() });
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
     use crate::testing::{Step, Tape, story, with_gap, written};
 
-    /// The story with a second between its batches.
+    /// Samples the standard scenario, with one second between batches.
     fn line(from: Moment, to: Moment) -> Timeline {
         let mut batches = story();
         for (batch, second) in batches.iter_mut().zip(1..) {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_roles_and_tasks_did_is_sampled() {
+    fn samples_role_shares_and_task_states() {
         let all = line(Moment::Index(0), Moment::Now);
         assert_eq!((all.from, &all.elections[..]), (Time(1000), &[Time(1000)][..]));
         let shares: Vec<_> = all.samples.iter().flat_map(|it| it.shares.values()).collect();
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_and_behind_a_gap_is_drawn() {
+    fn both_sides_of_a_gap_are_drawn() {
         let (_dir, journal) = with_gap(&Tape::of_agents().batches(), 20..22);
         let all = journal.timeline(Moment::Index(0), Moment::Now).expect("both parts");
         let [gap] = &all.gaps[..] else { panic!("one gap: {:?}", all.gaps) };
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_as_the_whole_was_then() {
+    fn partial_timeline_matches_the_full_one() {
         let all = line(Moment::Index(0), Moment::Now);
         let late = line(Moment::Time(Time(all.to.0 - 1000)), Moment::Now);
         assert_eq!((late.to, late.elections.len()), (all.to, 0));

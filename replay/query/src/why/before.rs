@@ -8,15 +8,15 @@ use statemachine::{Batch, Event, FrameworkId, OfferId, State, Time};
 
 use super::{Before, DeclinedOffer};
 
-/// How many declined offers are named.
-const NAMED: usize = 3;
+/// Maximum number of declined offers that are listed.
+const LISTED_MAX: usize = 3;
 
-/// Looks on while offers are made and declined.
+/// Tracks a framework's offers and declines during replay.
 #[derive(Debug)]
 pub(super) struct Observer {
     framework: FrameworkId,
     needs: Quantities,
-    /// Offers of the framework, and when they were made.
+    /// The entry and time at which each of the framework's offers was made.
     pub(super) made: BTreeMap<OfferId, (u64, Time)>,
     pub(super) before: Before,
 }
@@ -31,7 +31,7 @@ impl Observer {
         }
     }
 
-    /// A batch that is about to be folded into `state`. What was offered in it, nobody has declined in it.
+    /// Observes a batch before it is applied to `state`. An offer cannot be declined in the batch that creates it.
     pub(super) fn observe(&mut self, index: u64, batch: &Batch, state: &State, names: &Names) {
         let mut next = state.cluster.offers;
         for event in batch.records.iter().flat_map(|record| &record.events) {
@@ -47,20 +47,23 @@ impl Observer {
                 Event::EpochStarted(epoch) => next = next.max(epoch.first.0),
                 Event::InverseOffersMade(event) => next += event.offers.len() as u64,
                 Event::OffersDeclined(event) => {
-                    event.offers.iter().for_each(|id| self.pass(index, *id, state, names));
+                    event
+                        .offers
+                        .iter()
+                        .for_each(|id| self.record_decline(index, *id, state, names));
                 }
                 _ => {}
             }
         }
     }
 
-    fn pass(&mut self, index: u64, id: OfferId, state: &State, names: &Names) {
+    fn record_decline(&mut self, index: u64, id: OfferId, state: &State, names: &Names) {
         let offer = state.offers.get(&id).filter(|offer| offer.framework == self.framework);
         let Some(offer) = offer else { return };
         let had_room = Quantities::of(&offer.resources).covers(&self.needs);
         self.before.declined_lately += 1;
         self.before.declined_with_room += u64::from(had_room);
-        if self.before.last.len() == NAMED {
+        if self.before.last.len() == LISTED_MAX {
             self.before.last.remove(0);
         }
         self.before.last.push(DeclinedOffer {
@@ -72,7 +75,7 @@ impl Observer {
         });
     }
 
-    /// The launch is next.
+    /// Reads the framework's offer counters from the state just before the launch.
     pub(super) fn finish(&mut self, state: &State) {
         if let Some(framework) = state.frameworks.get(&self.framework) {
             self.before.offers = framework.counts.offers_sent;

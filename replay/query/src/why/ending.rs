@@ -5,23 +5,23 @@ use std::sync::Arc;
 use history::describer;
 use statemachine::{Reason, Status, TaskState, Time};
 
-use super::{said, since};
+use super::{message_suffix, since};
 
-/// What is known of a task's end while its life is followed.
+/// The evidence about a task's termination, collected during replay.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ending {
     accepted: Time,
-    /// The newest status, and when it was heard of.
+    /// The latest status and the time at which the master recorded it.
     last: Option<(Time, Arc<Status>)>,
-    /// Who wanted it to end, and where that is written; none if that has left the history.
-    asked: Option<(Option<u64>, &'static str)>,
-    /// When the first other of its group failed or was killed, by the clock of their agent, and what is said of it.
-    doomed: Option<(Time, String)>,
-    /// Whether its launch has left the history, and maybe more.
+    /// The first kill request: its entry (`None` if pruned) and its description.
+    kill_request: Option<(Option<u64>, &'static str)>,
+    /// The first failure or kill of another task in the group: its time by the agent's clock, and its description.
+    group_failure: Option<(Time, String)>,
+    /// Whether the launch, and possibly later entries, were pruned.
     is_recalled: bool,
-    /// First and last entries of a gap since which nothing was heard of it.
+    /// The gap after which the task has had no update.
     lost: Option<(u64, u64)>,
-    is_over: bool,
+    is_complete: bool,
     is_command_task: bool,
 }
 
@@ -38,7 +38,7 @@ impl Ending {
         self.accepted = accepted;
     }
 
-    /// It began before the history does.
+    /// Starts a task whose launch was pruned.
     pub(super) fn recall(&mut self, accepted: Time) {
         (self.accepted, self.is_recalled) = (accepted, true);
     }
@@ -46,67 +46,68 @@ impl Ending {
     pub(super) fn note(&mut self, at: Time, status: &Arc<Status>) {
         self.last = Some((at, status.clone()));
         self.lost = None;
-        // nothing is left to acknowledge when the master itself says that it is over
-        self.is_over = status.state.is_terminal() && status.update.is_none();
+        // A terminal update that the master generates needs no acknowledgement.
+        self.is_complete = status.state.is_terminal() && status.update.is_none();
     }
 
-    /// What became of it is in no file; nothing more is heard of it if the state after that does not know it.
-    pub(super) fn lose(&mut self, gap: (u64, u64), is_over: bool) {
-        (self.lost, self.is_over) = (Some(gap), is_over);
+    /// Records a gap in the task's history. `is_complete` is set if the state after the gap no longer has the task.
+    pub(super) fn note_gap(&mut self, gap: (u64, u64), is_complete: bool) {
+        (self.lost, self.is_complete) = (Some(gap), is_complete);
     }
 
-    /// Whether it is the task that was launched then.
+    /// Returns whether the tracked task was launched at `accepted`.
     pub(super) fn is_of(&self, accepted: Time) -> bool {
         self.accepted == accepted
     }
 
-    /// What was heard of it last.
+    /// Returns the latest known state.
     pub(super) fn state(&self) -> Option<TaskState> {
         self.last.as_ref().map(|(_, last)| last.state)
     }
 
-    /// Whether somebody wants it to end.
-    pub(super) fn is_asked(&self) -> bool {
-        self.asked.is_some()
+    /// Returns whether a kill was requested.
+    pub(super) fn is_kill_requested(&self) -> bool {
+        self.kill_request.is_some()
     }
 
-    /// The first who wants it to end counts.
-    pub(super) fn ask(&mut self, index: Option<u64>, who: &'static str) {
-        self.asked.get_or_insert((index, who));
+    /// Records a kill request. Only the first one counts.
+    pub(super) fn note_kill_request(&mut self, index: Option<u64>, requester: &'static str) {
+        self.kill_request.get_or_insert((index, requester));
     }
 
-    /// Another of its group failed or was killed: executors then kill the rest.
-    pub(super) fn doom(&mut self, index: u64, at: Time, what: &str) {
-        if self.doomed.as_ref().is_none_or(|(first, _)| at < *first) {
-            self.doomed = Some((at, format!("{what} at {index}")));
+    /// Records that another task of the group failed or was killed, after which the executor kills the rest.
+    pub(super) fn note_group_failure(&mut self, index: u64, at: Time, what: &str) {
+        if self.group_failure.as_ref().is_none_or(|(first, _)| at < *first) {
+            self.group_failure = Some((at, format!("{what} at {index}")));
         }
     }
 
-    /// Its framework is over.
+    /// Records the removal of the task's framework.
     pub(super) fn remove(&mut self, index: u64, at: Time) {
-        let is_told = self.last.as_ref().is_some_and(|(_, last)| last.state.is_terminal());
-        if !is_told {
-            self.asked = Some((Some(index), "its framework was removed"));
+        let has_terminal_update =
+            self.last.as_ref().is_some_and(|(_, last)| last.state.is_terminal());
+        if !has_terminal_update {
+            self.kill_request = Some((Some(index), "its framework was removed"));
             let reason = Reason::FRAMEWORK_REMOVED;
             self.last = Some((at, Arc::new(Status::by_master(TaskState::Killed, reason, "", at))));
             self.lost = None;
         }
-        self.is_over = true;
+        self.is_complete = true;
     }
 
-    /// Says which state was acknowledged.
+    /// Records an acknowledgement and returns the acknowledged state.
     pub(super) fn acknowledge(&mut self) -> TaskState {
         let state = self.last.as_ref().map_or(TaskState::Staging, |(_, last)| last.state);
-        self.is_over = state.is_terminal();
+        self.is_complete = state.is_terminal();
         state
     }
 
-    /// Whether nothing more will be heard of it.
-    pub(super) fn is_over(&self) -> bool {
-        self.is_over
+    /// Returns whether the task can have no further events.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
-    /// `now` counts for tasks that have not ended.
+    /// Describes the outcome. `now` gives the age of a task that has not terminated.
     pub(super) fn words(&self, now: Time) -> String {
         if let Some((first, last)) = self.lost.filter(|_| !self.has_ended()) {
             let state = self.state().map_or("accepted", describer::state);
@@ -116,33 +117,36 @@ impl Ending {
             );
         }
         let Some((at, last)) = &self.last else {
-            let lasts = since(now, self.accepted);
-            return format!("no status update yet, {lasts} after it was accepted");
+            let age = since(now, self.accepted);
+            return format!("no status update yet, {age} after it was accepted");
         };
         let name = describer::state(last.state);
         if !last.state.is_terminal() {
-            let lasts = since(now, self.accepted);
-            let asked = self.asked().map(|who| format!("; a kill is pending: {who}"));
-            let asked = asked.unwrap_or_default();
-            return format!("{name} at the newest entry, {lasts} after it was accepted{asked}");
+            let age = since(now, self.accepted);
+            let kill_request =
+                self.kill_request().map(|requester| format!("; a kill is pending: {requester}"));
+            let kill_request = kill_request.unwrap_or_default();
+            return format!(
+                "{name} at the newest entry, {age} after it was accepted{kill_request}"
+            );
         }
-        let lasted = since(*at, self.accepted);
-        format!("{name} after {lasted}, because {}{}", self.cause(last), said(last))
+        let runtime = since(*at, self.accepted);
+        format!("{name} after {runtime}, because {}{}", self.cause(last), message_suffix(last))
     }
 
     fn has_ended(&self) -> bool {
         self.state().is_some_and(TaskState::is_terminal)
     }
 
-    fn asked(&self) -> Option<String> {
-        let (index, who) = self.asked?;
-        Some(index.map_or_else(|| who.to_owned(), |index| format!("{who} at {index}")))
+    fn kill_request(&self) -> Option<String> {
+        let (index, requester) = self.kill_request?;
+        Some(index.map_or_else(|| requester.to_owned(), |index| format!("{requester} at {index}")))
     }
 
     fn cause(&self, status: &Status) -> String {
         let reason = match status.reason.and_then(describer::reason) {
             Some("REASON_CONTAINER_LIMITATION_MEMORY") if self.is_command_task => Some(COMMAND_OOM),
-            name => name.and_then(of_reason),
+            name => name.and_then(describe_reason),
         };
         let unknown = if self.is_recalled {
             "it was killed; the cause has been pruned from the history"
@@ -152,11 +156,11 @@ impl Ending {
         match status.state {
             TaskState::Finished => "it completed successfully".into(),
             TaskState::Killed => {
-                let doomed = self.doomed.as_ref().filter(|(at, _)| *at <= status.at);
+                let group_failure = self.group_failure.as_ref().filter(|(at, _)| *at <= status.at);
                 let unhealthy =
                     (status.healthy == Some(false)).then_some("its health checks failed");
-                let known = self.asked().or_else(|| reason.map(str::to_owned));
-                let known = known.or_else(|| doomed.map(|(_, what)| what.clone()));
+                let known = self.kill_request().or_else(|| reason.map(str::to_owned));
+                let known = known.or_else(|| group_failure.map(|(_, what)| what.clone()));
                 known.unwrap_or_else(|| unhealthy.unwrap_or(unknown).to_owned())
             }
             TaskState::Gone => "its agent is gone".into(),
@@ -168,8 +172,8 @@ impl Ending {
     }
 }
 
-/// What v1's reasons mean for the task; none for those that say no more than the state.
-fn of_reason(name: &str) -> Option<&'static str> {
+/// Describes a v1 reason, or returns `None` if it adds nothing to the state.
+fn describe_reason(name: &str) -> Option<&'static str> {
     let words = match name {
         "REASON_AGENT_DISCONNECTED" => "its agent was disconnected",
         "REASON_AGENT_DRAINING" => "its agent was drained",
@@ -224,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_was_not_healthy_was_killed_for_that() {
+    fn unhealthy_task_was_killed_by_its_health_checks() {
         let at = Time(1000);
         let killed = Status::by_master(TaskState::Killed, Reason::RECONCILIATION, "", at);
         for (healthy, expected) in [

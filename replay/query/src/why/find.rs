@@ -14,26 +14,25 @@ use statemachine::{AgentId, Event, ExecutorId, FrameworkId, Role, State, Time};
 
 use super::WhyError;
 
-/// A task was launched, or refused.
+/// The launch of a task, or its rejection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Launch {
-    /// The entry.
+    /// The entry's index.
     pub(crate) index: u64,
-    /// Its framework.
     pub(crate) framework: FrameworkId,
-    /// Its custom executor.
+    /// The custom executor, if any.
     pub(crate) executor: Option<ExecutorId>,
-    /// Where it was to run.
+    /// The target agent.
     pub(crate) agent: Option<AgentId>,
-    /// The role of its resources; none if it was refused.
+    /// The allocation role, or `None` if the task was rejected.
     pub(crate) role: Option<Role>,
-    /// What it uses; empty if it was refused.
+    /// The task's resources; empty if it was rejected.
     pub(crate) needs: Resources,
     at: Time,
 }
 
 impl From<&Task> for Launch {
-    /// As the task itself says once the entry has left the history.
+    /// Reconstructs a launch whose entry was pruned.
     fn from(task: &Task) -> Self {
         Self {
             index: 0,
@@ -47,7 +46,7 @@ impl From<&Task> for Launch {
     }
 }
 
-/// Every launch of a task with this id, whichever framework's, in order.
+/// Returns every launch of this task id, in any framework, in order.
 fn launches(journal: &Journal, task: &str) -> Result<Vec<Launch>, JournalError> {
     let mut found = Vec::new();
     for index in journal.about(IndexKey::Task(&task.into()))? {
@@ -59,7 +58,7 @@ fn launches(journal: &Journal, task: &str) -> Result<Vec<Launch>, JournalError> 
 }
 
 fn launch(event: &Event, task: &str, index: u64, at: Time) -> Option<Launch> {
-    let refused = |framework, agent| Launch {
+    let rejected = |framework, agent| Launch {
         index,
         framework,
         executor: None,
@@ -73,13 +72,13 @@ fn launch(event: &Event, task: &str, index: u64, at: Time) -> Option<Launch> {
             executor: it.executor.clone(),
             role: Some(it.role.clone()),
             needs: it.resources.clone(),
-            ..refused(it.key.framework, Some(it.agent))
+            ..rejected(it.key.framework, Some(it.agent))
         }),
         Event::TaskAdopted(it) if &*it.key.task == task => Some(Launch {
             executor: it.task.executor.clone(),
             role: Some(it.task.role.clone()),
             needs: it.task.resources.clone(),
-            ..refused(it.key.framework, Some(it.agent))
+            ..rejected(it.key.framework, Some(it.agent))
         }),
         Event::GroupLaunched(it) => {
             let grouped = it.tasks.iter().find(|grouped| &*grouped.id == task)?;
@@ -87,25 +86,25 @@ fn launch(event: &Event, task: &str, index: u64, at: Time) -> Option<Launch> {
                 executor: Some(it.executor.clone()),
                 role: Some(it.role.clone()),
                 needs: grouped.resources.clone(),
-                ..refused(it.framework, Some(it.agent))
+                ..rejected(it.framework, Some(it.agent))
             })
         }
-        Event::TaskRefused(it) if &*it.task == task => Some(refused(it.framework, it.agent)),
+        Event::TaskRefused(it) if &*it.task == task => Some(rejected(it.framework, it.agent)),
         _ => None,
     }
 }
 
-/// The launch that is meant.
+/// The launch that a query selects.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
     pub(crate) launch: Launch,
-    /// Wire id of its framework.
+    /// The framework's v1 id.
     pub(crate) framework: String,
-    /// How often that framework launched such a task up to then.
+    /// How many times the framework had launched this task id.
     pub(crate) launches: usize,
 }
 
-/// The last one up to a moment, of one framework if it is named.
+/// Finds the last launch up to a moment, optionally within one framework.
 pub(crate) fn last(
     journal: &Journal,
     task: &str,
@@ -152,7 +151,7 @@ fn wire_id(state: &State, id: FrameworkId) -> String {
     state.frameworks.get(&id).map(|it| it.wire_id.to_string()).unwrap_or_default()
 }
 
-/// What to say when there is no launch.
+/// Builds the error for a task that was never launched.
 fn unknown(
     journal: &Journal,
     task: &str,
@@ -160,8 +159,8 @@ fn unknown(
     at: Moment,
 ) -> Result<Unknown, WhyError> {
     let past = journal.past(at)?;
-    let over = past.state.completed_frameworks.iter().map(|over| &over.framework);
-    let frameworks = past.state.frameworks.values().chain(over);
+    let removed = past.state.completed_frameworks.iter().map(|removed| &removed.framework);
+    let frameworks = past.state.frameworks.values().chain(removed);
     let completed = frameworks.flat_map(|framework| &framework.completed).map(|task| &task.key);
     let tasks: BTreeSet<_> =
         past.state.tasks.keys().chain(completed).map(|key| &*key.task).collect();

@@ -16,26 +16,26 @@ use super::before::Observer;
 use super::ending::Ending;
 use super::find::Launch;
 use super::recall::tasks;
-use super::{Step, lasted, said, since};
+use super::{Step, duration_text, message_suffix, since};
 
-const ASKED_TO_KILL: &str = "its framework requested a kill";
+const KILL_REQUESTED: &str = "its framework requested a kill";
 
-/// Follows one task.
+/// Builds the history of one task.
 #[derive(Debug)]
 pub(super) struct Follower<'a> {
     key: TaskKey,
     launch: &'a Launch,
     pub(super) steps: Vec<Step>,
-    /// When the step before was.
+    /// The time of the previous step.
     before: Option<Time>,
-    /// The others of its group.
-    fellows: Vec<TaskId>,
+    /// The other tasks of the task group.
+    siblings: Vec<TaskId>,
     ending: Ending,
 }
 
-/// Where in the journal something happens.
+/// The context of an event in the journal.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct EventContext<'a> {
     index: u64,
     at: Time,
     names: &'a Names,
@@ -44,18 +44,18 @@ struct Place<'a> {
 
 impl<'a> Follower<'a> {
     pub(super) fn new(key: TaskKey, launch: &'a Launch) -> Self {
-        let (steps, fellows) = (Vec::new(), Vec::new());
+        let (steps, siblings) = (Vec::new(), Vec::new());
         Self {
             key,
             launch,
             steps,
             before: None,
-            fellows,
+            siblings,
             ending: Ending::new(launch.executor.is_none()),
         }
     }
 
-    /// The offers that it was launched on, which `state` still has.
+    /// Adds the accepted offers as the first steps. `state` must precede the launch.
     pub(super) fn begin(
         &mut self,
         observer: &Observer,
@@ -80,50 +80,52 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// What a state says of a task whose launch has left the history, and where it was asked to kill it, if that has not.
+    /// Starts from a snapshot's copy of a task whose launch was pruned. `killed` is the entry of its kill request, if
+    /// retained.
     pub(super) fn recall(&mut self, task: &Task, killed: Option<u64>, names: &Names) {
         self.ending.recall(task.launched_at);
         let what = format!("it was launched on {}", names.agent(task.agent));
         self.recalled(None, task.launched_at, what);
-        self.remember(task, 0, killed);
+        self.add_stored_statuses(task, 0, killed);
     }
 
-    /// No file holds the entries of a gap. The state after it may say what became of the task.
-    pub(super) fn miss(&mut self, gap: (u64, u64), state: Option<&State>) {
-        if self.is_over() {
+    /// Crosses a gap, taking the task's outcome from the state after the gap if possible.
+    pub(super) fn cross_gap(&mut self, gap: (u64, u64), state: Option<&State>) {
+        if self.is_complete() {
             return;
         }
         let known = state.map(|state| tasks(state, &self.key.task)).unwrap_or_default();
-        // another may have been launched under its id meanwhile
-        let is_it = |task: &&Arc<Task>| task.key == self.key && self.ending.is_of(task.launched_at);
-        let Some(task) = known.into_iter().find(is_it) else {
-            self.ending.lose(gap, state.is_some());
+        // The task id may have been reused during the gap.
+        let is_same_task =
+            |task: &&Arc<Task>| task.key == self.key && self.ending.is_of(task.launched_at);
+        let Some(task) = known.into_iter().find(is_same_task) else {
+            self.ending.note_gap(gap, state.is_some());
             return;
         };
-        let heard = self.ending.state();
-        let heard = task.statuses.iter().rposition(|status| Some(status.state) == heard);
+        let last_seen = self.ending.state();
+        let last_seen = task.statuses.iter().rposition(|status| Some(status.state) == last_seen);
         if task.state.is_terminal() {
             self.ending.recall(task.launched_at);
         }
-        self.remember(task, heard.map_or(0, |at| at + 1), None);
+        self.add_stored_statuses(task, last_seen.map_or(0, |at| at + 1), None);
     }
 
-    /// What a state says of a task, from one of its statuses on.
-    fn remember(&mut self, task: &Task, from: usize, killed: Option<u64>) {
-        let kill = task.kill.as_ref().filter(|_| !self.ending.is_asked());
+    /// Adds steps for a task's stored statuses, starting at position `from`.
+    fn add_stored_statuses(&mut self, task: &Task, from: usize, killed: Option<u64>) {
+        let kill = task.kill.as_ref().filter(|_| !self.ending.is_kill_requested());
         let mut kill = kill.map(|kill| kill.at);
         for status in task.statuses.iter().skip(from) {
             if let Some(at) = kill.take_if(|at| *at <= status.at) {
-                self.recalled(killed, at, ASKED_TO_KILL.into());
+                self.recalled(killed, at, KILL_REQUESTED.into());
             }
             self.ending.note(status.at, status);
             self.recalled(None, status.at, update(status, status.at));
         }
         if let Some(at) = kill {
-            self.recalled(killed, at, ASKED_TO_KILL.into());
+            self.recalled(killed, at, KILL_REQUESTED.into());
         }
         if task.kill.is_some() {
-            self.ending.ask(killed, "its framework requested a kill");
+            self.ending.note_kill_request(killed, "its framework requested a kill");
         }
         if task.completed_at.is_some() {
             self.ending.acknowledge();
@@ -151,15 +153,16 @@ impl<'a> Follower<'a> {
             && Some(key.agent) == self.launch.agent
     }
 
-    fn is_fellow(&self, key: &TaskKey) -> bool {
-        key.framework == self.key.framework && self.fellows.contains(&key.task)
+    fn is_sibling(&self, key: &TaskKey) -> bool {
+        key.framework == self.key.framework && self.siblings.contains(&key.task)
     }
 
     pub(super) fn follow(&mut self, index: u64, batch: &Batch, names: &Names) {
         for record in &batch.records {
-            let place = Place { index, at: batch.at, names, by_operator: record.origin.is_some() };
+            let context =
+                EventContext { index, at: batch.at, names, by_operator: record.origin.is_some() };
             for event in &record.events {
-                let what = if self.ending.is_over() { None } else { self.what(event, place) };
+                let what = if self.ending.is_complete() { None } else { self.what(event, context) };
                 if let Some(what) = what {
                     self.step(Some(index), batch.at, Some(record), what);
                 }
@@ -167,12 +170,12 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Whether nothing more will be heard of it.
-    pub(super) fn is_over(&self) -> bool {
-        self.ending.is_over()
+    /// Returns whether the task can have no further events.
+    pub(super) fn is_complete(&self) -> bool {
+        self.ending.is_complete()
     }
 
-    /// How it ended; `now` is when the newest entry that was looked at was decided.
+    /// Describes the outcome. `now` is the time of the newest entry read.
     pub(super) fn ending(&self, now: Time) -> String {
         self.ending.words(now)
     }
@@ -193,36 +196,36 @@ impl<'a> Follower<'a> {
         self.before = Some(at);
     }
 
-    fn what(&mut self, event: &Event, place: Place<'_>) -> Option<String> {
+    fn what(&mut self, event: &Event, context: EventContext<'_>) -> Option<String> {
         if self.is_launch(event) {
-            return Some(self.launched(event, place));
+            return Some(self.launched(event, context));
         }
-        self.of_task(event, place)
-            .or_else(|| of_agent(event, self.launch.agent?, place))
-            .or_else(|| self.of_framework(event, self.key.framework, place))
+        self.of_task(event, context)
+            .or_else(|| of_agent(event, self.launch.agent?, context))
+            .or_else(|| self.of_framework(event, self.key.framework, context))
     }
 
-    fn launched(&mut self, event: &Event, place: Place<'_>) -> String {
-        self.ending.begin(place.at);
+    fn launched(&mut self, event: &Event, context: EventContext<'_>) -> String {
+        self.ending.begin(context.at);
         if let Event::TaskAdopted(event) = event {
             if let Some(status) = &event.task.status {
-                self.ending.note(place.at, status);
+                self.ending.note(context.at, status);
             }
             let (agent, state) =
-                (place.names.agent(event.agent), describer::state(event.task.state()));
+                (context.names.agent(event.agent), describer::state(event.task.state()));
             return format!(
                 "adopted as {state} from agent {agent}, which was ahead of the journal"
             );
         }
         if let Event::TaskRefused(event) = event {
-            self.ending.note(place.at, &event.status);
+            self.ending.note(context.at, &event.status);
             return "its framework accepted the offer; the master rejected the task".into();
         }
         if let Event::GroupLaunched(event) = event {
             let ids = event.tasks.iter().map(|task| &task.id);
-            self.fellows = ids.filter(|id| **id != self.key.task).cloned().collect();
+            self.siblings = ids.filter(|id| **id != self.key.task).cloned().collect();
         }
-        let agent = self.launch.agent.map(|id| place.names.agent(id)).unwrap_or_default();
+        let agent = self.launch.agent.map(|id| context.names.agent(id)).unwrap_or_default();
         let first = match event {
             Event::TaskLaunched(event) => event.new_executor.is_some(),
             Event::GroupLaunched(event) => event.new_executor.is_some(),
@@ -238,49 +241,58 @@ impl<'a> Follower<'a> {
         )
     }
 
-    fn of_task(&mut self, event: &Event, place: Place<'_>) -> Option<String> {
+    fn of_task(&mut self, event: &Event, context: EventContext<'_>) -> Option<String> {
         match event {
             Event::TaskUpdated(event) if event.key == self.key => {
-                self.ending.note(place.at, &event.status);
-                Some(update(&event.status, place.at))
+                self.ending.note(context.at, &event.status);
+                Some(update(&event.status, context.at))
             }
-            Event::TaskUpdated(event) if self.is_fellow(&event.key) => {
+            Event::TaskUpdated(event) if self.is_sibling(&event.key) => {
                 let how = match event.status.state {
                     TaskState::Failed => "failed",
                     TaskState::Killed => "was killed",
-                    // the others go on
+                    // Any other state does not affect the rest of the group.
                     _ => return None,
                 };
                 let what = format!("{} of its group {how}", event.key.task);
-                self.ending.doom(place.index, event.status.at, &what);
-                Some(what + &said(&event.status))
+                self.ending.note_group_failure(context.index, event.status.at, &what);
+                Some(what + &message_suffix(&event.status))
             }
             Event::TaskAcknowledged(event) if event.key == self.key => {
                 let state = self.ending.acknowledge();
                 Some(format!("its framework acknowledged {}", describer::state(state)))
             }
             Event::TaskKillRequested(event) if event.key == self.key => {
-                let cause =
-                    if place.by_operator { "an operator requested a kill" } else { ASKED_TO_KILL };
-                self.ending.ask(Some(place.index), cause);
+                let cause = if context.by_operator {
+                    "an operator requested a kill"
+                } else {
+                    KILL_REQUESTED
+                };
+                self.ending.note_kill_request(Some(context.index), cause);
                 Some(cause.into())
             }
             Event::ExecutorShutdownRequested(event) if self.is_executor(&event.key) => {
-                self.ending.ask(Some(place.index), "its framework shut its executor down");
+                self.ending
+                    .note_kill_request(Some(context.index), "its framework shut its executor down");
                 Some("its framework requested an executor shutdown".into())
             }
             Event::ExecutorEnded(event) if self.is_executor(&event.key) => {
                 Some(format!("its executor exited with wait status {}", event.status))
             }
             Event::AgentDraining(event) if Some(event.id) == self.launch.agent => {
-                self.ending.ask(Some(place.index), "its agent was drained");
+                self.ending.note_kill_request(Some(context.index), "its agent was drained");
                 Some("its agent is being drained".into())
             }
             _ => None,
         }
     }
 
-    fn of_framework(&mut self, event: &Event, id: FrameworkId, place: Place<'_>) -> Option<String> {
+    fn of_framework(
+        &mut self,
+        event: &Event,
+        id: FrameworkId,
+        context: EventContext<'_>,
+    ) -> Option<String> {
         match event {
             Event::LeaderElected(event) => {
                 Some(format!("master {} became leader, in term {}", event.leader, event.term))
@@ -289,11 +301,11 @@ impl<'a> Follower<'a> {
                 Some("its framework resubscribed".into())
             }
             Event::FrameworkDisconnected(event) if event.id == id => {
-                let left = left(event.until, place.at);
+                let left = left(event.until, context.at);
                 Some(format!("its framework disconnected{left}"))
             }
             Event::FrameworkRemoved(event) if event.id == id => {
-                self.ending.remove(place.index, place.at);
+                self.ending.remove(context.index, context.at);
                 Some("its framework was removed, which kills its tasks".into())
             }
             _ => None,
@@ -301,10 +313,10 @@ impl<'a> Follower<'a> {
     }
 }
 
-fn of_agent(event: &Event, agent: AgentId, place: Place<'_>) -> Option<String> {
+fn of_agent(event: &Event, agent: AgentId, context: EventContext<'_>) -> Option<String> {
     let words = match event {
         Event::AgentDisconnected(event) if event.id == agent => {
-            let left = left(event.until, place.at);
+            let left = left(event.until, context.at);
             return Some(format!("its agent disconnected{left}"));
         }
         Event::AgentReregistered(event) if event.id == agent => "its agent reregistered",
@@ -326,7 +338,7 @@ fn of_agent(event: &Event, agent: AgentId, place: Place<'_>) -> Option<String> {
     Some(words.into())
 }
 
-/// How long somebody who is away has to come back; nothing if that is over already.
+/// Describes the time left to reconnect, or returns an empty string if it has expired.
 fn left(until: Time, now: Time) -> String {
     if until <= now {
         return String::new();
@@ -334,7 +346,7 @@ fn left(until: Time, now: Time) -> String {
     format!("; it has {} to reconnect", since(until, now))
 }
 
-/// `TASK_RUNNING, says its executor (REASON_X): message`.
+/// Formats an update as `TASK_RUNNING from its executor (REASON_X): message`.
 fn update(status: &Status, at: Time) -> String {
     let source = match status.source {
         Source::Master => "the master",
@@ -343,11 +355,11 @@ fn update(status: &Status, at: Time) -> String {
     };
     let reason = status.reason.and_then(describer::reason).map(|reason| format!(" ({reason})"));
     let late = at.since_ms(status.at);
-    let late = (late >= LATE_MS).then(|| format!("; generated {} earlier", lasted(late)));
+    let late = (late >= LATE_MS).then(|| format!("; generated {} earlier", duration_text(late)));
     let [reason, late] = [reason, late].map(Option::unwrap_or_default);
-    let message = said(status);
+    let message = message_suffix(status);
     format!("{} from {source}{reason}{message}{late}", describer::state(status.state))
 }
 
-/// From here on it is said how long an update was under way.
+/// The delay of an update is reported from this duration on.
 const LATE_MS: u64 = 1000;

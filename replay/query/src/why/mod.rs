@@ -25,110 +25,106 @@ use self::before::Observer;
 use self::find::{Found, Launch};
 use self::follow::Follower;
 
-/// How many entries before the launch are looked through for offers that its framework passed over.
+/// How many entries before the launch are searched for declined offers.
 const LOOK_BACK: u64 = 10_000;
 
-/// A task's life.
+/// The history of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskHistory {
-    /// The task.
     pub task_id: String,
-    /// Its framework.
     pub framework_id: String,
-    /// The role that its resources were allocated to; none if it was refused.
+    /// The allocation role, or `None` if the task was rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The agent that it was meant for.
+    /// The target agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent_id: Option<String>,
-    /// That agent's name.
+    /// The agent's hostname.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
-    /// What it used; none if it was refused.
+    /// The task's resources, or `None` if it was rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<String>,
-    /// How often its framework launched a task of this id, up to the last entry.
+    /// How many times the framework has launched this task id.
     pub launches: usize,
-    /// What its framework was offered before; none if the launch has left the history.
+    /// The framework's offers before the launch, or `None` if the launch was pruned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<Before>,
-    /// What happened, in order.
+    /// The task's events, in order.
     pub steps: Vec<Step>,
-    /// How it ended, and why; or how it stands.
+    /// The outcome and its cause, or the current state.
     pub ending: String,
 }
 
-/// What a framework was offered before it launched a task.
+/// A summary of a framework's offers before it launched a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Before {
-    /// Offers that it had since its first subscription.
+    /// Offers received since the first subscription.
     pub offers: u64,
-    /// Those that it declined.
+    /// Offers declined since the first subscription.
     pub declined: u64,
-    /// The first entry that was looked through for what follows.
+    /// The first entry searched for the fields below.
     pub from: u64,
-    /// Offers declined since then.
+    /// Offers declined from entry `from` on.
     pub declined_lately: u64,
-    /// Those of them that had room for the task.
+    /// How many of those offers fit the task.
     pub declined_with_room: u64,
-    /// The last ones.
+    /// The most recently declined offers.
     pub last: Vec<DeclinedOffer>,
 }
 
 /// An offer that was declined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeclinedOffer {
-    /// Where.
+    /// The entry of the decline.
     pub index: u64,
-    /// The offer.
     pub offer_id: String,
-    /// The agent.
     pub agent_id: String,
-    /// What was offered.
+    /// The offered resources.
     pub resources: String,
-    /// Whether the task would have fitted.
+    /// Whether the task would have fit.
     pub had_room: bool,
 }
 
-/// One thing that happened to a task, or around it.
+/// An event of a task, or of its agent, executor or framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Where; none if that has left the history, and the oldest state that is left still knew of it.
+    /// The entry, or `None` if it was pruned and the step comes from a snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// When it was decided.
+    /// The time of the event.
     pub time: String,
-    /// Milliseconds since the step before; none for the first.
+    /// Milliseconds since the previous step, or `None` for the first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after_ms: Option<u64>,
-    /// What, in words.
+    /// The description of the event.
     pub what: String,
-    /// On whose behalf, where that is known.
+    /// The principal of the request, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub principal: Option<String>,
-    /// The address that it came from, if an operator asked for it.
+    /// The client's address, for operator calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
 }
 
-/// Why a life cannot be told.
+/// Why a task's history cannot be reconstructed.
 #[derive(Debug, thiserror::Error)]
 pub enum WhyError {
-    /// The journal cannot be read, or has nothing of that time.
+    /// The journal cannot be read or does not cover that time.
     #[error(transparent)]
     Past(#[from] PastError),
-    /// Nobody launched such a task.
+    /// No such task was launched.
     #[error(transparent)]
     Unknown(#[from] Unknown),
-    /// Nothing can be said of what is asked about.
+    /// The offer query is invalid.
     #[error(transparent)]
     Ask(#[from] AskError),
-    /// Several frameworks did.
+    /// Several frameworks launched a task with this id.
     #[error("task id '{task}' is ambiguous: pass --framework with one of {}", frameworks.join(", "))]
     Ambiguous {
-        /// Its id.
+        /// The task id.
         task: String,
-        /// Their ids.
+        /// The framework ids.
         frameworks: Vec<String>,
     },
 }
@@ -139,10 +135,10 @@ impl From<JournalError> for WhyError {
     }
 }
 
-/// The life of the task that had this id last at a moment, of one framework if it is named.
+/// Reconstructs the history of the last task with this id at a moment, optionally within one framework.
 ///
 /// # Errors
-/// When there is none, or it is not clear which, or the journal cannot be read.
+/// Fails if the task is unknown or ambiguous, or the journal cannot be read.
 pub fn why(
     journal: &Journal,
     task: &str,
@@ -151,17 +147,18 @@ pub fn why(
 ) -> Result<TaskHistory, WhyError> {
     let found = match find::last(journal, task, framework, at) {
         Err(WhyError::Unknown(unknown)) => {
-            return recall::tell(journal, task, framework, at)?.ok_or(WhyError::Unknown(unknown));
+            return recall::reconstruct(journal, task, framework, at)?
+                .ok_or(WhyError::Unknown(unknown));
         }
         found => found?,
     };
     let Found { launch, framework, launches } = found;
     let key = TaskKey { framework: launch.framework, task: task.into() };
-    let told = tell(journal, &launch, &key)?;
-    Ok(TaskHistory { framework_id: framework, launches, ..told })
+    let history = reconstruct(journal, &launch, &key)?;
+    Ok(TaskHistory { framework_id: framework, launches, ..history })
 }
 
-fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<TaskHistory, WhyError> {
+fn reconstruct(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<TaskHistory, WhyError> {
     let earliest = journal.extent()?.first.min(launch.index.saturating_sub(1));
     let mut from = launch.index.saturating_sub(LOOK_BACK).max(earliest);
     if let Some((_, last)) = journal.gaps().filter(|(_, last)| *last < launch.index).last() {
@@ -171,15 +168,15 @@ fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<TaskHistory
     let (mut names, mut now) = (Names::of(&past.state), past.state.cluster.now);
     let mut observer = Observer::new(key.framework, &launch.needs, from + 1);
     let mut follower = Follower::new(key.clone(), launch);
-    for decided in journal.batches(from + 1..=u64::MAX) {
-        let (Place { index, .. }, batch) = match decided {
-            Ok(decided) => decided,
+    for entry in journal.batches(from + 1..=u64::MAX) {
+        let (Place { index, .. }, batch) = match entry {
+            Ok(entry) => entry,
             Err(error) => {
                 now = now.max(recall::cross(journal, error, &mut follower, &mut names)?);
                 continue;
             }
         };
-        // up to the launch the state goes along: it says what was offered
+        // The state is maintained up to the launch, because it holds the offers.
         if index < launch.index {
             observer.observe(index, &batch, &past.state, &names);
         } else if index == launch.index {
@@ -194,21 +191,21 @@ fn tell(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<TaskHistory
             follower.follow(index, &batch, &names);
         }
         now = now.max(batch.at);
-        if follower.is_over() {
+        if follower.is_complete() {
             break;
         }
     }
-    let life = TaskHistory::new(key, launch, &past.state, &names);
+    let history = TaskHistory::new(key, launch, &past.state, &names);
     Ok(TaskHistory {
         before: Some(observer.before),
         ending: follower.ending(now),
         steps: follower.steps,
-        ..life
+        ..history
     })
 }
 
 impl TaskHistory {
-    /// Who it is, in a state that knows its agent.
+    /// Creates a history without steps. `state` must contain the task's agent.
     fn new(key: &TaskKey, launch: &Launch, state: &State, names: &Names) -> Self {
         let agent = launch.agent.and_then(|id| state.agents.get(&id));
         Self {
@@ -226,13 +223,13 @@ impl TaskHistory {
     }
 }
 
-/// How long, for people.
-fn lasted(ms: u64) -> String {
+/// Formats a duration.
+fn duration_text(ms: u64) -> String {
     humantime::format_duration(std::time::Duration::from_millis(ms)).to_string()
 }
 
-/// `: what its sender says of it`, if that is something. It must not break the line.
-fn said(status: &Status) -> String {
+/// Formats a status message as `: message` on one line, or returns an empty string.
+fn message_suffix(status: &Status) -> String {
     let message = status.message.as_ref().filter(|message| !message.is_empty());
     message
         .map(|it| format!(": {}", uri_passwords(it).replace(char::is_control, " ")))
@@ -240,5 +237,5 @@ fn said(status: &Status) -> String {
 }
 
 fn since(later: Time, earlier: Time) -> String {
-    lasted(later.since_ms(earlier))
+    duration_text(later.since_ms(earlier))
 }

@@ -17,28 +17,28 @@ use super::find::{Found, Launch};
 use super::follow::Follower;
 use super::{TaskHistory, WhyError};
 
-/// As much of its life as is left; none if nothing is.
-pub(super) fn tell(
+/// Reconstructs as much of a task's history as remains, if any.
+pub(super) fn reconstruct(
     journal: &Journal,
     task: &str,
     framework: Option<&str>,
     at: Moment,
 ) -> Result<Option<TaskHistory>, WhyError> {
-    for past in starts(journal, at)? {
-        if let Some(life) = tell_from(journal, &past, task, framework)? {
-            return Ok(Some(life));
+    for past in base_states(journal, at)? {
+        if let Some(history) = reconstruct_from(journal, &past, task, framework)? {
+            return Ok(Some(history));
         }
     }
     Ok(None)
 }
 
-/// What the newest of those states that knows of the task says of its launch.
+/// Returns the task's launch from the newest base state that contains it.
 pub(crate) fn last(
     journal: &Journal,
     task: &str,
     framework: Option<&str>,
 ) -> Result<Option<Found>, WhyError> {
-    for past in starts(journal, Moment::Now)? {
+    for past in base_states(journal, Moment::Now)? {
         let names = Names::of(&past.state);
         if let Some(last) = newest(&past.state, &names, task, framework)? {
             let framework = names.framework(last.key.framework);
@@ -48,8 +48,8 @@ pub(crate) fn last(
     Ok(None)
 }
 
-/// The states up to a moment that come right after something that is missing, newest first.
-fn starts(journal: &Journal, at: Moment) -> Result<Vec<Past>, PastError> {
+/// Returns the states that directly follow a missing range, up to a moment, newest first.
+fn base_states(journal: &Journal, at: Moment) -> Result<Vec<Past>, PastError> {
     let mut found = Vec::new();
     if !journal.is_whole() {
         found.push(journal.past(Moment::Index(journal.extent()?.first))?);
@@ -66,12 +66,12 @@ fn starts(journal: &Journal, at: Moment) -> Result<Vec<Past>, PastError> {
     Ok(found)
 }
 
-/// The state after a gap, if a snapshot holds it.
+/// Returns the state after a gap, if a snapshot holds it.
 fn after_gap(journal: &Journal, last: u64) -> Result<Option<State>, JournalError> {
     Ok(journal.base(last)?.filter(|base| base.index == last).map(|base| base.state))
 }
 
-/// Goes on behind a gap with what the state there says of the task, and says when that was. Other errors come back.
+/// Continues after a gap from the state that follows it, and returns that state's time. Other errors are passed on.
 pub(super) fn cross(
     journal: &Journal,
     error: JournalError,
@@ -80,13 +80,13 @@ pub(super) fn cross(
 ) -> Result<Time, JournalError> {
     let JournalError::Read(ReadError::Gap { first, last }) = error else { return Err(error) };
     let state = after_gap(journal, last)?;
-    follower.miss((first, last), state.as_ref());
+    follower.cross_gap((first, last), state.as_ref());
     let Some(state) = state else { return Ok(Time(0)) };
     *names = Names::of(&state);
     Ok(state.cluster.now)
 }
 
-fn tell_from(
+fn reconstruct_from(
     journal: &Journal,
     past: &Past,
     task: &str,
@@ -95,15 +95,15 @@ fn tell_from(
     let (mut names, mut now) = (Names::of(&past.state), past.state.cluster.now);
     let Some(last) = newest(&past.state, &names, task, framework)? else { return Ok(None) };
     let launch = Launch::from(last);
-    let life = TaskHistory::new(&last.key, &launch, &past.state, &names);
+    let history = TaskHistory::new(&last.key, &launch, &past.state, &names);
     let mut follower = Follower::new(last.key.clone(), &launch);
     follower.recall(last, killed(journal, &last.key, past.index)?, &names);
-    for decided in journal.batches(past.index + 1..=u64::MAX) {
-        if follower.is_over() {
+    for entry in journal.batches(past.index + 1..=u64::MAX) {
+        if follower.is_complete() {
             break;
         }
-        let (place, batch) = match decided {
-            Ok(decided) => decided,
+        let (place, batch) = match entry {
+            Ok(entry) => entry,
             Err(error) => {
                 now = now.max(cross(journal, error, &mut follower, &mut names)?);
                 continue;
@@ -113,10 +113,10 @@ fn tell_from(
         follower.follow(place.index, &batch, &names);
         now = now.max(batch.at);
     }
-    Ok(Some(TaskHistory { ending: follower.ending(now), steps: follower.steps, ..life }))
+    Ok(Some(TaskHistory { ending: follower.ending(now), steps: follower.steps, ..history }))
 }
 
-/// The task of this id that a state knows of and that was launched last, of one framework if it is named.
+/// Returns the most recently launched task with this id in a state, optionally within one framework.
 fn newest<'a>(
     state: &'a State,
     names: &Names,
@@ -136,7 +136,7 @@ fn newest<'a>(
     Ok(Some(last))
 }
 
-/// The first entry up to `end` that is left and asks to kill the task.
+/// Returns the first retained entry up to `end` that requests a kill of the task.
 fn killed(journal: &Journal, key: &TaskKey, end: u64) -> Result<Option<u64>, JournalError> {
     for index in journal.about(IndexKey::Task(&key.task))? {
         let batch = if index <= end { journal.batch(index)? } else { None };
@@ -148,7 +148,7 @@ fn killed(journal: &Journal, key: &TaskKey, end: u64) -> Result<Option<u64>, Jou
     Ok(None)
 }
 
-/// All tasks of this id that a state knows of, those that are over among them.
+/// Returns all tasks with this id in a state, including completed ones.
 pub(super) fn tasks<'a>(state: &'a State, id: &str) -> Vec<&'a Arc<Task>> {
     placements::tasks(state).filter(|task| &*task.key.task == id).collect()
 }

@@ -4,10 +4,10 @@ use std::fmt;
 
 use history::line::{escape, word};
 
-use super::{Before, Step, TaskHistory, lasted};
+use super::{Before, Step, TaskHistory, duration_text};
 
 impl fmt::Display for TaskHistory {
-    /// Who it was, what came before, each step on a line, and the end.
+    /// Writes the task, the earlier offers, one line per step, and the outcome.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("task ")?;
         word(f, &self.task_id)?;
@@ -50,14 +50,14 @@ impl fmt::Display for Before {
             }
             write!(f, "; {declined_with_room} of these fit the task:")?;
         }
-        for passed in &self.last {
-            let room = if passed.had_room { "fits" } else { "too small" };
-            let (offer, agent) = (&passed.offer_id, &passed.agent_id);
+        for declined_offer in &self.last {
+            let fit = if declined_offer.had_room { "fits" } else { "too small" };
+            let (offer, agent) = (&declined_offer.offer_id, &declined_offer.agent_id);
             write!(
                 f,
-                "\n{:>8}  {offer} of {agent}: {} ({room})",
-                passed.index,
-                escape(&passed.resources)
+                "\n{:>8}  {offer} of {agent}: {} ({fit})",
+                declined_offer.index,
+                escape(&declined_offer.resources)
             )?;
         }
         writeln!(f)
@@ -66,10 +66,10 @@ impl fmt::Display for Before {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let after = self.after_ms.map(|ms| format!("+{}", lasted(ms))).unwrap_or_default();
+        let after = self.after_ms.map(|ms| format!("+{}", duration_text(ms))).unwrap_or_default();
         let index = self.index.map(|index| index.to_string()).unwrap_or_default();
         write!(f, "{index:>8}  {}  {after:<10}  {}", self.time, escape(&self.what))?;
-        // all others speak for the framework or the agent that the line names
+        // Only operator calls have an origin. Other steps come from the framework or agent that the line names.
         let Some(origin) = &self.origin else { return Ok(()) };
         f.write_str(" [operator")?;
         if let Some(principal) = &self.principal {

@@ -14,7 +14,7 @@ use statemachine::{AgentId, FrameworkId, TaskState};
 use super::{TaskHistory, WhyError, why};
 use crate::WhyNot;
 
-/// A framework that declined offers, one of which had room, and launched task `t`.
+/// Records a framework that declines offers, one of which fits, and then launches task `t`.
 fn launched() -> (Tape, FrameworkId) {
     let mut tape = Tape::new();
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
@@ -34,7 +34,7 @@ fn decline(tape: &mut Tape, framework: FrameworkId) {
     tape.step("Decline", |world| world.must(decline));
 }
 
-/// On the agent with room for it.
+/// Launches `t` on the larger agent.
 fn launch(tape: &mut Tape, framework: FrameworkId, needs: &str) {
     let offers = tape.world.offers(framework).into_iter();
     let agent = |offer| (tape.world.state.offers[&offer].agent, offer);
@@ -49,26 +49,27 @@ fn launch(tape: &mut Tape, framework: FrameworkId, needs: &str) {
 }
 
 fn report(tape: &mut Tape, framework: FrameworkId, state: TaskState, number: u8) {
-    let update = |world: &mut World| world.update(framework, "t", state, number).expect("taken");
+    let update =
+        |world: &mut World| world.update(framework, "t", state, number).expect("a valid update");
     tape.step("Update", update);
     tape.step("Acknowledge", |world| world.acknowledge(framework, "t", number));
 }
 
-fn told(tape: Tape) -> TaskHistory {
+fn explained(tape: Tape) -> TaskHistory {
     let dir = tape.written();
     let journal = Journal::open(dir.path()).expect("a journal");
     why(&journal, "t", None, Moment::Now).expect("it was launched")
 }
 
 #[test]
-fn a_life_is_told_from_the_offer_to_the_last_acknowledgement() {
+fn history_covers_the_offer_to_the_last_acknowledgement() {
     let (mut tape, framework) = launched();
     report(&mut tape, framework, TaskState::Running, 1);
     report(&mut tape, framework, TaskState::Finished, 2);
     tape.step("RegisterAgent", |world| world.disconnect(AgentId(1)));
-    let life = told(tape);
-    let steps: Vec<_> = life.steps.iter().map(|step| (&*step.what, step.after_ms)).collect();
-    let offered = &*life.steps[0].what;
+    let history = explained(tape);
+    let steps: Vec<_> = history.steps.iter().map(|step| (&*step.what, step.after_ms)).collect();
+    let offered = &*history.steps[0].what;
     assert!(offered.ends_with(": cpus:4;mem:512"), "{offered}");
     let expected = [
         (offered, None),
@@ -80,25 +81,25 @@ fn a_life_is_told_from_the_offer_to_the_last_acknowledgement() {
     ];
     assert_eq!(steps, expected);
     assert_eq!(
-        life.ending,
+        history.ending,
         "TASK_FINISHED after 30ms, because it completed successfully: reported"
     );
-    let before = life.before.as_ref().expect("its launch is in the history");
+    let before = history.before.as_ref().expect("its launch is in the history");
     let found = (before.declined, before.declined_lately, before.declined_with_room);
     assert_eq!(found, (3, 3, 1), "{before:?}");
-    assert_eq!(life.agent_id.as_deref(), Some("c-S1"));
+    assert_eq!(history.agent_id.as_deref(), Some("c-S1"));
 }
 
-/// What a task that runs says of its end after `step`.
+/// Checks the outcome of a running task after `step`.
 fn check(step: impl FnOnce(&mut Tape, FrameworkId), ending: &str) {
     let (mut tape, framework) = launched();
     report(&mut tape, framework, TaskState::Running, 1);
     step(&mut tape, framework);
-    assert_eq!(told(tape).ending, ending);
+    assert_eq!(explained(tape).ending, ending);
 }
 
 #[test]
-fn the_end_has_a_reason() {
+fn outcome_names_its_cause() {
     check(|_, _| {}, "TASK_RUNNING at the newest entry, 20ms after it was accepted");
     let kill = |tape: &mut Tape, framework| {
         let kill = Kill { framework, task: "t".into(), agent: None, policy: Bytes::new() };
@@ -118,9 +119,9 @@ fn the_end_has_a_reason() {
     check(teardown, "TASK_KILLED after 30ms, because its framework was removed at 14");
 }
 
-/// semantics 263
+/// The default executor kills the whole group when one task fails.
 #[test]
-fn a_task_that_is_killed_with_its_group_says_who_failed() {
+fn task_killed_with_its_group_names_the_failed_task() {
     let mut tape = Tape::new();
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
     let agent = tape.step("RegisterAgent", |world| world.agent("cpus:4;mem:512"));
@@ -132,19 +133,21 @@ fn a_task_that_is_killed_with_its_group_says_who_failed() {
     for (task, state) in
         [("v", TaskState::Finished), ("u", TaskState::Failed), ("t", TaskState::Killed)]
     {
-        tape.step("Update", |world| world.update(framework, task, state, 1).expect("taken"));
+        tape.step("Update", |world| {
+            world.update(framework, task, state, 1).expect("a valid update")
+        });
     }
-    let life = told(tape);
-    let [.., failed, _] = &life.steps[..] else { panic!("no steps: {life}") };
+    let history = explained(tape);
+    let [.., failed, _] = &history.steps[..] else { panic!("no steps: {history}") };
     assert_eq!(failed.what, "u of its group failed: reported");
     let index = failed.index.expect("in the history");
     let expected =
         format!("TASK_KILLED after 30ms, because u of its group failed at {index}: reported");
-    assert_eq!(life.ending, expected);
+    assert_eq!(history.ending, expected);
 }
 
 #[test]
-fn only_who_has_time_left_to_come_back_is_said_to() {
+fn reconnect_deadline_is_shown_only_if_time_remains() {
     for (cause, expected) in [
         (Cause::Closed, "its agent disconnected; it has 10m to reconnect"),
         (Cause::Silent, "its agent disconnected"),
@@ -155,25 +158,28 @@ fn only_who_has_time_left_to_come_back_is_said_to() {
             let session = world.state.agents[&agent].session().expect("connected");
             world.must(Disconnect { agent, session, cause })
         });
-        let life = told(tape);
-        assert!(life.steps.iter().any(|step| step.what == expected), "{life}");
+        let history = explained(tape);
+        assert!(history.steps.iter().any(|step| step.what == expected), "{history}");
     }
 }
 
 #[test]
-fn a_refused_task_says_why() {
+fn rejected_task_gives_the_validation_error() {
     let mut tape = Tape::new();
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
     tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
     tape.step("Allocate", World::allocate);
     launch(&mut tape, framework, "cpus:2;mem:32");
-    let life = told(tape);
-    assert!(life.ending.starts_with("TASK_ERROR after 0s, because it is invalid: Total"), "{life}");
+    let history = explained(tape);
+    assert!(
+        history.ending.starts_with("TASK_ERROR after 0s, because it is invalid: Total"),
+        "{history}"
+    );
 }
 
-/// Its launch has left the history, and a state that still knew of it has not.
+/// The launch is pruned, but a snapshot still contains the task.
 #[test]
-fn what_is_left_of_a_life_is_told() {
+fn history_with_a_pruned_launch_comes_from_a_snapshot() {
     let (mut tape, framework) = launched();
     report(&mut tape, framework, TaskState::Running, 1);
     for _ in 0..40 {
@@ -188,17 +194,17 @@ fn what_is_left_of_a_life_is_told() {
         config.retention.max_bytes = Some(1);
     });
     let journal = Journal::open(dir.path()).expect("a journal");
-    let life = why(&journal, "t", None, Moment::Now).expect("still known");
-    assert_eq!(life.before, None);
-    let steps: Vec<_> = life.steps.iter().map(|it| (it.index.is_some(), &*it.what)).collect();
+    let history = why(&journal, "t", None, Moment::Now).expect("still known");
+    assert_eq!(history.before, None);
+    let steps: Vec<_> = history.steps.iter().map(|it| (it.index.is_some(), &*it.what)).collect();
     let expected = [
         (false, "it was launched on c-S1"),
         (false, "TASK_RUNNING from the master (REASON_COMMAND_EXECUTOR_FAILED): reported"),
         (true, "TASK_FINISHED from the master (REASON_COMMAND_EXECUTOR_FAILED): reported"),
         (true, "its framework acknowledged TASK_FINISHED"),
     ];
-    assert_eq!(steps, expected, "{life}");
-    assert!(life.ending.starts_with("TASK_FINISHED after "), "{life}");
+    assert_eq!(steps, expected, "{history}");
+    assert!(history.ending.starts_with("TASK_FINISHED after "), "{history}");
     let error = why(&journal, "tt", None, Moment::Now).expect_err("no such task").to_string();
     assert!(error.contains("did you mean t?"), "{error}");
     let asked = WhyNot::of_task(&journal, "t", None).expect("still known");
@@ -207,9 +213,9 @@ fn what_is_left_of_a_life_is_told() {
     WhyNot::of_task(&journal, "tt", None).expect_err("no such task");
 }
 
-/// What the archive lacks, the state after it may still know.
+/// The state after a gap may have what the archive lacks.
 #[test]
-fn a_life_goes_on_behind_a_gap() {
+fn history_continues_after_a_gap() {
     let agents = |tape: &mut Tape, count| {
         for _ in 0..count {
             tape.step("RegisterAgent", |world| world.agent("cpus:1;mem:64"));
@@ -228,11 +234,11 @@ fn a_life_goes_on_behind_a_gap() {
     let (dir, journal) = with_gap(&tape.batches(), start..end);
     let (first, last) = journal.gaps().next().expect("a gap");
     let ending = |journal: &Journal| why(journal, "t", None, Moment::Now).expect("known").ending;
-    let told = ending(&journal);
-    assert!(told.starts_with("TASK_KILLED after "), "{told}");
-    assert!(told.ends_with("because its framework requested a kill: reported"), "{told}");
+    let explained = ending(&journal);
+    assert!(explained.starts_with("TASK_KILLED after "), "{explained}");
+    assert!(explained.ends_with("because its framework requested a kill: reported"), "{explained}");
 
-    // without that state nobody knows
+    // Without that state, the outcome is unknown.
     let archive = dir.path().join("archive");
     for dir in [dir.path(), &archive] {
         let name = format!("snapshot-{last:020}-");
@@ -251,9 +257,9 @@ fn a_life_goes_on_behind_a_gap() {
     assert_eq!(ending(&journal), expected);
 }
 
-/// Only the state after the gap knows of its launch.
+/// Only the state after the gap records the launch.
 #[test]
-fn a_task_that_was_launched_in_a_gap_is_known() {
+fn task_launched_in_a_gap_is_found() {
     let mut tape = Tape::new();
     let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
     for _ in 0..20 {
@@ -267,13 +273,13 @@ fn a_task_that_was_launched_in_a_gap_is_known() {
     }
     let (_dir, journal) = with_gap(&tape.batches(), start..start + 1);
     let (first, last) = journal.gaps().next().expect("a gap");
-    let life = why(&journal, "t", None, Moment::Index(last + 1)).expect("known since");
-    assert_eq!((life.before, &*life.steps[0].what), (None, "it was launched on c-S19"));
+    let history = why(&journal, "t", None, Moment::Index(last + 1)).expect("known since");
+    assert_eq!((history.before, &*history.steps[0].what), (None, "it was launched on c-S19"));
     why(&journal, "t", None, Moment::Index(first - 1)).expect_err("not launched yet");
 }
 
 #[test]
-fn which_task_is_meant_has_to_be_clear() {
+fn ambiguous_and_unknown_tasks_are_rejected() {
     let (mut tape, _) = launched();
     let other = tape.step("Subscribe", |world| world.framework(&["other"]));
     tape.step("Allocate", World::allocate);

@@ -15,11 +15,10 @@ use statemachine::{Context, Settings, State};
 
 use crate::why::{WhyError, find, recall};
 
-/// Runs the allocator again on the state of that moment. `settings` are the leader's flags, which are in
-/// no journal.
+/// Reruns the allocator on the state at a moment. `settings` are the leader's flags, which are not journaled.
 ///
 /// # Errors
-/// When the moment is outside of the history, or what is asked about was not known then.
+/// Fails if the moment is outside the history or the query names something unknown at that moment.
 pub fn why_not(
     journal: &Journal,
     asked: &WhyNot,
@@ -29,7 +28,7 @@ pub fn why_not(
     let past = journal.past(at)?;
     let question = asked.question(&past.state, &format!("at index {}", past.index))?;
     let mut now = past.state.cluster.now;
-    // refusals run out while nothing is decided, too
+    // Offer filters also expire between entries.
     if let Moment::Time(time) = at {
         now = now.max(time);
     }
@@ -61,7 +60,7 @@ impl WhyNot {
     /// Takes the framework, role and resources from the last launch of a task.
     ///
     /// # Errors
-    /// When there was no such task, or it is not clear which is meant.
+    /// Fails if the task is unknown or ambiguous.
     pub fn of_task(
         journal: &Journal,
         task: &str,
@@ -82,7 +81,7 @@ impl WhyNot {
     }
 }
 
-/// The sums of scalars among these.
+/// Sums the scalar resources by name.
 pub fn amounts(resources: &Resources) -> Amounts {
     let mut amounts = Amounts::new();
     for resource in resources {
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
     use history::testing::Tape;
 
-    /// The verdict on the only agent, at each index.
+    /// Checks the verdict for the only agent at each of the last four entries.
     fn check(asked: impl Fn(&Journal) -> WhyNot, expected: &[&str]) {
         let mut tape = Tape::new();
         let framework = tape.step("Subscribe", |world| world.framework(&["eng"]));
@@ -124,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_is_explained_as_the_present_is() {
+    fn verdicts_follow_the_historical_state() {
         let any = |_: &Journal| WhyNot { framework: "c-0000".into(), ..WhyNot::default() };
         check(any, &["-", "NEXT", "OFFERED", "NEXT"]);
         let of_task = |journal: &Journal| WhyNot::of_task(journal, "t", None).expect("a task");

@@ -8,45 +8,46 @@ use statemachine::{AgentId, Event, FrameworkId, Role, TaskKey, TaskState};
 use super::simulate::Simulation;
 
 impl Simulation<'_> {
-    /// Roles for which a framework wants nothing.
+    /// Returns the roles for which a framework has no pending runs.
     fn idle(&self, framework: FrameworkId, roles: &[Role]) -> Vec<Role> {
         let waits = |role: &&Role| !self.waiting.contains_key(&(framework, (*role).clone()));
         roles.iter().filter(waits).cloned().collect()
     }
 
-    /// What came from outside. Frameworks stay until all that they wanted has run, and leaders do not change.
+    /// Applies a recorded external event. Frameworks stay until all their runs have finished, and leader changes are
+    /// ignored.
     pub(super) fn take(&mut self, event: &Event) {
         match event {
             Event::FrameworkSubscribed(event) => {
                 let suppressed = self.idle(event.id, &event.description.roles);
-                self.fold(FrameworkSubscribed { suppressed, ..event.clone() });
+                self.apply_event(FrameworkSubscribed { suppressed, ..event.clone() });
             }
             Event::FrameworkResubscribed(event) => {
                 let suppressed = self.idle(event.id, &event.description.roles);
                 let (event, discarded) = (event.clone(), Vec::new());
-                self.fold(FrameworkResubscribed { suppressed, discarded, ..event });
+                self.apply_event(FrameworkResubscribed { suppressed, discarded, ..event });
             }
             Event::FrameworkUpdated(event) => {
                 let suppressed = self.idle(event.id, &event.description.roles);
                 let (event, rescinded) = (event.clone(), Vec::new());
-                self.fold(FrameworkUpdated { suppressed, rescinded, ..event });
+                self.apply_event(FrameworkUpdated { suppressed, rescinded, ..event });
             }
             Event::FrameworkRemoved(event) => {
                 let ended = self.state.executors.keys().filter(|key| key.framework == event.id);
                 for key in ended.cloned().collect::<Vec<_>>() {
-                    self.fold(ExecutorEnded { key, status: 0 });
+                    self.apply_event(ExecutorEnded { key, status: 0 });
                 }
             }
-            Event::ExecutorEnded(event) => self.fold(event.clone()),
+            Event::ExecutorEnded(event) => self.apply_event(event.clone()),
             Event::WeightsUpdated(event) => {
                 let mut event = event.clone();
                 event.weights.retain(|(role, _)| !self.fixed.contains(role));
-                self.fold(event);
+                self.apply_event(event);
             }
             Event::QuotasUpdated(event) => {
                 let mut event = event.clone();
                 event.quotas.retain(|(role, _)| !self.fixed.contains(role));
-                self.fold(event);
+                self.apply_event(event);
             }
             other => self.take_agent(other),
         }
@@ -69,39 +70,39 @@ impl Simulation<'_> {
             return;
         }
         match event {
-            Event::AgentReregistered(event) => self.come_back(event),
+            Event::AgentReregistered(event) => self.reregister(event),
             Event::AgentRegistered(_)
             | Event::AgentDisconnected(_)
             | Event::AgentDeactivated(_)
-            | Event::AgentReactivated(_) => self.fold(event.clone()),
+            | Event::AgentReactivated(_) => self.apply_event(event.clone()),
             Event::AgentUnreachable(_) => {
                 for (key, run) in self.running_on(id) {
                     if self.was_on(run, id) {
                         self.runs[run].release(self.now);
-                        self.turn(&key, TaskState::Unreachable);
+                        self.set_task_state(&key, TaskState::Unreachable);
                     } else {
                         self.stop(&key);
-                        self.want_rest(run);
+                        self.requeue(run);
                     }
                 }
-                self.fold(event.clone());
+                self.apply_event(event.clone());
             }
             _ => {
                 self.lose_tasks(id);
-                self.fold(event.clone());
+                self.apply_event(event.clone());
             }
         }
     }
 
-    /// It has what it had here, whatever was reserved on it in the meantime, and what still runs on it.
-    fn come_back(&mut self, event: &AgentReregistered) {
+    /// Reregisters an agent with its simulated resources, ignoring recorded reservations, and resumes its runs.
+    fn reregister(&mut self, event: &AgentReregistered) {
         let Some(agent) = self.state.agents.get(&event.id) else { return };
         if !agent.is_reachable() {
             let total = agent.total.filtered(|it| !it.revocable);
-            self.fold(AgentReregistered { total, ..event.clone() });
+            self.apply_event(AgentReregistered { total, ..event.clone() });
             for (key, run) in self.running_on(event.id) {
                 self.runs[run].hold(self.now);
-                self.turn(&key, TaskState::Running);
+                self.set_task_state(&key, TaskState::Running);
             }
         }
     }
@@ -117,12 +118,12 @@ impl Simulation<'_> {
             if let Some(run) = self.stop(&key)
                 && !self.was_on(run, agent)
             {
-                self.want_rest(run);
+                self.requeue(run);
             }
         }
     }
 
-    /// Whether a run was on that agent by now in truth, too: what became of it there is known.
+    /// Returns whether a run had really started on that agent by now, in which case its outcome there is recorded.
     fn was_on(&self, run: usize, agent: AgentId) -> bool {
         let run = &self.record.runs[run];
         run.agent == agent && run.started().is_some_and(|at| at <= self.now)
