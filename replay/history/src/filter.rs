@@ -84,7 +84,7 @@ impl Field {
             Self::Event => Some(&*line.event),
             Self::Cause => line.cause.as_deref(),
             Self::Principal => line.principal.as_deref(),
-            _ => None,
+            Self::Framework | Self::Task | Self::Agent | Self::Offer | Self::Role => None,
         };
         own.into_iter().chain(self.named(&line.facts))
     }

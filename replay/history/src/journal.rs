@@ -143,9 +143,12 @@ impl Journal {
             self.batches(start..=end.min(start + ELECTION_SEARCH_ENTRIES)).map_while(Result::ok);
         let mut events =
             begin.flat_map(|(_, batch)| batch.records).flat_map(|record| record.events);
-        let elected = events.find_map(|event| match event {
-            Event::LeaderElected(elected) => Some(elected.cluster.clone()),
-            _ => None,
+        let elected = events.find_map(|event| {
+            if let Event::LeaderElected(elected) = event {
+                Some(elected.cluster.clone())
+            } else {
+                None
+            }
         });
         elected.or_else(|| {
             let base = decode(self.reader.snapshot(end).ok()??).ok();

@@ -4,9 +4,13 @@
 //! The master serves `/events` and `/explain` with this crate. The `replay` crate builds the analysis
 //! tools on it.
 
+// A new event must not compile until every `match` over events handles it; see `history::any_of`.
+#![deny(clippy::wildcard_enum_match_arm)]
+
 pub mod batches;
 pub mod decoded;
 pub mod describer;
+mod event_pattern;
 pub mod explanation;
 mod extent;
 pub mod facts;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, State};
 
+use crate::any_of;
 use crate::journal::{Journal, JournalError};
 use crate::offered::OfferOwners;
 use crate::placements::Placements;
@@ -83,7 +84,21 @@ impl Names {
         let (first, created) = match event {
             Event::OffersMade(created) => (created.first, created.offers.len()),
             Event::InverseOffersMade(created) => (created.first, created.offers.len()),
-            _ => (None, 0),
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
+                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
+                InverseOffersAnswered, LeaderElected, MachinesDowned, MachinesUpped,
+                MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
+                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
+                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
+                TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused, TaskUpdated,
+                WeightsUpdated
+            } => (None, 0),
         };
         self.offered.learn(event, first.or(self.next_offer.map(OfferId)));
         if let Some(next) = &mut self.next_offer {

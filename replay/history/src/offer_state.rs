@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use statemachine::offer::OffersMade;
 use statemachine::{AgentId, Batch, Event, FrameworkId, OfferId, State, apply};
 
+use crate::any_of;
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
 use crate::past::{Past, PastError};
@@ -94,7 +95,19 @@ fn removes(event: &Event, id: OfferId) -> bool {
         Event::OffersRescinded(it) => it.offers.contains(&id),
         Event::FrameworkResubscribed(it) => it.discarded.contains(&id),
         Event::FrameworkUpdated(it) => it.rescinded.contains(&id),
-        _ => false,
+        any_of! {
+            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
+            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
+            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
+            FrameworkStopped, FrameworkSubscribed, GroupLaunched, HistoryForgotten,
+            InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped,
+            MaintenanceScheduled, OffersFiltered, OffersMade, OperationAcknowledged,
+            OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
+            RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
+            TaskRefused, TaskUpdated, WeightsUpdated
+        } => false,
     }
 }
 

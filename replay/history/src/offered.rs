@@ -6,6 +6,8 @@ use imbl::OrdMap;
 use statemachine::offer::Offer;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Role, State};
 
+use crate::any_of;
+
 /// Maximum number of tracked offers; the oldest are dropped. No event lists the offers removed with an agent or a
 /// framework.
 const TRACKED_MAX: usize = 1 << 17;
@@ -58,7 +60,19 @@ impl OfferOwners {
             Event::InverseOffersAnswered(it) => self.remove_all(&it.offers),
             Event::FrameworkResubscribed(it) => self.remove_all(&it.discarded),
             Event::FrameworkUpdated(it) => self.remove_all(&it.rescinded),
-            _ => {}
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkStopped, FrameworkSubscribed,
+                GroupLaunched, HistoryForgotten, LeaderElected, MachinesDowned, MachinesUpped,
+                MaintenanceScheduled, OffersFiltered, OperationAcknowledged, OperationRefused,
+                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
+                RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
+                TaskRefused, TaskUpdated, WeightsUpdated
+            } => {}
         }
     }
 

@@ -6,6 +6,8 @@ use imbl::OrdMap;
 use statemachine::task::Task;
 use statemachine::{AgentId, Event, Role, State, TaskKey};
 
+use crate::any_of;
+
 /// The agents and roles of non-terminal tasks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Placements {
@@ -70,7 +72,20 @@ impl Placements {
                     self.remove_task(&key);
                 }
             }
-            _ => {}
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed,
+                FrameworkUpdated, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
+                LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted,
+                OffersDeclined, OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
+                OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted,
+                RolesRevived, RolesSuppressed, TaskAcknowledged, TaskKillRequested, TaskRefused,
+                TaskUpdated, WeightsUpdated
+            } => {}
         }
     }
 

@@ -6,6 +6,7 @@ use statemachine::maintenance::InverseOffersMade;
 use statemachine::offer::OffersMade;
 use statemachine::{AgentId, Batch, Event, FrameworkId, OfferId, OperationKey, TaskId};
 
+use crate::any_of;
 use crate::journal::Journal;
 
 /// This many consecutive offers share an index key. Offers are created together, and one key per offer would make the
@@ -109,7 +110,13 @@ fn index_keys<'a>(event: &'a Event, emit: &mut impl FnMut(IndexKey<'a>)) {
         Event::FrameworkAdopted(it) => emit(IndexKey::Framework(it.id)),
         Event::TaskAdopted(it) => emit(IndexKey::Task(&it.key.task)),
         Event::MaintenanceScheduled(_) => emit(IndexKey::Schedule),
-        _ => {}
+        any_of! {
+            AgentDrained, AgentNamed, AgentOversubscribed, AgentReactivated, CallRemembered,
+            EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
+            FeatureLevelRaised, FrameworkStopped, HistoryForgotten, LeaderElected, MachinesDowned,
+            MachinesUpped, OffersFiltered, QuotasUpdated, ResourcesConverted, RolesRevived,
+            RolesSuppressed, WeightsUpdated
+        } => {}
     }
 }
 

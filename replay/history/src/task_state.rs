@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::{AgentId, Batch, Event, FrameworkId, Retention, State, TaskId, Time, apply};
 
+use crate::any_of;
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
 use crate::past::{Past, PastError};
@@ -64,7 +65,9 @@ impl Journal {
         match at {
             Moment::Index(index) if index > last => Err(self.outside(at)),
             Moment::Index(index) if index < self.first() => Ok(None),
-            at => Ok(Some(*self.range(Moment::Index(self.first()), at)?.end().min(&last))),
+            Moment::Index(_) | Moment::Time(_) | Moment::Now => {
+                Ok(Some(*self.range(Moment::Index(self.first()), at)?.end().min(&last)))
+            }
         }
     }
 
@@ -114,7 +117,21 @@ impl TaskScope {
             Event::GroupLaunched(it) if it.tasks.iter().any(|it| it.id == task) => {
                 Some((it.framework, it.agent))
             }
-            _ => None,
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
+                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
+                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
+                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
+                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
+                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
+                RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
+                TaskRefused, TaskUpdated, WeightsUpdated
+            } => None,
         });
         let (frameworks, agents): (BTreeSet<_>, BTreeSet<_>) = placements.unzip();
         (!agents.is_empty()).then_some(Self { task, frameworks, agents })
@@ -135,7 +152,18 @@ impl TaskScope {
             Event::FrameworkAdopted(it) => self.frameworks.contains(&it.id),
             Event::TaskAdopted(it) => it.key.task == self.task,
             Event::AgentForgotten(it) => self.agents.contains(&it.id),
-            _ => false,
+            any_of! {
+                AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining, AgentGone,
+                AgentOversubscribed, AgentReactivated, AgentReregistered, AgentUnreachable,
+                AgentUnregistered, AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted,
+                ExecutorEnded, ExecutorShutdownRequested, FeatureLevelRaised, FrameworkDisconnected,
+                FrameworkResubscribed, FrameworkStopped, FrameworkUpdated, HistoryForgotten,
+                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
+                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
+                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
+                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
+                RolesSuppressed, TaskRefused, WeightsUpdated
+            } => false,
         }
     }
 

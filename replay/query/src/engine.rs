@@ -91,7 +91,7 @@ impl Engine {
             Moment::Time(time) if time >= self.store.source.newest().state.cluster.now => {
                 Moment::Now
             }
-            at => at,
+            at @ (Moment::Index(_) | Moment::Time(_) | Moment::Now) => at,
         };
         let (journal, _) = self.store.journal(Moment::Now)?;
         let story = match why(&journal, task, framework, at) {

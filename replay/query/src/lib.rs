@@ -3,6 +3,9 @@
 //!
 //! [`Engine`] turns a [`Request`] into JSON. It blocks and knows nothing of HTTP.
 
+// A new event must not compile until every `match` over events handles it; see `history::any_of`.
+#![deny(clippy::wildcard_enum_match_arm)]
+
 mod audit;
 mod engine;
 mod frame;

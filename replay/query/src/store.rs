@@ -91,7 +91,7 @@ impl Store {
             Moment::Time(time) if time >= newest.state.cluster.now => {
                 Ok(self.live(newest, u64::MAX))
             }
-            _ => self.replay(at),
+            Moment::Index(_) | Moment::Time(_) => self.replay(at),
         }
     }
 
@@ -107,7 +107,7 @@ impl Store {
         let index = match at {
             Moment::Index(index) if index <= committed => index,
             Moment::Time(time) => journal.first_since(time.after_ms(1))?.saturating_sub(1),
-            _ => return Err(journal.outside(at).into()),
+            Moment::Index(_) | Moment::Now => return Err(journal.outside(at).into()),
         };
         // A time before the first retained state also maps to an index. `Journal::past` rejects it.
         let precedes = |frame: &Frame| {

@@ -40,7 +40,7 @@ impl Goal {
     pub(super) fn entries(&self) -> Option<&[u64]> {
         match self {
             Self::Event(_, _, entries) => entries.as_deref(),
-            _ => None,
+            Self::Text(_) | Self::Violation | Self::Change(_) => None,
         }
     }
 

@@ -18,13 +18,13 @@ fn no_tool_reveals_a_secret() {
     let task: TaskInfo = protocol::json::from_slice(TASK.as_bytes()).expect("a task");
     let mut batches = story();
     for batch in &mut batches {
-        match &mut batch.records[0].events[0] {
-            Event::TaskLaunched(it) => it.payload = protocol::pb::to_vec(&task).into(),
-            Event::TaskUpdated(it) => {
-                Arc::make_mut(&mut it.status).message =
-                    Some("cannot fetch ftp://me:hunter2@host/a".into());
-            }
-            _ => {}
+        let event = &mut batch.records[0].events[0];
+        if let Event::TaskLaunched(it) = event {
+            it.payload = protocol::pb::to_vec(&task).into();
+        }
+        if let Event::TaskUpdated(it) = event {
+            Arc::make_mut(&mut it.status).message =
+                Some("cannot fetch ftp://me:hunter2@host/a".into());
         }
     }
     let dir = written(batches.into_iter().map(Step::Batch).collect());

@@ -1,6 +1,7 @@
 //! Replays external events in the simulation: framework, agent and operator changes.
 
-use statemachine::agent::AgentReregistered;
+use history::any_of;
+use statemachine::agent::{self, AgentReregistered};
 use statemachine::framework::{FrameworkResubscribed, FrameworkSubscribed, FrameworkUpdated};
 use statemachine::task::ExecutorEnded;
 use statemachine::{AgentId, Event, FrameworkId, Role, TaskKey, TaskState};
@@ -49,47 +50,54 @@ impl Simulation<'_> {
                 event.quotas.retain(|(role, _)| !self.fixed.contains(role));
                 self.apply_event(event);
             }
-            other => self.take_agent(other),
+            Event::AgentRegistered(agent::AgentRegistered { id, .. })
+            | Event::AgentReregistered(agent::AgentReregistered { id, .. })
+            | Event::AgentDisconnected(agent::AgentDisconnected { id, .. })
+            | Event::AgentDeactivated(agent::AgentDeactivated { id, .. })
+            | Event::AgentReactivated(agent::AgentReactivated { id, .. })
+            | Event::AgentDraining(agent::AgentDraining { id, .. })
+            | Event::AgentUnreachable(agent::AgentUnreachable { id, .. })
+            | Event::AgentUnregistered(agent::AgentUnregistered { id, .. })
+            | Event::AgentGone(agent::AgentGone { id, .. })
+                if self.gone.contains(id) => {}
+            Event::AgentReregistered(event) => self.reregister(event),
+            any_of! { AgentDeactivated, AgentDisconnected, AgentReactivated, AgentRegistered } => {
+                self.apply_event(event.clone());
+            }
+            Event::AgentUnreachable(it) => {
+                self.suspend_tasks(it.id);
+                self.apply_event(event.clone());
+            }
+            Event::AgentDraining(agent::AgentDraining { id, .. })
+            | Event::AgentUnregistered(agent::AgentUnregistered { id, .. })
+            | Event::AgentGone(agent::AgentGone { id, .. }) => {
+                self.lose_tasks(*id);
+                self.apply_event(event.clone());
+            }
+            any_of! {
+                AgentAdopted, AgentDrained, AgentForgotten, AgentNamed, AgentOversubscribed,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkStopped, GroupLaunched, HistoryForgotten,
+                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
+                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
+                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
+                OperationsFinished, ResourcesConverted, RolesRevived, RolesSuppressed,
+                TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
+                TaskUpdated
+            } => {}
         }
     }
 
-    fn take_agent(&mut self, event: &Event) {
-        let id = match event {
-            Event::AgentRegistered(event) => event.id,
-            Event::AgentReregistered(event) => event.id,
-            Event::AgentDisconnected(event) => event.id,
-            Event::AgentDeactivated(event) => event.id,
-            Event::AgentReactivated(event) => event.id,
-            Event::AgentDraining(event) => event.id,
-            Event::AgentUnreachable(event) => event.id,
-            Event::AgentUnregistered(event) => event.id,
-            Event::AgentGone(event) => event.id,
-            _ => return,
-        };
-        if self.gone.contains(&id) {
-            return;
-        }
-        match event {
-            Event::AgentReregistered(event) => self.reregister(event),
-            Event::AgentRegistered(_)
-            | Event::AgentDisconnected(_)
-            | Event::AgentDeactivated(_)
-            | Event::AgentReactivated(_) => self.apply_event(event.clone()),
-            Event::AgentUnreachable(_) => {
-                for (key, run) in self.running_on(id) {
-                    if self.was_on(run, id) {
-                        self.runs[run].release(self.now);
-                        self.set_task_state(&key, TaskState::Unreachable);
-                    } else {
-                        self.stop(&key);
-                        self.requeue(run);
-                    }
-                }
-                self.apply_event(event.clone());
-            }
-            _ => {
-                self.lose_tasks(id);
-                self.apply_event(event.clone());
+    /// Marks the runs that really were on an agent unreachable, and requeues the others.
+    fn suspend_tasks(&mut self, agent: AgentId) {
+        for (key, run) in self.running_on(agent) {
+            if self.was_on(run, agent) {
+                self.runs[run].release(self.now);
+                self.set_task_state(&key, TaskState::Unreachable);
+            } else {
+                self.stop(&key);
+                self.requeue(run);
             }
         }
     }

@@ -182,7 +182,7 @@ fn start(journal: &Journal, from: Moment) -> Result<Past, PastError> {
             let before = journal.first_since(time)?.saturating_sub(1);
             Moment::Index(before.max(journal.extent()?.first))
         }
-        other => other,
+        Moment::Index(_) | Moment::Now => from,
     };
     let mut past = journal.past(moment)?;
     let next = journal.batches_left(past.index + 1..=u64::MAX).next().transpose()?;

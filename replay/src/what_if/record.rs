@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use history::any_of;
 use history::decoded::Decoded;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
@@ -192,7 +193,19 @@ impl WorkloadReader {
                 let holds = !event.latest.is_terminal() && event.latest != TaskState::Unreachable;
                 self.set_holding(&event.key, holds, at);
             }
-            other => self.read_other(other, at),
+            any_of! {
+                AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining, AgentForgotten,
+                AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated, AgentRegistered,
+                AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
+                CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkDisconnected,
+                FrameworkRemoved, FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed,
+                FrameworkUpdated, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
+                LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersMade,
+                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
+                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
+                TaskAdopted, TaskKillRequested, TaskRefused, WeightsUpdated
+            } => self.read_other(event, at),
         }
     }
 
@@ -246,7 +259,17 @@ impl WorkloadReader {
             | Event::AgentUnreachable(_)
             | Event::AgentUnregistered(_)
             | Event::AgentGone(_) => {}
-            _ => return,
+            any_of! {
+                AgentAdopted, AgentDrained, AgentForgotten, AgentOversubscribed, AgentsSpared,
+                CallRemembered, EpochStarted, ExecutorAdopted, ExecutorShutdownRequested,
+                FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkStopped,
+                GroupLaunched, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
+                LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted,
+                OffersDeclined, OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
+                OperationRefused, OperationsFinished, ResourcesConverted, RolesSuppressed,
+                TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
+                TaskUpdated
+            } => return,
         }
         self.record.events.push((at, event.clone()));
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use history::any_of;
 use history::explanation::agent_named;
 use history::filter::Field;
 use history::past::Past;
@@ -22,9 +23,8 @@ pub(super) fn agents(
         statemachine::apply(&mut named, *at, event, &mut Vec::new());
     }
     let state = &named;
-    let registered = record.events.iter().filter_map(|(_, event)| match event {
-        Event::AgentRegistered(it) => Some(it.id),
-        _ => None,
+    let registered = record.events.iter().filter_map(|(_, event)| {
+        if let Event::AgentRegistered(it) = event { Some(it.id) } else { None }
     });
     let known: BTreeSet<AgentId> = state.agents.keys().copied().chain(registered).collect();
     let find = |text: &String| {
@@ -49,7 +49,19 @@ pub(super) fn check_roles(
         Event::FrameworkSubscribed(it) => &it.description.roles[..],
         Event::FrameworkResubscribed(it) => &it.description.roles[..],
         Event::FrameworkUpdated(it) => &it.description.roles[..],
-        _ => &[],
+        any_of! {
+            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
+            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
+            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
+            FrameworkStopped, GroupLaunched, HistoryForgotten, InverseOffersAnswered,
+            InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled,
+            OffersAccepted, OffersDeclined, OffersFiltered, OffersMade, OffersRescinded,
+            OperationAcknowledged, OperationRefused, OperationsFinished, QuotasUpdated,
+            ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged, TaskAdopted,
+            TaskKillRequested, TaskLaunched, TaskRefused, TaskUpdated, WeightsUpdated
+        } => &[],
     }));
     let quotas = changes.guarantees.iter().chain(&changes.limits).map(|(role, _)| role);
     let mut requested = changes.weights.iter().map(|(role, _)| role).chain(quotas);

@@ -85,7 +85,15 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
                 format!("{summary}: {}", self.list(&self.unmet_guarantees(role), "guarantee"))
             }
             Verdict::Unfit(Obstacle::Constraints) => summary + &self.constraints(role),
-            _ => return summary,
+            Verdict::Offered(_)
+            | Verdict::Next
+            | Verdict::Drawn
+            | Verdict::OthersFirst(_)
+            | Verdict::Inactive(_)
+            | Verdict::Unfit(_)
+            | Verdict::Reserved(_)
+            | Verdict::Taken(_)
+            | Verdict::Used(_) => return summary,
         };
         self.cached.insert(key, message.clone());
         message

@@ -62,7 +62,7 @@ impl fmt::Display for Change {
         let write_fact = |f: &mut fmt::Formatter<'_>, fact: &Fact| match fact {
             Fact::Number(number) => write!(f, "{number}"),
             fact if fact.is_empty() => f.write_str("none"),
-            fact => word(f, &fact.to_string()),
+            Fact::Text(_) | Fact::List(_) => word(f, &fact.to_string()),
         };
         f.write_str(match (&self.before, &self.after) {
             (None, _) => "+",

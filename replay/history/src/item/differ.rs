@@ -57,10 +57,9 @@ fn compared(before: &State, after: &State) -> Vec<(Item, Option<Facts>, Option<F
         let completed = [before, after].into_iter().flat_map(|state| &state.completed_frameworks);
         items.extend(completed.map(|it| Item::Framework(it.framework.id)));
     }
-    let frameworks = items.iter().filter_map(|item| match item {
-        Item::Framework(id) => Some(*id),
-        _ => None,
-    });
+    let frameworks = items
+        .iter()
+        .filter_map(|item| if let Item::Framework(id) = item { Some(*id) } else { None });
     let frameworks = frameworks.collect();
     let views = [before, after].map(|state| View::new(state, &frameworks));
     items.extend(views.iter().flat_map(View::ended).cloned().map(Item::Task));

@@ -65,7 +65,12 @@ impl Kind {
         match self {
             Self::Executor | Self::Volume => 3,
             Self::Task | Self::Operation | Self::Reservation => 2,
-            _ => 1,
+            Self::Cluster
+            | Self::Framework
+            | Self::Agent
+            | Self::Offer
+            | Self::Role
+            | Self::Machine => 1,
         }
     }
 }

@@ -32,6 +32,7 @@ pub(crate) fn is_failure(state: TaskState) -> bool {
     state.is_terminal() && !matches!(state, TaskState::Finished | TaskState::Killed)
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "`is_failure` classifies the other states")]
 fn phase(state: TaskState) -> &'static str {
     match state {
         TaskState::Finished => "finished",

@@ -143,6 +143,7 @@ impl Ending {
         Some(index.map_or_else(|| requester.to_owned(), |index| format!("{requester} at {index}")))
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other terminal states are losses")]
     fn cause(&self, status: &Status) -> String {
         let reason = match status.reason.and_then(describer::reason) {
             Some("REASON_CONTAINER_LIMITATION_MEMORY") if self.is_command_task => Some(COMMAND_OOM),

@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use history::any_of;
 use history::filter::Field;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
@@ -90,7 +91,20 @@ fn launch(event: &Event, task: &str, index: u64, at: Time) -> Option<Launch> {
             })
         }
         Event::TaskRefused(it) if &*it.task == task => Some(rejected(it.framework, it.agent)),
-        _ => None,
+        any_of! {
+            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
+            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
+            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
+            FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed, FrameworkUpdated,
+            HistoryForgotten, InverseOffersAnswered, InverseOffersMade, LeaderElected,
+            MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined,
+            OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
+            OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed,
+            TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
+            TaskUpdated, WeightsUpdated
+        } => None,
     }
 }
 

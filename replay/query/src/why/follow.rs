@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use history::any_of;
 use history::describer;
 use history::moment;
 use history::names::Names;
@@ -66,9 +67,8 @@ impl<'a> Follower<'a> {
         let is_launch = |event: &Event| self.is_launch(event);
         let record = batch.records.iter().find(|record| record.events.iter().any(is_launch));
         let events = record.into_iter().flat_map(|record| &record.events);
-        let accepted = events.filter_map(|event| match event {
-            Event::OffersAccepted(event) => Some(&event.offers),
-            _ => None,
+        let accepted = events.filter_map(|event| {
+            if let Event::OffersAccepted(event) = event { Some(&event.offers) } else { None }
         });
         for id in accepted.flatten() {
             let Some(offer) = state.offers.get(id) else { continue };
@@ -143,7 +143,20 @@ impl<'a> Follower<'a> {
             Event::TaskRefused(event) => {
                 event.framework == self.key.framework && event.task == self.key.task
             }
-            _ => false,
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
+                FrameworkSubscribed, FrameworkUpdated, HistoryForgotten, InverseOffersAnswered,
+                InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped,
+                MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered, OffersMade,
+                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
+                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
+                TaskKillRequested, TaskUpdated, WeightsUpdated
+            } => false,
         }
     }
 
@@ -226,11 +239,8 @@ impl<'a> Follower<'a> {
             self.siblings = ids.filter(|id| **id != self.key.task).cloned().collect();
         }
         let agent = self.launch.agent.map(|id| context.names.agent(id)).unwrap_or_default();
-        let first = match event {
-            Event::TaskLaunched(event) => event.new_executor.is_some(),
-            Event::GroupLaunched(event) => event.new_executor.is_some(),
-            _ => false,
-        };
+        let first = matches!(event, Event::TaskLaunched(it) if it.new_executor.is_some())
+            || matches!(event, Event::GroupLaunched(it) if it.new_executor.is_some());
         let executor = self.launch.executor.as_ref().map(|executor| {
             let starts = if first { "newly started" } else { "already running" };
             format!(", for executor {executor}, {starts}")
@@ -248,12 +258,9 @@ impl<'a> Follower<'a> {
                 Some(update(&event.status, context.at))
             }
             Event::TaskUpdated(event) if self.is_sibling(&event.key) => {
-                let how = match event.status.state {
-                    TaskState::Failed => "failed",
-                    TaskState::Killed => "was killed",
-                    // Any other state does not affect the rest of the group.
-                    _ => return None,
-                };
+                // Any other state does not affect the rest of the group.
+                let fatal = [(TaskState::Failed, "failed"), (TaskState::Killed, "was killed")];
+                let (_, how) = fatal.into_iter().find(|it| it.0 == event.status.state)?;
                 let what = format!("{} of its group {how}", event.key.task);
                 self.ending.note_group_failure(context.index, event.status.at, &what);
                 Some(what + &message_suffix(&event.status))
@@ -283,7 +290,21 @@ impl<'a> Follower<'a> {
                 self.ending.note_kill_request(Some(context.index), "its agent was drained");
                 Some("its agent is being drained".into())
             }
-            _ => None,
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
+                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
+                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
+                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
+                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
+                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
+                RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
+                TaskRefused, TaskUpdated, WeightsUpdated
+            } => None,
         }
     }
 
@@ -308,7 +329,21 @@ impl<'a> Follower<'a> {
                 self.ending.remove(context.index, context.at);
                 Some("its framework was removed, which kills its tasks".into())
             }
-            _ => None,
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
+                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
+                InverseOffersAnswered, InverseOffersMade, MachinesDowned, MachinesUpped,
+                MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered, OffersMade,
+                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
+                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
+                TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused, TaskUpdated,
+                WeightsUpdated
+            } => None,
         }
     }
 }
@@ -333,7 +368,20 @@ fn of_agent(event: &Event, agent: AgentId, context: EventContext<'_>) -> Option<
             }
             Spared::Rate => "removal of its agent is deferred by --agent-removal-rate-limit",
         },
-        _ => return None,
+        any_of! {
+            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
+            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
+            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
+            FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed, FrameworkUpdated,
+            GroupLaunched, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
+            LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted,
+            OffersDeclined, OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
+            OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
+            RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
+            TaskRefused, TaskUpdated, WeightsUpdated
+        } => return None,
     };
     Some(words.into())
 }

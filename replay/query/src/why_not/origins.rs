@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use history::any_of;
 use history::explanation::{Origin, Setting};
 use history::{Journal, JournalError};
 use statemachine::{Event, FrameworkId, Time};
@@ -71,7 +72,21 @@ impl<'a> Origins<'a> {
                 vec![Setting::Constraints]
             }
             Event::FrameworkUpdated(it) if it.id == self.framework => vec![Setting::Constraints],
-            _ => Vec::new(),
+            any_of! {
+                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
+                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
+                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
+                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
+                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
+                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
+                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
+                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
+                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
+                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
+                OperationsFinished, ResourcesConverted, RolesRevived, RolesSuppressed,
+                TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
+                TaskUpdated, WeightsUpdated
+            } => Vec::new(),
         }
     }
 }
