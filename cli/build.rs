@@ -3,7 +3,7 @@
 use std::process::Command;
 
 fn main() {
-    // what HEAD names, and when that changes; a build without git goes without
+    // Rebuild when HEAD moves. Without git, the commit is omitted.
     for path in ["HEAD", "logs/HEAD"] {
         if let Some(path) = git(&["rev-parse", "--path-format=absolute", "--git-path", path]) {
             println!("cargo::rerun-if-changed={path}");
@@ -18,7 +18,7 @@ fn main() {
     }
 }
 
-/// What git says, if there is one and it knows.
+/// Runs git and returns its output, or `None` if it fails or prints nothing.
 fn git(words: &[&str]) -> Option<String> {
     let output = Command::new("git").args(words).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

@@ -1,17 +1,17 @@
 //! Process exit codes.
 
-/// It did not work; stderr says why.
+/// A failure, explained on stderr.
 pub(crate) const FAILED: u8 = 1;
-/// Wrong usage, where it is not clap that finds it.
+/// A usage error that clap does not detect.
 pub(crate) const USAGE: u8 = 2;
-/// A change was asked for, and it is not known whether it was made.
+/// A change may or may not have been applied.
 pub(crate) const UNDECIDED: u8 = 3;
-/// `execute`: the task was not run to its end (no offer, refused, lost, killed by others).
+/// `execute`: the task did not run to completion (no offer, rejected, lost or killed).
 pub(crate) const NOT_RUN: u8 = 125;
-/// Added to the number of the signal that ended a task or us, as shells do.
+/// Added to the number of the signal that terminated a task or this process, as shells do.
 pub(crate) const SIGNALLED: u8 = 128;
 
-/// `replay`: the journal is damaged.
-pub(crate) const DAMAGED: u8 = 1;
+/// `replay`: the journal is corrupt.
+pub(crate) const CORRUPT: u8 = 1;
 /// `replay`: the directory cannot be read as a journal.
 pub(crate) const UNREADABLE: u8 = 2;

@@ -5,7 +5,7 @@ use std::io;
 use nix::sys::signal::Signal as Number;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// From its making on neither signal ends the process by itself.
+/// Once this is created, neither signal terminates the process by default.
 #[derive(Debug)]
 pub(crate) struct Interrupts {
     interrupt: Signal,
@@ -19,7 +19,7 @@ impl Interrupts {
         Ok(Self { interrupt, terminate })
     }
 
-    /// The number of the next one.
+    /// Waits for a signal and returns its number.
     pub(crate) async fn next(&mut self) -> u8 {
         tokio::select! {
             _ = self.interrupt.recv() => Number::SIGINT as u8,

@@ -29,12 +29,12 @@ impl LoggingLevel {
     /// Builds the filter. Below debug level, libraries log only warnings, and openraft only errors:
     /// it would warn about a dead peer at every heartbeat.
     fn targets(self) -> Targets {
-        let theirs = |most| if self.0 > Level::INFO { self.0 } else { self.0.min(most) };
+        let library_level = |max| if self.0 > Level::INFO { self.0 } else { self.0.min(max) };
         Targets::new()
             .with_default(self.0)
-            .with_targets(NOISY_CRATES.map(|name| (name, theirs(Level::WARN))))
-            .with_target("openraft", theirs(Level::ERROR))
-            .with_target("zookeeper_client", theirs(Level::ERROR))
+            .with_targets(NOISY_CRATES.map(|name| (name, library_level(Level::WARN))))
+            .with_target("openraft", library_level(Level::ERROR))
+            .with_target("zookeeper_client", library_level(Level::ERROR))
     }
 
     /// Applies a `SET_LOGGING_LEVEL` verbosity: 1 is debug, 2 is trace, and 3 includes libraries.
@@ -67,7 +67,7 @@ impl FromStr for LoggingLevel {
     }
 }
 
-/// To be called once, before anything is logged.
+/// Installs the global subscriber. Call it once, before anything is logged.
 pub(crate) fn start(
     level: LoggingLevel,
     file: Option<&Path>,
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_have_the_names_of_mesos_too() {
+    fn mesos_level_names_are_accepted() {
         assert_eq!("WARNING".parse(), Ok(LoggingLevel(Level::WARN)));
         assert_eq!("info".parse(), Ok(LoggingLevel(Level::INFO)));
         assert!("loud".parse::<LoggingLevel>().is_err());

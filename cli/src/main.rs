@@ -21,14 +21,14 @@ use agent::ExceptInShims;
 use mimalloc::MiMalloc;
 use protocol::build_info::{self, Commit};
 
-/// What masters allocate in one thread they free in another. This takes a quarter of the processor time from each task that
-/// the system's allocator would cost.
+/// Masters allocate in one thread and free in another. mimalloc cuts the CPU time per task by a quarter compared with
+/// the system allocator.
 #[global_allocator]
 static ALLOCATOR: ExceptInShims<MiMalloc> = ExceptInShims(MiMalloc);
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().collect();
-    // A shim stays as long as its container: it gets by without anything that is not its own.
+    // A shim lives as long as its container, so it skips all other initialization.
     if words.get(1).is_some_and(|verb| verb == "shim") {
         return ExitCode::from(agent::shim_main(&words.split_off(2)) as u8);
     }

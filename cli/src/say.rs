@@ -4,13 +4,13 @@ use std::io::{self, Write};
 
 use crate::plain::plain;
 
-/// One line. That stderr is closed is nobody's concern any more.
+/// Prints one line, ignoring a closed stderr.
 pub(crate) fn say(text: &str) {
     let _ = writeln!(io::stderr(), "mesolith: {}", plain(text));
 }
 
-/// An error with its causes in one line. What an error says of its cause is not said twice: some
-/// libraries put the cause into their own text, and some have one layer more than causes.
+/// Formats an error and its causes on one line, without repetitions: some libraries include the cause in their own
+/// message, or wrap it in an identical layer.
 pub(crate) fn chain(error: &anyhow::Error) -> String {
     let mut texts: Vec<String> = Vec::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_cause_is_told_twice() {
+    fn causes_are_not_repeated() {
         let error = anyhow::anyhow!("connection refused")
             .context("tcp connect error")
             .context("tcp connect error")

@@ -7,17 +7,16 @@ use serde::Serialize;
 
 use crate::plain::{self, plain};
 
-/// Columns between two cells.
+/// Spaces between columns.
 const GAP: usize = 2;
-/// Characters of a cell that others stand behind. Longer names are there (roles know no limit), and one of them would push all
-/// else out of sight; `--json` has them whole.
+/// Maximum length of a cell, except in the last column. Role names are unbounded, and one long name would push the
+/// other columns off screen. `--json` is not truncated.
 const CELL_MAX: usize = 255;
 
-/// Something that a listing shows one of per line.
+/// One row of a listing.
 pub(crate) trait Row: Serialize {
-    /// What stands above the cells.
     const HEADINGS: &'static [&'static str];
-    /// As many cells as there are headings.
+    /// Returns one cell per heading.
     fn cells(&self) -> Vec<String>;
 }
 
@@ -55,7 +54,7 @@ fn shorten(cell: &mut String) {
     }
 }
 
-/// Cells below one another; all lines have as many as the first.
+/// Aligns cells in columns. Every line must have as many cells as the first.
 pub(crate) fn align(lines: &[Vec<String>]) -> String {
     let lines = lines.iter().map(|line| line.iter().map(|cell| plain(cell)).collect());
     let lines: Vec<Vec<_>> = lines.collect();
@@ -64,17 +63,17 @@ pub(crate) fn align(lines: &[Vec<String>]) -> String {
         widths.map(|cell| cell.chars().count()).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..lines.first().map_or(0, Vec::len)).map(width).collect();
-    let shown = lines.iter().map(|line| {
+    let rendered = lines.iter().map(|line| {
         let cells = line.iter().zip(&widths);
         let padded = cells.map(|(cell, width)| {
             cell.to_string() + &" ".repeat(width + GAP - cell.chars().count())
         });
         format!("{}\n", padded.collect::<String>().trim_end())
     });
-    shown.collect()
+    rendered.collect()
 }
 
-/// An empty cell would shift those after it for whoever splits at blanks.
+/// Replaces an empty cell with a dash, so that splitting at whitespace keeps the columns.
 pub(crate) fn or_dash(text: &str) -> String {
     if text.is_empty() { "-".into() } else { text.into() }
 }
@@ -100,10 +99,10 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_does_not_push_all_else_out_of_sight() {
+    fn long_cells_are_truncated() {
         let long: &'static str = "ä".repeat(70_000).leak();
-        let shown = render(&[Pair(long, long)]);
-        let cells: Vec<_> = shown.lines().nth(1).expect("a row").split_whitespace().collect();
+        let rendered = render(&[Pair(long, long)]);
+        let cells: Vec<_> = rendered.lines().nth(1).expect("a row").split_whitespace().collect();
         assert_eq!(cells, [format!("{}…", "ä".repeat(CELL_MAX)).as_str(), long]);
     }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// How long anything may take that should happen soon.
+/// Timeout for every wait.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 fn mesolith(words: &[&str]) -> Command {
@@ -20,7 +20,7 @@ fn mesolith(words: &[&str]) -> Command {
     command
 }
 
-/// Two ports that nobody listens on now.
+/// Returns two currently unused ports.
 fn free_ports() -> [String; 2] {
     let listeners = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     listeners.map(|it| it.local_addr().expect("a bound socket").port().to_string())
@@ -29,7 +29,7 @@ fn free_ports() -> [String; 2] {
 fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         sleep(Duration::from_millis(20));
     }
 }
@@ -38,21 +38,21 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Runs one command on a cluster of its own.
+/// Runs one command on a temporary cluster.
 fn local(command: &[&str]) -> Output {
     let [port, agent_port] = free_ports();
     let words = ["local", "--port", &port, "--agent-port", &agent_port, "--"];
     mesolith(&[&words, command].concat()).output().expect("mesolith can be run")
 }
 
-/// A cluster that stays, and what it says of itself.
+/// A running cluster and its JSON report.
 struct Cluster {
     process: Child,
     report: serde_json::Value,
 }
 
 impl Drop for Cluster {
-    /// A test that failed leaves nothing running: members die with their cluster.
+    /// Kills the cluster even if the test failed. Its members die with it.
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -64,7 +64,7 @@ impl Cluster {
         Self::start_with(&[])
     }
 
-    /// The same with this in its environment.
+    /// Starts a cluster with these environment variables.
     fn start_with(environment: &[(&str, &str)]) -> Self {
         let [port, agent_port] = free_ports();
         let words = ["local", "--json", "--port", &port, "--agent-port", &agent_port];
@@ -87,12 +87,12 @@ impl Cluster {
         Path::new(self.report["work_dir"].as_str().expect("a directory"))
     }
 
-    /// Master and agent.
+    /// Returns the pids of the master and the agent.
     fn pids(&self) -> [i64; 2] {
         ["masters", "agents"].map(|kind| self.report[kind][0]["pid"].as_i64().expect("a pid"))
     }
 
-    /// Starts a task that does not end by itself; gives its pid, and the client that waits for it.
+    /// Starts a long-running task. Returns its pid and its `execute` client.
     fn start_task(&self) -> (i64, Child) {
         let mark = self.work_dir().join("mark");
         let script = format!("echo $$ > {}; exec sleep 600", mark.display());
@@ -113,32 +113,32 @@ impl Cluster {
     }
 }
 
-/// What a master answers to `GET /version`.
+/// Returns a master's response to `GET /version`.
 fn version(master: &str) -> serde_json::Value {
-    let mut stream = std::net::TcpStream::connect(master).expect("it listens");
+    let mut stream = std::net::TcpStream::connect(master).expect("an open connection");
     let request = format!("GET /version HTTP/1.1\r\nHost: {master}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("text");
-    let (_, body) = answer.split_once("\r\n\r\n").expect("a body");
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).expect("text");
+    let (_, body) = reply.split_once("\r\n\r\n").expect("a body");
     serde_json::from_str(body).expect("JSON")
 }
 
-/// A zombie runs no more.
+/// Returns whether a process exists and is not a zombie.
 fn runs(pid: i64) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"));
     stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 #[test]
-fn a_command_is_run_and_its_exit_code_is_ours() {
+fn local_runs_a_command_and_returns_its_exit_code() {
     let output = local(&["echo out; echo err >&2; exit 3"]);
     let shown = (text(&output.stdout), text(&output.stderr), output.status.code());
     assert_eq!(shown, ("out\n".into(), "err\n".into(), Some(3)));
 }
 
 #[test]
-fn a_journal_that_was_cut_short_is_read_from_its_snapshot() {
+fn pruned_journal_is_verified_from_its_snapshot() {
     let small = [
         ("MESOLITH_JOURNAL_SNAPSHOT_ENTRIES", "3"),
         ("MESOLITH_JOURNAL_SEGMENT_BYTES", "1"),
@@ -155,19 +155,19 @@ fn a_journal_that_was_cut_short_is_read_from_its_snapshot() {
     let show = ["quorum", "show", "--json", "--master", cluster.master()];
     eventually("the history begins later", || json(&show)["first_index"].as_u64() > Some(1));
     let master = cluster.work_dir().join("master-1");
-    let sound = json(&["replay", "verify", "--json", master.to_str().expect("UTF-8")]);
-    assert!(sound["first"].as_u64() > Some(1), "{sound}");
+    let report = json(&["replay", "verify", "--json", master.to_str().expect("UTF-8")]);
+    assert!(report["first"].as_u64() > Some(1), "{report}");
     let gone = mesolith(&["events", "--from", "1", "--master", cluster.master()]).output();
     let gone = gone.expect("mesolith can be run");
     assert_eq!(gone.status.code(), Some(1));
-    let said = text(&gone.stderr);
-    assert!(said.contains("index 1 has been pruned: the journal begins at"), "{said}");
+    let stderr = text(&gone.stderr);
+    assert!(stderr.contains("index 1 has been pruned: the journal begins at"), "{stderr}");
     cluster.signal(Signal::SIGTERM);
     cluster.process.wait().expect("our child");
 }
 
 #[test]
-fn without_an_agent_a_command_is_refused_at_once() {
+fn command_without_agents_is_a_usage_error() {
     let output = mesolith(&["local", "--agents", "0", "--", "true"]).output();
     let output = output.expect("mesolith can be run");
     let shown = text(&output.stderr);
@@ -183,7 +183,7 @@ fn several_words_are_a_program_and_its_arguments() {
 }
 
 #[test]
-fn sigterm_ends_everything_tasks_included() {
+fn sigterm_stops_the_cluster_and_its_tasks() {
     let mut cluster = Cluster::start();
     let (task, mut client) = cluster.start_task();
     cluster.signal(Signal::SIGTERM);
@@ -191,7 +191,7 @@ fn sigterm_ends_everything_tasks_included() {
     assert_eq!(status.code(), Some(0));
     assert!(!runs(task), "the task outlives its cluster");
     assert!(!cluster.pids().into_iter().any(runs), "a member outlives its cluster");
-    assert!(!cluster.work_dir().exists(), "the directory was ours alone");
+    assert!(!cluster.work_dir().exists(), "the temporary directory remains");
     client.kill().expect("our child");
     client.wait().expect("our child");
 }
@@ -217,7 +217,7 @@ fn interrupting_a_client_kills_its_task() {
 }
 
 #[test]
-fn an_interrupted_client_shows_what_was_written_until_then() {
+fn interrupted_client_prints_the_remaining_output() {
     let cluster = Cluster::start();
     let [go, done] = ["go", "done"].map(|name| cluster.work_dir().join(name));
     let wait = format!("until [ -e {} ]; do sleep 0.01; done", go.display());
@@ -230,7 +230,7 @@ fn an_interrupted_client_shows_what_was_written_until_then() {
     let signal = |it| kill(Pid::from_raw(client.id() as i32), it).expect("the client runs");
     signal(Signal::SIGSTOP);
     fs::write(go, "").expect("written");
-    eventually("the task has said all", || done.exists());
+    eventually("the task has written its output", || done.exists());
     signal(Signal::SIGINT);
     signal(Signal::SIGCONT);
     assert_eq!(lines.collect::<Vec<_>>(), ["last"]);
@@ -238,7 +238,7 @@ fn an_interrupted_client_shows_what_was_written_until_then() {
 }
 
 #[test]
-fn a_client_whose_output_nobody_reads_can_be_interrupted() {
+fn client_with_blocked_stdout_can_be_interrupted() {
     let cluster = Cluster::start();
     let script = "echo $$; head -c 4M /dev/zero; exec sleep 600";
     let words = ["execute", "--master", cluster.master(), script];
@@ -278,7 +278,7 @@ fn listings_and_the_journal_show_what_happened() {
     let master = cluster.master().to_owned();
     run(&["execute", "--master", &master, "--name", "greets", "echo hello"]);
     let commit = Command::new("git").args(["rev-parse", "HEAD"]).output();
-    // who builds may say another name
+    // The build may override the commit.
     let is_given = option_env!("MESOLITH_GIT_SHA").is_some();
     if let Some(commit) = commit.ok().filter(|it| it.status.success() && !is_given) {
         assert_eq!(version(&master)["git_sha"], text(&commit.stdout).trim());
@@ -300,7 +300,6 @@ fn listings_and_the_journal_show_what_happened() {
     cluster.process.wait().expect("our child");
 }
 
-/// gaps 21, 22
 #[test]
 fn events_are_shown_from_any_index_and_as_they_happen() {
     let mut cluster = Cluster::start();
@@ -325,7 +324,7 @@ fn events_are_shown_from_any_index_and_as_they_happen() {
     let journal = cluster.report["masters"][0]["work_dir"].as_str().expect("a directory");
     let log = mesolith(&["replay", "log", "--from", &index, journal]).output();
     let log = text(&log.expect("mesolith can be run").stdout);
-    // what was decided meanwhile is in one of them only, and the file may not know what is committed
+    // Later events appear in only one of the two, and the file may lag on what is committed.
     for (shown, logged) in later.iter().zip(log.lines()) {
         assert!(logged.starts_with(shown), "{shown} is not {logged}");
     }
@@ -333,19 +332,19 @@ fn events_are_shown_from_any_index_and_as_they_happen() {
 
     let words = ["events", "--follow", "--event", "TaskLaunched", "--master", &master];
     let mut follower = mesolith(&words).stdout(Stdio::piped()).spawn().expect("can be run");
-    let mut told = BufReader::new(follower.stdout.take().expect("a pipe"));
+    let mut followed = BufReader::new(follower.stdout.take().expect("a pipe"));
     let (done, is_done) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut line = String::new();
-        told.read_line(&mut line).expect("text");
-        // nobody waits any more if the test has failed
+        followed.read_line(&mut line).expect("text");
+        // The receiver is gone if the test has failed.
         let _ = done.send(());
         line
     });
     let deadline = Instant::now() + DEADLINE;
-    // whoever begins to listen hears of what comes after that
+    // A follower receives only the events after it has connected, so keep launching.
     while is_done.try_recv().is_err() {
-        assert!(Instant::now() < deadline, "it hears nothing");
+        assert!(Instant::now() < deadline, "the follower prints nothing");
         execute("later");
     }
     let line = reader.join().expect("no panic");
@@ -357,7 +356,7 @@ fn events_are_shown_from_any_index_and_as_they_happen() {
 }
 
 #[test]
-fn output_is_copied_from_all_files_that_it_filled() {
+fn output_is_copied_from_rotated_files() {
     let sizes =
         [("MESOLITH_MAX_STDOUT_SIZE", "10KB"), ("MESOLITH_LOGROTATE_STDOUT_OPTIONS", "rotate 100")];
     let cluster = Cluster::start_with(&sizes);
@@ -375,7 +374,7 @@ fn output_is_copied_from_all_files_that_it_filled() {
 }
 
 #[test]
-fn a_taken_port_is_named() {
+fn port_in_use_is_reported() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("a bound socket").port().to_string();
     let [agent_port, _] = free_ports();
@@ -387,7 +386,7 @@ fn a_taken_port_is_named() {
 }
 
 #[test]
-fn a_cluster_that_is_not_there_is_an_error_at_once() {
+fn unreachable_cluster_fails_immediately() {
     let [port, _] = free_ports();
     let master = format!("127.0.0.1:{port}");
     let output = mesolith(&["task", "list", "--master", &master]).output();

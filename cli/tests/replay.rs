@@ -9,7 +9,7 @@ use journal::testing::{damage, files};
 
 fn mesolith(words: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mesolith"));
-    // so that some are closed
+    // Small segments, so that some are sealed.
     command.env("MESOLITH_JOURNAL_SEGMENT_BYTES", "1000");
     command.args(words).output().expect("mesolith can be run")
 }
@@ -18,7 +18,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The journal of a cluster that has run one task, which ended with status 3.
+/// Runs one task that exits with status 3, and returns the master's work directory.
 fn journal(work_dir: &Path, task: &str) -> String {
     let listeners = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
     let [port, agent_port] =
@@ -30,23 +30,23 @@ fn journal(work_dir: &Path, task: &str) -> String {
     format!("{dir}/master-1")
 }
 
-struct Asked<'a>(&'a str);
+struct Replay<'a>(&'a str);
 
-impl Asked<'_> {
-    /// What a verb answers.
-    fn ask(&self, verb: &str, words: &[&str]) -> String {
+impl Replay<'_> {
+    /// Runs a `replay` command and returns its stdout.
+    fn run(&self, verb: &str, words: &[&str]) -> String {
         let output = mesolith(&[&["replay", verb, self.0], words].concat());
         assert!(output.status.success(), "{verb} {words:?}: {}", text(&output.stderr));
         text(&output.stdout)
     }
 
     fn json(&self, verb: &str, words: &[&str]) -> serde_json::Value {
-        let answer = self.ask(verb, &[words, &["--json"]].concat());
+        let answer = self.run(verb, &[words, &["--json"]].concat());
         serde_json::from_str(&answer).expect("JSON")
     }
 
-    /// What is said of a question that has no answer.
-    fn refused(&self, verb: &str, words: &[&str]) -> String {
+    /// Runs a `replay` command that must fail with status 2, and returns its stderr.
+    fn error(&self, verb: &str, words: &[&str]) -> String {
         let output = mesolith(&[&["replay", verb, self.0], words].concat());
         assert_eq!(output.status.code(), Some(2), "{verb} {words:?}: {}", text(&output.stdout));
         text(&output.stderr)
@@ -54,71 +54,74 @@ impl Asked<'_> {
 }
 
 #[test]
-fn the_past_of_a_cluster_can_be_asked_for() {
+fn replay_commands_read_a_clusters_history() {
     let work_dir = tempfile::tempdir().expect("a temporary directory");
     let dir = journal(work_dir.path(), "exit 3");
-    let past = Asked(&dir);
+    let past = Replay(&dir);
 
     let launched = past.json("log", &["--event", "TaskLaunched"]);
     let task = launched["task_id"].as_str().expect("an id");
     let index = launched["index"].to_string();
-    let of_task = past.ask("log", &["--task", task]);
+    let of_task = past.run("log", &["--task", task]);
     assert!(of_task.contains("TASK_FAILED") && of_task.lines().all(|line| line.contains(task)));
-    assert_eq!(past.ask("log", &["--task", task, "--last", "1"]), last_line(&of_task));
+    assert_eq!(past.run("log", &["--task", task, "--last", "1"]), last_line(&of_task));
     let time = launched["time"].as_str().expect("a time");
-    assert!(past.ask("log", &["--from", time, "--to", time]).contains(task));
-    let csv = past.ask("log", &["--agent", "S0", "--csv"]);
+    assert!(past.run("log", &["--from", time, "--to", time]).contains(task));
+    let csv = past.run("log", &["--agent", "S0", "--csv"]);
     assert!(csv.starts_with("index,term,committed,time,") && csv.contains("AgentRegistered"));
 
-    let shown = past.ask("show", &[&index]);
+    let shown = past.run("show", &[&index]);
     let parts = ["Accept\n", "exit 3", "state changes", &format!("+ task_id={task}")];
     assert!(parts.iter().all(|part| shown.contains(part)), "{shown}");
 
     let staging = past.json("state", &["--at", &index, "--task", task]);
     let tasks = &staging["get_state"]["get_tasks"]["tasks"];
     assert_eq!((&tasks[0]["state"], &tasks[1]), (&"TASK_STAGING".into(), &serde_json::Value::Null));
-    let now = past.ask("state", &["--all"]);
+    let now = past.run("state", &["--all"]);
     assert!(now.contains("TASK_FAILED") && now.contains("COMPLETED"), "{now}");
-    assert!(!past.ask("state", &[]).contains("TASK_FAILED"), "it is over");
+    assert!(!past.run("state", &[]).contains("TASK_FAILED"), "the task is completed");
 
-    let difference = past.ask("diff", &[&index]);
+    let difference = past.run("diff", &[&index]);
     assert!(difference.contains("state=TASK_STAGING → TASK_FAILED"), "{difference}");
     assert_eq!(past.json("diff", &["now", "now"])["changes"], serde_json::json!([]));
 
-    let life = past.json("why", &[task]);
-    let ending = life["ending"].as_str().expect("words");
-    assert!(ending.ends_with("because its command failed: Command exited with status 3"), "{life}");
-    assert!(past.refused("why", &[&task[..8]]).contains(&format!("mean {task}?")));
+    let history = past.json("why", &[task]);
+    let ending = history["ending"].as_str().expect("words");
+    assert!(
+        ending.ends_with("because its command failed: Command exited with status 3"),
+        "{history}"
+    );
+    assert!(past.error("why", &[&task[..8]]).contains(&format!("mean {task}?")));
     let (framework, before) = (launched["framework_id"].as_str(), launched["index"].as_u64());
     let before = before.map(|index| (index - 1).to_string()).expect("an index");
     let at = ["--framework", framework.expect("an id"), "--at", &before];
     let why_not = past.json("why-not", &at);
     assert_eq!(why_not["roles"][0]["agents"][0]["verdict"], "OFFERED", "{why_not}");
-    let too_much = past.ask("why-not", &[&at[..], &["--needs", "cpus:100000"]].concat());
+    let too_much = past.run("why-not", &[&at[..], &["--needs", "cpus:100000"]].concat());
     assert!(too_much.contains("TOO_SMALL"), "{too_much}");
 
     let same = past.json("what-if", &["--from", "1"]);
     assert_eq!(same["would_have"]["waits"]["launched"], 1, "{same}");
     let limit = ["--from", "1", "--limit", "*=cpus:0.001"];
     assert_eq!(past.json("what-if", &limit)["would_have"]["waits"]["waiting"], 1);
-    assert!(past.ask("compare", &[&dir]).starts_with("same history from 0 to"));
+    assert!(past.run("compare", &[&dir]).starts_with("same history from 0 to"));
 
-    assert!(past.refused("state", &["--task", &task[..8]]).contains(&format!("mean {task}?")));
-    assert!(past.refused("log", &["--task", &task[..8]]).contains(&format!("mean {task}?")));
-    assert!(past.refused("log", &["--cause", "UPDATE_WEIGHTS"]).contains("Weigh"));
-    assert!(past.refused("log", &["--from", "3", "--to", "2"]).contains("comes before"));
-    let updates = past.ask("log", &["--agent", "S0", "--event", "TaskUpdated"]);
+    assert!(past.error("state", &["--task", &task[..8]]).contains(&format!("mean {task}?")));
+    assert!(past.error("log", &["--task", &task[..8]]).contains(&format!("mean {task}?")));
+    assert!(past.error("log", &["--cause", "UPDATE_WEIGHTS"]).contains("Weigh"));
+    assert!(past.error("log", &["--from", "3", "--to", "2"]).contains("comes before"));
+    let updates = past.run("log", &["--agent", "S0", "--event", "TaskUpdated"]);
     assert!(updates.contains("TASK_FAILED"), "{updates}");
-    assert!(past.refused("show", &["9999"]).contains("which goes from entry 0 ("));
-    assert!(past.refused("state", &["--at", "1999-01-01"]).contains("outside of the history"));
+    assert!(past.error("show", &["9999"]).contains("which goes from entry 0 ("));
+    assert!(past.error("state", &["--at", "1999-01-01"]).contains("outside of the history"));
 }
 
-/// What can be told without it is.
+/// The entries in the other segments are still printed.
 #[test]
-fn a_closed_file_that_is_damaged_is_passed_over() {
+fn corrupt_segment_is_skipped() {
     let work_dir = tempfile::tempdir().expect("a temporary directory");
     let closed = work_dir.path().join("master-1/history-*");
-    // files are closed when their master gets to it
+    // Segments are sealed in the background.
     let waits =
         format!("for i in $(seq 300); do ls {} && exit 3; sleep 0.1; done", closed.display());
     let dir = journal(work_dir.path(), &waits);
@@ -126,18 +129,18 @@ fn a_closed_file_that_is_damaged_is_passed_over() {
     let path = &closed[closed.len() / 2];
     damage(path);
 
-    let ask = |verb| {
+    let run = |verb| {
         let output = mesolith(&["replay", verb, &dir]);
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     };
     let name = path.file_name().expect("a name").to_string_lossy();
-    let (code, _, said) = ask("verify");
-    assert!(code == Some(1) && said.contains(&*name), "{said}");
-    let (code, told, said) = ask("log");
-    assert!(code == Some(0) && said.contains(&*name), "{said}");
+    let (code, _, stderr) = run("verify");
+    assert!(code == Some(1) && stderr.contains(&*name), "{stderr}");
+    let (code, stdout, stderr) = run("log");
+    assert!(code == Some(0) && stderr.contains(&*name), "{stderr}");
     fs::remove_file(path).expect("removed");
-    let (code, expected, _) = ask("log");
-    assert_eq!((code, told), (Some(0), expected));
+    let (code, expected, _) = run("log");
+    assert_eq!((code, stdout), (Some(0), expected));
 }
 
 fn last_line(text: &str) -> String {

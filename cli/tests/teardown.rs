@@ -7,12 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// How long anything may take that should happen soon.
+/// Timeout for every wait.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// All that the agent has.
-const HAS: [&str; 4] = ["--cpus", "1", "--mem", "256"];
+/// Flags that request all of the agent's resources.
+const ALL_RESOURCES: [&str; 4] = ["--cpus", "1", "--mem", "256"];
 
-/// A process that ends with the test, whatever its outcome.
+/// A process that is killed when the test ends.
 struct Process(Child);
 
 impl Drop for Process {
@@ -34,20 +34,20 @@ fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = found() {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         sleep(Duration::from_millis(20));
     }
 }
 
-/// A master that offers nothing but at once, an agent that waits for an hour before it kills, and a task that has all
-/// of the agent, does not listen to SIGTERM, and ends once there is a file.
+/// A master without periodic allocation, an agent with a one-hour grace period, and a task that uses the whole agent,
+/// ignores SIGTERM, and exits once a file exists.
 struct World {
     dir: tempfile::TempDir,
     ports: [String; 2],
     master: Option<Process>,
     agent: Option<Process>,
     client: Option<Process>,
-    /// The task's first process.
+    /// The pid of the task's shell.
     pid: String,
 }
 
@@ -89,8 +89,8 @@ impl World {
     fn start_master(&mut self) {
         let words = ["master", "--port", &self.ports[0], "--allocation-interval", "1hrs"];
         self.master = Some(self.daemon(&words));
-        // clients do not wait for a master that is not there
-        eventually("a leader", || self.ask(&["framework", "list", "--json"]));
+        // Clients fail immediately while no master is listening.
+        eventually("a leader", || self.run(&["framework", "list", "--json"]));
     }
 
     fn start_agent(&mut self) {
@@ -100,40 +100,40 @@ impl World {
         self.agent = Some(self.daemon(&words));
     }
 
-    /// A client that runs a script on all that the agent has.
+    /// Starts a client that runs a script on all of the agent's resources.
     fn execute(&self, script: &str) -> Process {
         let address = self.address();
-        let words = [&["execute", "--master", &address], &HAS[..], &[script]].concat();
+        let words = [&["execute", "--master", &address], &ALL_RESOURCES[..], &[script]].concat();
         Process(mesolith(&words).stdout(Stdio::null()).spawn().expect("mesolith can be run"))
     }
 
-    fn ask(&self, words: &[&str]) -> Option<String> {
+    fn run(&self, words: &[&str]) -> Option<String> {
         let output = mesolith(words).args(["--master", &self.address()]).output();
         let output = output.expect("mesolith can be run");
         output.status.success().then(|| String::from_utf8(output.stdout).expect("text"))
     }
 
-    /// How often this has happened so far.
+    /// Counts the events of one kind.
     fn count(&self, event: &str) -> Option<usize> {
-        Some(self.ask(&["events", "--event", event])?.lines().count())
+        Some(self.run(&["events", "--event", event])?.lines().count())
     }
 
-    /// Tears the framework down whose task runs.
+    /// Tears down the running task's framework.
     fn tear_down(&mut self) {
-        let listed = eventually("a list", || self.ask(&["framework", "list", "--json"]));
+        let listed = eventually("a list", || self.run(&["framework", "list", "--json"]));
         let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
         let id = listed[0]["framework_id"].as_str().expect("an id").to_owned();
-        eventually("the teardown", || self.ask(&["framework", "teardown", &id]));
+        eventually("the teardown", || self.run(&["framework", "teardown", &id]));
         self.client = None;
     }
 
-    /// Another client, which the master has looked for offers for; its task fails if the first still runs.
+    /// Starts a second client and waits for an allocation cycle. Its task fails if the first one is still running.
     fn execute_next(&self) -> Process {
         let next = self.execute(&format!("! kill -0 {}", self.pid));
         let known = |count| (count >= 2).then_some(());
         eventually("a second framework", || known(self.count("FrameworkSubscribed")?));
-        // all agents are looked at once more
-        eventually("an answer", || self.ask(&["role", "set", "any", "--weight", "2"]));
+        // A weight update makes the allocator consider all agents again.
+        eventually("a response", || self.run(&["role", "set", "any", "--weight", "2"]));
         next
     }
 
@@ -145,7 +145,7 @@ impl World {
 impl Drop for World {
     fn drop(&mut self) {
         self.end_task();
-        // the shims of its tasks end by themselves
+        // The shims exit once their tasks have.
         let proc = format!("/proc/{}", self.pid);
         let deadline = Instant::now() + DEADLINE;
         while !self.pid.is_empty() && fs::exists(&proc).unwrap_or(false) {
@@ -157,13 +157,13 @@ impl Drop for World {
     }
 }
 
-/// Does something between the teardown and the end of the task; whether the task surely goes on after that.
-fn check(attack: impl FnOnce(&mut World), goes_on: bool) {
+/// Injects a fault between the teardown and the task's exit. `keeps_running` is set if the task must survive it.
+fn check(fault: impl FnOnce(&mut World), keeps_running: bool) {
     let mut world = World::start();
     world.tear_down();
-    attack(&mut world);
+    fault(&mut world);
     let mut next = world.execute_next();
-    if goes_on {
+    if keeps_running {
         assert_eq!(world.count("FrameworkStopped"), Some(0));
         assert_eq!(world.count("TaskLaunched"), Some(1), "nothing is offered");
     }
@@ -173,14 +173,13 @@ fn check(attack: impl FnOnce(&mut World), goes_on: bool) {
     assert_eq!(world.count("FrameworkStopped"), Some(1));
 }
 
-/// gaps 51
 #[test]
-fn nobody_gets_what_a_task_has_that_was_torn_down_until_it_has_ended() {
+fn torn_down_tasks_resources_are_withheld_until_it_exits() {
     check(|_| {}, true);
 }
 
 #[test]
-fn not_if_the_leader_is_killed_before_the_task_has_ended() {
+fn resources_stay_withheld_across_a_master_restart() {
     check(
         |world| {
             world.master = None;
@@ -190,10 +189,10 @@ fn not_if_the_leader_is_killed_before_the_task_has_ended() {
     );
 }
 
-/// The agent may have heard of the teardown or not. If it has, it does not know when the grace of the task began, and
-/// kills it at once when it is back.
+/// The agent may or may not have received the teardown. If it has, it does not know when the grace period began, and
+/// kills the task as soon as it has restarted.
 #[test]
-fn not_if_the_agent_is_killed_before_the_task_has_ended() {
+fn resources_stay_withheld_across_an_agent_restart() {
     check(
         |world| {
             world.agent = None;
@@ -204,7 +203,7 @@ fn not_if_the_agent_is_killed_before_the_task_has_ended() {
 }
 
 #[test]
-fn not_if_the_framework_is_torn_down_while_the_agent_is_away() {
+fn resources_stay_withheld_if_the_agent_missed_the_teardown() {
     let mut world = World::start();
     world.agent = None;
     world.tear_down();

@@ -7,15 +7,15 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// How long anything may take that should happen soon.
+/// Timeout for every wait.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Processes that end with the test, whatever its outcome.
+/// Processes that are killed when the test ends.
 struct Cluster {
     processes: Vec<Child>,
     masters: String,
     dir: tempfile::TempDir,
-    /// Of masters and agents.
+    /// Extra flags of the masters and the agent.
     flags: &'static [&'static str],
 }
 
@@ -28,12 +28,13 @@ impl Drop for Cluster {
     }
 }
 
-/// A certificate for this machine's loopback address, and its key, as files.
+/// Writes a self-signed certificate for 127.0.0.1 and its key.
 fn certificate(dir: &Path) -> [PathBuf; 2] {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+    let generated =
+        rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let files = ["cert.pem", "key.pem"].map(|name| dir.join(name));
-    std::fs::write(&files[0], made.cert.pem()).expect("written");
-    std::fs::write(&files[1], made.signing_key.serialize_pem()).expect("written");
+    std::fs::write(&files[0], generated.cert.pem()).expect("written");
+    std::fs::write(&files[1], generated.signing_key.serialize_pem()).expect("written");
     files
 }
 
@@ -69,18 +70,18 @@ impl Cluster {
         self.processes.push(command.spawn().expect("mesolith can be run"));
     }
 
-    /// Waits until a command works.
+    /// Repeats a command until it succeeds.
     fn eventually(&self, what: &str, mut attempt: impl FnMut(&Path) -> Output) {
         let certificate = self.dir.path().join("cert.pem");
         let deadline = Instant::now() + DEADLINE;
         while !attempt(&certificate).status.success() {
-            assert!(Instant::now() < deadline, "waited in vain: {what}");
+            assert!(Instant::now() < deadline, "timed out waiting for: {what}");
             sleep(Duration::from_millis(50));
         }
     }
 
-    /// A command of a client that believes this certificate.
-    fn ask(&self, words: &[&str], trusted: &Path) -> Output {
+    /// Runs a client command that trusts this certificate.
+    fn run(&self, words: &[&str], trusted: &Path) -> Output {
         let mut command = mesolith(words);
         command.args(["--master", &self.masters]).arg("--ssl-ca-file").arg(trusted);
         command.output().expect("mesolith can be run")
@@ -88,43 +89,43 @@ impl Cluster {
 }
 
 fn check(output: &Output, stdout: &str) {
-    let shown = String::from_utf8_lossy(&output.stdout);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && shown.contains(stdout), "{shown}\n{said}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && printed.contains(stdout), "{printed}\n{stderr}");
 }
 
 #[test]
-fn a_cluster_can_speak_tls_alone() {
+fn cluster_works_with_tls_only() {
     let cluster = Cluster::start(&[]);
     let certificate = cluster.dir.path().join("cert.pem");
     cluster.eventually("masters that find one another", |certificate| {
-        cluster.ask(&["quorum", "show"], certificate)
+        cluster.run(&["quorum", "show"], certificate)
     });
     let mut execute = mesolith(&["execute", "--master", &cluster.masters, "--ssl-ca-file"]);
     let executed = execute.arg(&certificate).arg("echo sealed").output();
     check(&executed.expect("mesolith can be run"), "sealed\n");
-    check(&cluster.ask(&["task", "list", "--all"], &certificate), "TASK_FINISHED");
+    check(&cluster.run(&["task", "list", "--all"], &certificate), "TASK_FINISHED");
     for kind in ["master", "agent"] {
         let log = cluster.dir.path().join(format!("logs/mesolith-{kind}.log"));
         assert!(std::fs::read_to_string(&log).expect("a log").contains(" INFO "), "{kind}");
     }
 
-    // somebody else's certificate is not believed, and plain text is not understood
+    // A certificate from another CA is not trusted, and plaintext is rejected.
     let elsewhere = tempfile::tempdir().expect("a directory");
     let [foreign, _] = self::certificate(elsewhere.path());
-    let refused = cluster.ask(&["agent", "list"], &foreign);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && said.contains("certificate"), "{said}");
+    let rejected = cluster.run(&["agent", "list"], &foreign);
+    let stderr = String::from_utf8_lossy(&rejected.stderr);
+    assert!(!rejected.status.success() && stderr.contains("certificate"), "{stderr}");
     let first = cluster.masters.split(',').next().expect("a master");
     let mut plain = TcpStream::connect(first).expect("connected");
     plain.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n").expect("written");
-    let mut answer = Vec::new();
-    let _ = plain.read_to_end(&mut answer);
-    assert!(answer.is_empty(), "{}", String::from_utf8_lossy(&answer));
+    let mut reply = Vec::new();
+    let _ = plain.read_to_end(&mut reply);
+    assert!(reply.is_empty(), "{}", String::from_utf8_lossy(&reply));
 }
 
 #[test]
-fn a_cluster_can_serve_only_who_shows_a_certificate() {
+fn cluster_can_require_client_certificates() {
     let cluster = Cluster::start(&["--ssl-require-client-cert"]);
     let certificate = cluster.dir.path().join("cert.pem");
     let key = cluster.dir.path().join("key.pem");
@@ -134,7 +135,10 @@ fn a_cluster_can_serve_only_who_shows_a_certificate() {
         execute.arg("--ssl-key-file").arg(&key).arg("true");
         execute.output().expect("mesolith can be run")
     });
-    let refused = cluster.ask(&["agent", "list"], &certificate);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && said.to_lowercase().contains("certificate"), "{said}");
+    let rejected = cluster.run(&["agent", "list"], &certificate);
+    let stderr = String::from_utf8_lossy(&rejected.stderr);
+    assert!(
+        !rejected.status.success() && stderr.to_lowercase().contains("certificate"),
+        "{stderr}"
+    );
 }

@@ -3,30 +3,27 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Port of a master that is named without one.
+/// The default port of a master.
 const MASTER_PORT: u16 = 5050;
 
-/// Where a master or agent listens.
+/// The address of a master or an agent.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(transparent)]
 pub(crate) struct Address(String, #[serde(skip)] Option<String>);
 
-/// Why a text is no address.
+/// Why an address is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AddressError {
-    /// A scheme before it.
     #[error("'{0}' has a URL scheme; expected host:port")]
     Scheme(String),
-    /// Nothing before the colon.
     #[error("'{0}' has no host")]
     NoHost(String),
-    /// Something else than a number from 1 to 65535 after the colon.
+    /// The port is not a number from 1 to 65535.
     #[error("'{0}' has an invalid port")]
     BadPort(String),
 }
 
 impl Address {
-    /// The address of a port on a host.
     pub(crate) fn new(host: &str, port: u16) -> Self {
         Self(protocol::address::join(host, port), None)
     }
@@ -41,19 +38,18 @@ impl Address {
         self.1.as_deref()
     }
 
-    /// Its host, without the brackets of IPv6.
+    /// Returns the host, without IPv6 brackets.
     pub(crate) fn host(&self) -> &str {
         let host = self.0.rsplit_once(':').map_or(self.0.as_str(), |(host, _)| host);
         host.trim_start_matches('[').trim_end_matches(']')
     }
 
-    /// Its port.
     pub(crate) fn port(&self) -> u16 {
         let port = self.0.rsplit_once(':').map(|(_, port)| port.parse());
         port.and_then(Result::ok).unwrap_or(MASTER_PORT)
     }
 
-    /// As text that a URL takes after its `//`.
+    /// Returns `host:port`, as used in a URL.
     pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
@@ -67,7 +63,7 @@ impl FromStr for Address {
         if text.contains("://") {
             return Err(AddressError::Scheme(text.into()));
         }
-        // The colons of a bare IPv6 address are no port's; it is written in brackets.
+        // A colon inside IPv6 brackets does not start a port.
         let port_colon = text.rfind(':').filter(|colon| !text[*colon..].contains(']'));
         let (host, port) = match port_colon {
             Some(colon) => (&text[..colon], Some(&text[colon + 1..])),
@@ -97,12 +93,12 @@ mod tests {
 
     fn check(text: &str, expected: Result<&str, &str>) {
         let parsed = text.parse::<Address>();
-        let shown = parsed.as_ref().map(Address::as_str).map_err(ToString::to_string);
-        assert_eq!(shown, expected.map_err(ToString::to_string), "{text}");
+        let formatted = parsed.as_ref().map(Address::as_str).map_err(ToString::to_string);
+        assert_eq!(formatted, expected.map_err(ToString::to_string), "{text}");
     }
 
     #[test]
-    fn a_host_may_come_with_or_without_its_port() {
+    fn port_is_optional() {
         check("127.0.0.1:5060", Ok("127.0.0.1:5060"));
         check("master.example", Ok("master.example:5050"));
         check(" [::1]:7000 ", Ok("[::1]:7000"));
@@ -110,14 +106,14 @@ mod tests {
     }
 
     #[test]
-    fn the_host_stands_alone() {
+    fn host_has_no_port_or_brackets() {
         for (text, host) in [("a.example:1", "a.example"), ("[::1]:7000", "::1")] {
             assert_eq!(text.parse::<Address>().expect("an address").host(), host);
         }
     }
 
     #[test]
-    fn what_is_no_address_is_named() {
+    fn invalid_addresses_are_explained() {
         check("http://a:1", Err("'http://a:1' has a URL scheme; expected host:port"));
         check(":5050", Err("':5050' has no host"));
         check("", Err("'' has no host"));

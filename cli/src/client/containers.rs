@@ -20,31 +20,26 @@ use super::http::{self as wire, HttpError};
 const MESSAGE: &str = "application/x-protobuf";
 const RECORDS: &str = "application/recordio";
 
-/// An agent, as who wants something of its containers sees it.
+/// A client of one agent's container calls.
 #[derive(Debug, Clone)]
 pub(crate) struct Containers(pub(crate) Address);
 
-/// What an agent does not do for us.
+/// Why a container call failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ContainerError {
-    /// The agent cannot be reached.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The agent refuses.
     #[error("agent {agent} rejected {call} with status {status}: {text}")]
-    Refused { agent: Address, call: &'static str, status: u16, text: String },
-    /// The answer is not what the API says.
+    Rejected { agent: Address, call: &'static str, status: u16, text: String },
     #[error("cannot decode the response from agent {0}")]
     Malformed(Address, #[source] ProtobufError),
-    /// The agent or the way to it is gone.
     #[error("lost the connection to agent {0}")]
     Broken(Address, #[source] hyper::Error),
-    /// It is not RecordIO.
     #[error("the stream from agent {0} is not RecordIO")]
     Record(Address, #[source] RecordError),
 }
 
-/// What a container writes, until it has ended.
+/// A container's output stream, which ends when the container exits.
 #[derive(Debug)]
 pub(crate) struct ContainerOutput {
     agent: Address,
@@ -53,8 +48,8 @@ pub(crate) struct ContainerOutput {
 }
 
 impl Containers {
-    /// Makes a call that is answered at once, or when a container has ended: then this waits.
-    pub(crate) async fn ask(&self, call: &Call) -> Result<Response, ContainerError> {
+    /// Sends a call and returns its response. A wait call blocks until the container exits.
+    pub(crate) async fn send(&self, call: &Call) -> Result<Response, ContainerError> {
         let headers = [("content-type", MESSAGE), ("accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
         let body = body.collect().await;
@@ -62,7 +57,7 @@ impl Containers {
         pb::from_slice(&body).map_err(|source| ContainerError::Malformed(self.0.clone(), source))
     }
 
-    /// Makes a call whose answer is what a container writes.
+    /// Sends a call whose response is the container's output stream.
     pub(crate) async fn watch(&self, call: &Call) -> Result<ContainerOutput, ContainerError> {
         let headers = [("content-type", MESSAGE), ("accept", RECORDS), ("message-accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
@@ -75,23 +70,23 @@ impl Containers {
         headers: &[(&str, &str)],
     ) -> Result<Incoming, ContainerError> {
         let body = http_body_util::Full::new(Bytes::from(pb::to_vec(call)));
-        let answer = wire::exchange(&self.0, (Method::POST, "/api/v1"), headers, body).await?;
-        let status = answer.status();
-        // 202 says that another container has the id.
+        let reply = wire::exchange(&self.0, (Method::POST, "/api/v1"), headers, body).await?;
+        let status = reply.status();
+        // Only 200 is a success: 202 means that another container has the id.
         if status == http::StatusCode::OK {
-            return Ok(answer.into_body());
+            return Ok(reply.into_body());
         }
-        let text = wire::body(&self.0, answer).await?;
+        let text = wire::body(&self.0, reply).await?;
         let text = String::from_utf8_lossy(&text).trim().to_owned();
         let (agent, call) = (self.0.clone(), call.r#type().as_str_name());
-        Err(ContainerError::Refused { agent, call, status: status.as_u16(), text })
+        Err(ContainerError::Rejected { agent, call, status: status.as_u16(), text })
     }
 
-    /// Gives a container what comes to read, until nobody sends any more or it has ended.
+    /// Streams input to a container until the sender is dropped or the container exits.
     pub(crate) async fn feed(
         &self,
         container_id: ContainerId,
-        said: mpsc::Receiver<ProcessIo>,
+        messages: mpsc::Receiver<ProcessIo>,
     ) -> Result<(), ContainerError> {
         let record = |attach| {
             let call = Call {
@@ -106,8 +101,8 @@ impl Containers {
             container_id: Some(container_id),
             ..Default::default()
         });
-        let rest = futures::stream::unfold(said, |mut said| async {
-            said.recv().await.map(|message| (message, said))
+        let rest = futures::stream::unfold(messages, |mut messages| async {
+            messages.recv().await.map(|message| (message, messages))
         });
         let rest = rest.map(move |process_io| {
             record(AttachContainerInput {
@@ -118,13 +113,13 @@ impl Containers {
         });
         let body = StreamBody::new(futures::stream::iter([first]).chain(rest));
         let headers = [("content-type", RECORDS), ("message-content-type", MESSAGE)];
-        let answer = wire::exchange(&self.0, (Method::POST, "/api/v1"), &headers, body).await?;
-        let status = answer.status();
+        let reply = wire::exchange(&self.0, (Method::POST, "/api/v1"), &headers, body).await?;
+        let status = reply.status();
         if status.is_success() {
             return Ok(());
         }
-        let text = wire::body(&self.0, answer).await?;
-        Err(ContainerError::Refused {
+        let text = wire::body(&self.0, reply).await?;
+        Err(ContainerError::Rejected {
             agent: self.0.clone(),
             call: Type::AttachContainerInput.as_str_name(),
             status: status.as_u16(),
@@ -134,7 +129,7 @@ impl Containers {
 }
 
 impl ContainerOutput {
-    /// What comes next, heartbeats included; nothing once the container has ended. Cancel safe.
+    /// Returns the next message, including heartbeats, or `None` after the container has exited. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<ProcessIo>, ContainerError> {
         loop {
             let record = self.decoder.next_record();

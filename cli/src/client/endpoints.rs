@@ -8,7 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::v1::Task;
 use serde::de::DeserializeOwned;
 
-use super::http::{self as wire, Answer};
+use super::http::{self as wire, HttpResponse};
 use super::leader::new_key;
 use super::{Address, Leader, OperatorError};
 
@@ -37,7 +37,7 @@ impl Leader {
     }
 }
 
-async fn success(address: &Address, response: Answer) -> anyhow::Result<Bytes> {
+async fn success(address: &Address, response: HttpResponse) -> anyhow::Result<Bytes> {
     let status = response.status();
     let body = wire::body(address, response).await?;
     ensure!(

@@ -9,35 +9,29 @@ use protocol::recordio::{Decoder, RecordError};
 use protocol::v1::scheduler::Event;
 use tokio::time::timeout;
 
-/// Heartbeats come every 15 s (semantics 47); after this long without a byte the master is gone.
+/// Masters send a heartbeat every 15 s, so this much silence means that the master is gone.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 
-/// An open subscription's incoming side.
+/// The event stream of a subscription.
 #[derive(Debug)]
 pub(crate) struct EventStream {
     body: Incoming,
     decoder: Decoder,
 }
 
-/// Why a stream gives no more events. A new subscription may.
+/// Why a stream ended. Resubscribing may succeed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StreamError {
-    /// The master ended it.
     #[error("the master closed the stream")]
     Ended,
-    /// The connection broke.
     #[error("lost the connection to the master")]
     Broken(#[source] hyper::Error),
-    /// Not even a heartbeat.
     #[error("no heartbeat for {SILENCE_MAX:?}")]
     Silent,
-    /// A line does not end.
     #[error("a line of the stream exceeds the size limit")]
     Endless,
-    /// It is not RecordIO.
     #[error("the stream is not RecordIO")]
     Record(#[from] RecordError),
-    /// A record is no event.
     #[error("cannot decode an event")]
     Malformed(#[from] JsonError),
 }
@@ -47,7 +41,7 @@ impl EventStream {
         Self { body, decoder: Decoder::default() }
     }
 
-    /// The next event, heartbeats included. Cancel safe: what has arrived is kept.
+    /// Returns the next event, including heartbeats. Cancel safe: received bytes stay buffered.
     pub(crate) async fn next(&mut self) -> Result<Event, StreamError> {
         loop {
             if let Some(record) = self.decoder.next_record()? {
@@ -60,7 +54,7 @@ impl EventStream {
     }
 }
 
-/// What comes next of a stream that shows by heartbeats that it lives.
+/// Returns the next frame of a stream with heartbeats, or fails if it stays silent.
 pub(super) async fn next_frame(body: &mut Incoming) -> Result<Frame<Bytes>, StreamError> {
     let frame = timeout(SILENCE_MAX, body.frame()).await.map_err(|_| StreamError::Silent)?;
     frame.ok_or(StreamError::Ended)?.map_err(StreamError::Broken)

@@ -6,39 +6,35 @@ use protocol::explanation::{EXPLAIN_PATH, Explanation};
 use super::http::{self as wire, HttpError};
 use super::leader::{Leader, LeaderError};
 
-/// Why there is no explanation.
+/// Why an `/explain` request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExplainError {
-    /// There is nobody to ask.
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    /// The answer broke off.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The master does not know.
     #[error("{0}")]
-    Refused(String),
-    /// The answer is none of ours.
+    Rejected(String),
     #[error("cannot decode the explanation")]
     Malformed(#[from] serde_json::Error),
 }
 
 impl Leader {
-    /// Asks with these parameters.
+    /// Requests an explanation with these query parameters.
     pub(crate) async fn explain(
         &self,
-        asked: &[(&str, &str)],
+        parameters: &[(&str, &str)],
     ) -> Result<Explanation, ExplainError> {
         let pair = |(name, value): &(&str, &str)| {
             format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))
         };
-        let query: Vec<_> = asked.iter().map(pair).collect();
+        let query: Vec<_> = parameters.iter().map(pair).collect();
         let path = format!("{EXPLAIN_PATH}?{}", query.join("&"));
-        let (address, answer) = self.get(&path).await?;
-        let status = answer.status();
-        let body = wire::body(&address, answer).await?;
+        let (address, reply) = self.get(&path).await?;
+        let status = reply.status();
+        let body = wire::body(&address, reply).await?;
         if !status.is_success() {
-            return Err(ExplainError::Refused(String::from_utf8_lossy(&body).trim().to_owned()));
+            return Err(ExplainError::Rejected(String::from_utf8_lossy(&body).trim().to_owned()));
         }
         Ok(serde_json::from_slice(&body)?)
     }

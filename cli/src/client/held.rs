@@ -4,50 +4,49 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::held::{HELD_PATH, HeldAgents};
 
 use super::address::Address;
-use super::http::{self as wire, Answer, HttpError};
+use super::http::{self as wire, HttpError, HttpResponse};
 use super::leader::{Leader, LeaderError, new_key};
 
-/// Why a question about them has no answer.
+/// Why a request about held agents failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HeldError {
-    /// There is nobody to ask.
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    /// The answer broke off.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The master refuses.
     #[error("{0}")]
-    Refused(String),
-    /// The answer is none of ours.
+    Rejected(String),
     #[error("cannot decode the agent list")]
     Malformed(#[from] serde_json::Error),
 }
 
 impl Leader {
-    /// Who is held back.
+    /// Lists the held agents.
     pub(crate) async fn held(&self) -> Result<HeldAgents, HeldError> {
-        let (address, answer) = self.get(HELD_PATH).await?;
-        read(&address, answer).await
+        let (address, reply) = self.get(HELD_PATH).await?;
+        read(&address, reply).await
     }
 
-    /// Gives up these agents, or all that are held back; says which were.
-    pub(crate) async fn give_up(&self, agents: Option<&[String]>) -> Result<HeldAgents, HeldError> {
+    /// Marks these agents, or all held agents, unreachable. Returns the affected agents.
+    pub(crate) async fn mark_unreachable(
+        &self,
+        agents: Option<&[String]>,
+    ) -> Result<HeldAgents, HeldError> {
         let encode = |it: &String| utf8_percent_encode(it, NON_ALPHANUMERIC).to_string();
         let names = |agents: &[String]| agents.iter().map(encode).collect::<Vec<_>>().join(",");
         let form = agents.map(|agents| format!("agentId={}", names(agents))).unwrap_or_default();
         let headers = [("content-type", "application/x-www-form-urlencoded")];
-        let (address, answer) =
+        let (address, reply) =
             self.post_once(HELD_PATH, &headers, (&new_key(), form.as_bytes())).await?;
-        read(&address, answer).await
+        read(&address, reply).await
     }
 }
 
-async fn read(address: &Address, answer: Answer) -> Result<HeldAgents, HeldError> {
-    let status = answer.status();
-    let body = wire::body(address, answer).await?;
+async fn read(address: &Address, reply: HttpResponse) -> Result<HeldAgents, HeldError> {
+    let status = reply.status();
+    let body = wire::body(address, reply).await?;
     if !status.is_success() {
-        return Err(HeldError::Refused(String::from_utf8_lossy(&body).trim().to_owned()));
+        return Err(HeldError::Rejected(String::from_utf8_lossy(&body).trim().to_owned()));
     }
     Ok(serde_json::from_slice(&body)?)
 }

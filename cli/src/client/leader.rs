@@ -6,46 +6,45 @@ use http::{Method, StatusCode};
 use tokio::time::{Instant, sleep};
 
 use super::address::Address;
-use super::http::{self as wire, Answer, HttpError};
+use super::http::{self as wire, HttpError, HttpResponse};
 use super::source::MasterSource;
 
-/// Redirects followed before another master is asked.
+/// Maximum number of redirects followed before the next master is tried.
 const REDIRECTS_MAX: usize = 5;
-/// Pause between two rounds of asking.
-const ROUND_PAUSE: Duration = Duration::from_millis(100);
-/// How long masters that answer may take to agree on a leader.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(15);
+/// Pause between two rounds over the masters.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long reachable masters may take to elect a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The header of a request that any master may answer, however far it is.
+/// A request header that lets any master respond, however far behind it is.
 const ANYWHERE: (&str, &str) = ("mesolith-min-index", "0");
 
-/// The header of an answer that says what has become of a change; of a refusal, that it is not known.
+/// The response header with a change's outcome. On an error it means that the outcome is unknown.
 pub(super) const OUTCOME: &str = "mesolith-outcome";
-/// The header of a change that masters make once, however often it comes.
+/// The request header that makes masters apply a retried change only once.
 pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// The way to the leading master.
+/// A client that sends each request to the leading master.
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     sources: Vec<MasterSource>,
-    patience: Option<Duration>,
-    /// Whether reads are answered by whichever master is asked.
+    retry_timeout: Option<Duration>,
+    /// Whether any master may serve reads.
     anywhere: bool,
 }
 
 /// Why no leader was found.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LeaderError {
-    /// No master could be reached at all.
     #[error("no master is reachable (check --master or MESOLITH_MASTER)")]
     Unreachable(#[source] HttpError),
-    /// A master heard of a change, and nobody says what became of it.
+    /// A master received a change, but no response confirmed or rejected it.
     #[error(
         "no confirmation within {0:?}: the change may or may not have been applied (check \
          `mesolith events` once a leader is elected)"
     )]
     Undecided(Duration),
-    /// Masters answer, and none of them leads.
+    /// Masters respond, but none is the leader.
     #[error("no leading master within {0:?}; last error: {1}")]
     NoLeader(Duration, String),
     /// The leader cannot be read from ZooKeeper.
@@ -53,24 +52,24 @@ pub(crate) enum LeaderError {
     ZooKeeper(String, #[source] zookeeper::LookupError),
 }
 
-/// What one master says.
+/// The result of sending a request to one master.
 enum Attempt {
-    Answered(Address, Answer),
+    Responded(Address, HttpResponse),
     Elsewhere(String),
-    /// It may have done what it was asked for.
+    /// The master may have executed the request.
     Undecided(String),
     Unreachable(HttpError),
 }
 
 impl Leader {
-    /// Asks these masters, and gives up at once when none of them can be reached.
+    /// Creates a client of these masters, which fails at once if none is reachable.
     pub(crate) fn among(masters: &[Address]) -> Self {
         Self::new(vec![MasterSource::Addresses(masters.to_vec())])
     }
 
     /// Finds the leader through the values of `--master`.
     pub(crate) fn new(sources: Vec<MasterSource>) -> Self {
-        Self { sources, patience: None, anywhere: false }
+        Self { sources, retry_timeout: None, anywhere: false }
     }
 
     /// Returns the masters to contact, reading ZooKeeper if necessary.
@@ -80,41 +79,40 @@ impl Leader {
             .concat())
     }
 
-    /// Keeps asking for this long even while no master can be reached.
-    pub(crate) fn patient(self, patience: Duration) -> Self {
-        Self { patience: Some(patience), ..self }
+    /// Retries for this long even while no master is reachable.
+    pub(crate) fn with_retry_timeout(self, retry_timeout: Duration) -> Self {
+        Self { retry_timeout: Some(retry_timeout), ..self }
     }
 
-    /// Reads from the first of these masters that can be reached, as far as it has followed the leader.
+    /// Reads from the first reachable master, whose state may lag behind the leader's.
     pub(crate) fn any_master(self) -> Self {
         Self { anywhere: true, ..self }
     }
 
-    /// Posts to the leader, or to whichever master answers it; the answer is that master's, whatever its
-    /// status, together with its address.
+    /// Sends a POST request to the leader, or to the master that serves it. Returns that master's address and its
+    /// response, whatever the status.
     pub(crate) async fn post(
         &self,
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Result<(Address, Answer), LeaderError> {
+    ) -> Result<(Address, HttpResponse), LeaderError> {
         self.request((Method::POST, path), headers, body).await
     }
 
-    /// Posts a change to the leader. However often it has to be asked for until a leader answers, it is made
-    /// once: masters know it by its `key`.
+    /// Sends a change to the leader. Retries carry the same idempotency `key`, so it is applied only once.
     pub(crate) async fn post_once(
         &self,
         path: &str,
         headers: &[(&str, &str)],
         (key, body): (&str, &[u8]),
-    ) -> Result<(Address, Answer), LeaderError> {
+    ) -> Result<(Address, HttpResponse), LeaderError> {
         let headers = &[headers, &[(IDEMPOTENCY_KEY, key)]].concat();
         self.request((Method::POST, path), headers, body).await
     }
 
-    /// Asks the leader, or whichever master answers.
-    pub(crate) async fn get(&self, path: &str) -> Result<(Address, Answer), LeaderError> {
+    /// Sends a GET request to the leader, or to the master that serves it.
+    pub(crate) async fn get(&self, path: &str) -> Result<(Address, HttpResponse), LeaderError> {
         self.request((Method::GET, path), &[], &[]).await
     }
 
@@ -123,11 +121,11 @@ impl Leader {
         (method, path): (Method, &str),
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Result<(Address, Answer), LeaderError> {
+    ) -> Result<(Address, HttpResponse), LeaderError> {
         let headers = &[headers, if self.anywhere { &[ANYWHERE] } else { &[] }].concat();
-        let patience = self.patience.unwrap_or(ELECTION_PATIENCE);
+        let retry_timeout = self.retry_timeout.unwrap_or(ELECTION_TIMEOUT);
         let mut deadline = None;
-        // whether a master may have done it, without an answer to us
+        // Set once a master may have executed the request without responding.
         let mut undecided = false;
         loop {
             let mut last = String::from("no master is configured");
@@ -138,36 +136,39 @@ impl Leader {
                 self.sources.iter().any(|it| matches!(it, MasterSource::ZooKeeper(_)));
             let masters = match self.addresses().await {
                 Ok(masters) => masters,
-                Err(error) if self.patience.is_none() && deadline.is_none() => return Err(error),
+                Err(error) if self.retry_timeout.is_none() && deadline.is_none() => {
+                    return Err(error);
+                }
                 Err(error) => {
                     last = error.to_string();
                     Vec::new()
                 }
             };
             for master in &masters {
-                match ask(master, (&method, path), headers, body).await {
-                    Attempt::Answered(address, answer) => return Ok((address, answer)),
+                match send(master, (&method, path), headers, body).await {
+                    Attempt::Responded(address, reply) => return Ok((address, reply)),
                     Attempt::Elsewhere(text) => (last, elsewhere) = (text, true),
                     Attempt::Undecided(text) => (last, elsewhere, undecided) = (text, true, true),
                     Attempt::Unreachable(error) => unreachable = Some(error),
                 }
             }
-            let impatient = self.patience.is_none() && !elsewhere && !undecided && !is_published;
-            // an answer may have been waited for until now
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience);
-            if impatient || Instant::now() >= deadline {
+            let fails_fast =
+                self.retry_timeout.is_none() && !elsewhere && !undecided && !is_published;
+            // The deadline starts after the first round, which may have waited for a response.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + retry_timeout);
+            if fails_fast || Instant::now() >= deadline {
                 return Err(match unreachable {
-                    _ if undecided => LeaderError::Undecided(patience),
+                    _ if undecided => LeaderError::Undecided(retry_timeout),
                     Some(error) if !elsewhere => LeaderError::Unreachable(error),
-                    _ => LeaderError::NoLeader(patience, last),
+                    _ => LeaderError::NoLeader(retry_timeout, last),
                 });
             }
-            sleep(ROUND_PAUSE).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 }
 
-/// A key that no other change has.
+/// Returns a new idempotency key.
 pub(super) fn new_key() -> String {
     uuid::Uuid::new_v4().to_string()
 }
@@ -176,7 +177,7 @@ fn is_change(headers: &[(&str, &str)]) -> bool {
     headers.iter().any(|(name, _)| *name == IDEMPOTENCY_KEY)
 }
 
-async fn ask(
+async fn send(
     master: &Address,
     (method, path): (&Method, &str),
     headers: &[(&str, &str)],
@@ -185,22 +186,22 @@ async fn ask(
     let mut address = master.clone();
     let mut path = path.to_owned();
     for _ in 0..REDIRECTS_MAX {
-        let answer =
+        let reply =
             match wire::request(&address, (method.clone(), &path), headers, body.to_vec()).await {
-                Ok(answer) => answer,
+                Ok(reply) => reply,
                 Err(error) if is_change(headers) && error.is_undecided() => {
                     return Attempt::Undecided(chain(&error));
                 }
-                // A redirect to a leader that has just died is no reason to give up on the master.
+                // A redirect to a leader that has just died does not make this master unreachable.
                 Err(error) if address != *master => return Attempt::Elsewhere(chain(&error)),
                 Err(error) => return Attempt::Unreachable(error),
             };
-        match answer.status() {
-            StatusCode::TEMPORARY_REDIRECT => match location(&answer) {
+        match reply.status() {
+            StatusCode::TEMPORARY_REDIRECT => match location(&reply) {
                 Some((to, rest)) => (address, path) = (to, rest),
                 None => return Attempt::Elsewhere(format!("{address} sent an invalid redirect")),
             },
-            StatusCode::SERVICE_UNAVAILABLE if answer.headers().contains_key(OUTCOME) => {
+            StatusCode::SERVICE_UNAVAILABLE if reply.headers().contains_key(OUTCOME) => {
                 return Attempt::Undecided(format!("{address} lost leadership"));
             }
             // A follower could not proxy the request to a leader.
@@ -210,15 +211,15 @@ async fn ask(
             StatusCode::SERVICE_UNAVAILABLE => {
                 return Attempt::Elsewhere(format!("{address} has no leader"));
             }
-            _ => return Attempt::Answered(address, answer),
+            _ => return Attempt::Responded(address, reply),
         }
     }
     Attempt::Elsewhere(format!("too many redirects from {master}"))
 }
 
-/// Address and path of a `Location` such as `//host:port/path`.
-fn location(answer: &Answer) -> Option<(Address, String)> {
-    let location = answer.headers().get(http::header::LOCATION)?.to_str().ok()?;
+/// Parses the address and path of a `Location` such as `//host:port/path`.
+fn location(reply: &HttpResponse) -> Option<(Address, String)> {
+    let location = reply.headers().get(http::header::LOCATION)?.to_str().ok()?;
     split(location)
 }
 
@@ -257,60 +258,60 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn masters_that_cannot_be_reached_are_an_error_at_once() {
+    async fn unreachable_masters_fail_immediately() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("a bound socket").port();
         drop(listener);
         let leader = Leader::among(&[Address::new("127.0.0.1", port)]);
-        let error = leader.post("/api/v1", &[], b"{}").await.expect_err("nobody listens");
+        let error = leader.post("/api/v1", &[], b"{}").await.expect_err("the port is closed");
         assert!(matches!(error, LeaderError::Unreachable(_)), "{error}");
     }
 
-    /// A master that hangs up on the first request, and answers the second. Gives both.
-    async fn fickle() -> (Address, tokio::task::JoinHandle<[String; 2]>) {
+    /// Starts a master that closes the connection on the first request and responds to the second. Its task returns
+    /// both.
+    async fn flaky_master() -> (Address, tokio::task::JoinHandle<[String; 2]>) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let port = listener.local_addr().expect("a bound socket").port();
         let master = tokio::spawn(async move {
-            let mut heard = [String::new(), String::new()];
-            for (text, answer) in heard.iter_mut().zip(["", "HTTP/1.1 202 Accepted\r\n\r\n"]) {
+            let mut received = [String::new(), String::new()];
+            for (text, reply) in received.iter_mut().zip(["", "HTTP/1.1 202 Accepted\r\n\r\n"]) {
                 let (mut stream, _) = listener.accept().await.expect("a client");
                 let mut request = vec![0; 4096];
                 let length = stream.read(&mut request).await.expect("a request");
                 *text = String::from_utf8_lossy(&request[..length]).into_owned();
-                stream.write_all(answer.as_bytes()).await.expect("it listens");
+                stream.write_all(reply.as_bytes()).await.expect("an open connection");
             }
-            heard
+            received
         });
         (Address::new("127.0.0.1", port), master)
     }
 
     #[tokio::test]
-    async fn a_change_without_an_answer_is_asked_for_again_as_the_same() {
-        let (address, master) = fickle().await;
+    async fn unanswered_change_is_retried_with_the_same_key() {
+        let (address, master) = flaky_master().await;
         let leader = Leader::among(&[address]);
-        leader.post_once("/x", &[], ("k", b"{}")).await.expect("an answer");
+        leader.post_once("/x", &[], ("k", b"{}")).await.expect("a response");
         let [first, second] = master.await.expect("no panic");
-        for heard in [first, second] {
-            assert!(heard.contains("idempotency-key: k\r\n"), "{heard}");
+        for received in [first, second] {
+            assert!(received.contains("idempotency-key: k\r\n"), "{received}");
         }
     }
 
     #[tokio::test]
-    async fn whoever_gives_up_on_a_change_says_that_it_may_have_happened() {
-        let (address, master) = fickle().await;
-        let leader = Leader::among(&[address]).patient(Duration::ZERO);
-        let error = leader.post_once("/x", &[], ("k", b"{}")).await.expect_err("no answer");
+    async fn unconfirmed_change_is_reported_as_undecided() {
+        let (address, master) = flaky_master().await;
+        let leader = Leader::among(&[address]).with_retry_timeout(Duration::ZERO);
+        let error = leader.post_once("/x", &[], ("k", b"{}")).await.expect_err("no response");
         assert!(matches!(error, LeaderError::Undecided(_)), "{error}");
         let error = anyhow::Error::from(crate::client::OperatorError::from(error));
         assert!(crate::client::is_undecided(&error.context("reserving")));
         let error = leader.post("/x", &[], b"").await.map(|_| ());
-        error.expect("the master answers the second request");
+        error.expect("the master responds to the second request");
         master.await.expect("no panic");
     }
 
-    /// gaps 33
     #[tokio::test]
-    async fn any_master_is_asked_with_a_header_that_it_may_answer() {
+    async fn any_master_sends_the_min_index_header() {
         for anywhere in [false, true] {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
             let port = listener.local_addr().expect("a bound socket").port();
@@ -319,8 +320,8 @@ mod tests {
                 let (mut stream, _) = listener.accept().await.expect("a client");
                 let mut request = vec![0; 4096];
                 let length = stream.read(&mut request).await.expect("a request");
-                let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-                stream.write_all(answer).await.expect("it listens");
+                let reply = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+                stream.write_all(reply).await.expect("an open connection");
                 String::from_utf8_lossy(&request[..length]).contains("mesolith-min-index: 0")
             });
             let leader = if anywhere {
@@ -328,7 +329,7 @@ mod tests {
             } else {
                 Leader::among(&masters)
             };
-            leader.post("/api/v1", &[], b"{}").await.expect("an answer");
+            leader.post("/api/v1", &[], b"{}").await.expect("a response");
             assert_eq!(master.await.expect("no panic"), anywhere);
         }
     }

@@ -1,9 +1,9 @@
 //! The CLI's HTTP client for masters and agents.
 
 mod address;
+mod audit_stream;
 mod backup;
 mod containers;
-mod decisions;
 mod endpoints;
 mod events;
 mod explain;
@@ -20,8 +20,8 @@ mod source;
 mod trust;
 
 pub(crate) use address::Address;
+pub(crate) use audit_stream::AuditStreamError;
 pub(crate) use containers::{ContainerError, ContainerOutput, Containers};
-pub(crate) use decisions::DecisionsError;
 pub(crate) use events::{EventStream, StreamError};
 pub(crate) use leader::Leader;
 pub(crate) use operator::{OperatorError, Undecided, is_undecided};

@@ -13,47 +13,42 @@ use tokio::time::Instant;
 
 use super::address::Address;
 use super::held::HeldError;
-use super::http::{self as wire, Answer, HttpError};
+use super::http::{self as wire, HttpError, HttpResponse};
 use super::leader::{Leader, LeaderError, OUTCOME, new_key};
 
 const PATH: &str = "/api/v1";
 const HEADERS: [(&str, &str); 2] =
     [("content-type", "application/json"), ("accept", "application/json")];
 
-/// How often something is replaced in vain because others are faster.
+/// Maximum number of read-modify-write attempts that lose to concurrent updates.
 const REPLACEMENTS_MAX: usize = 100;
-/// How long one answer may wait for an agent, which is shorter than we wait for an answer.
+/// How long one request may wait for an agent. It must be below the response timeout.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// Why an operator call has no answer.
+/// Why an operator call failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OperatorError {
-    /// There is nobody to ask.
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    /// The answer broke off.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The master refuses.
     #[error("the master rejected {call} with status {status}: {text}")]
-    Refused { call: &'static str, status: u16, text: String },
+    Rejected { call: &'static str, status: u16, text: String },
     /// Several agents run on the named host.
     #[error("several agents have this hostname: use one of {0}")]
     Ambiguous(String),
-    /// Others are faster.
     #[error("gave up after {REPLACEMENTS_MAX} conflicts with concurrent updates")]
     Contended,
-    /// The answer is not what the API says.
     #[error("cannot decode the response to {call}")]
     Malformed { call: &'static str, source: JsonError },
 }
 
-/// Why it is not known whether a change was made, in a master's own words.
+/// A master's explanation of why the outcome of a change is unknown.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Undecided(pub(crate) String);
 
-/// Whether an error says that something may have been done, or not.
+/// Returns whether an error means that a change may or may not have been applied.
 pub(crate) fn is_undecided(error: &anyhow::Error) -> bool {
     let of_call = error.downcast_ref::<OperatorError>();
     let of_held = error.downcast_ref::<HeldError>();
@@ -63,7 +58,7 @@ pub(crate) fn is_undecided(error: &anyhow::Error) -> bool {
 }
 
 impl Leader {
-    /// Makes an operator call that only reads, and needs no arguments.
+    /// Sends a read-only operator call without arguments.
     pub(crate) async fn operate(&self, kind: Type) -> Result<Response, OperatorError> {
         self.operate_at(PATH, kind).await
     }
@@ -77,32 +72,32 @@ impl Leader {
         Ok(self.read(path, kind).await?.1)
     }
 
-    /// Makes an operator call that changes something, and is answered without words.
+    /// Sends a mutating operator call, whose response has no body.
     pub(crate) async fn change(&self, call: &Call) -> Result<(), OperatorError> {
         self.change_with(call, &new_key(), &[]).await.map(drop)
     }
 
-    /// Replaces what `kind` reads by what `next` makes of it: again from the beginning whenever somebody
-    /// else has changed it in the meantime.
+    /// Reads with `kind` and writes the result of `next`, retrying whenever another client changed the value in
+    /// between.
     pub(crate) async fn replace(
         &self,
         kind: Type,
         next: impl Fn(Response) -> Call,
     ) -> Result<(), OperatorError> {
         for _ in 0..REPLACEMENTS_MAX {
-            let (headers, seen) = self.read(PATH, kind).await?;
+            let (headers, current) = self.read(PATH, kind).await?;
             let tag = headers.get(ETAG).and_then(|tag| tag.to_str().ok());
-            let seen_by_then = tag.map(|tag| (IF_MATCH.as_str(), tag));
-            match self.change_with(&next(seen), &new_key(), seen_by_then.as_slice()).await {
-                Err(OperatorError::Refused { status: 412, .. }) => {}
-                made => return made.map(drop),
+            let precondition = tag.map(|tag| (IF_MATCH.as_str(), tag));
+            match self.change_with(&next(current), &new_key(), precondition.as_slice()).await {
+                Err(OperatorError::Rejected { status: 412, .. }) => {}
+                result => return result.map(drop),
             }
         }
         Err(OperatorError::Contended)
     }
 
-    /// Makes an operator call about resources of an agent; says what has become of it by then, if the
-    /// master tells: `PENDING`, `FINISHED`, or how the agent went. It is waited for as long as `wait` says.
+    /// Sends an operation on an agent's resources and waits up to `wait` for it. Returns the outcome, if the master
+    /// reports one: `PENDING`, `FINISHED`, or how the agent was lost.
     pub(crate) async fn convert(
         &self,
         call: &Call,
@@ -144,8 +139,8 @@ impl Leader {
 
     async fn read(&self, path: &str, kind: Type) -> Result<(HeaderMap, Response), OperatorError> {
         let request = Call { r#type: Some(kind.into()), ..Call::default() };
-        let answered = self.post(path, &HEADERS, &json::to_vec(&request)).await?;
-        let (headers, body) = success(&request, answered).await?;
+        let reply = self.post(path, &HEADERS, &json::to_vec(&request)).await?;
+        let (headers, body) = success(&request, reply).await?;
         let call = kind.as_str_name();
         let response = json::from_slice(&body);
         Ok((headers, response.map_err(|source| OperatorError::Malformed { call, source })?))
@@ -158,22 +153,22 @@ impl Leader {
         headers: &[(&str, &str)],
     ) -> Result<HeaderMap, OperatorError> {
         let (headers, body) = ([HEADERS.as_slice(), headers].concat(), json::to_vec(request));
-        let answered = self.post_once(PATH, &headers, (key, &body)).await?;
-        Ok(success(request, answered).await?.0)
+        let reply = self.post_once(PATH, &headers, (key, &body)).await?;
+        Ok(success(request, reply).await?.0)
     }
 }
 
-/// Headers and body of an answer that is no refusal.
+/// Returns the headers and body of a successful response, or the master's error.
 async fn success(
     request: &Call,
-    (address, answer): (Address, Answer),
+    (address, reply): (Address, HttpResponse),
 ) -> Result<(HeaderMap, Bytes), OperatorError> {
-    let (status, headers) = (answer.status(), answer.headers().clone());
-    let body = wire::body(&address, answer).await?;
+    let (status, headers) = (reply.status(), reply.headers().clone());
+    let body = wire::body(&address, reply).await?;
     if !status.is_success() {
         let text = String::from_utf8_lossy(&body).trim().to_owned();
         let call = request.r#type().as_str_name();
-        return Err(OperatorError::Refused { call, status: status.as_u16(), text });
+        return Err(OperatorError::Rejected { call, status: status.as_u16(), text });
     }
     Ok((headers, body))
 }

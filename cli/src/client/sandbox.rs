@@ -14,15 +14,15 @@ use super::address::Address;
 use super::http::{self as wire, HttpError};
 use crate::plain;
 
-/// Bytes asked for at a time; agents give 64 KiB at most (semantics 285).
-const PIECE_BYTES: u64 = 64 << 10;
+/// Bytes per read. Agents return at most 64 KiB, as in Mesos.
+const CHUNK_BYTES: u64 = 64 << 10;
 
 /// A task's output, and how much of it has been copied.
 #[derive(Debug)]
 pub(crate) struct Sandbox {
     files: Files,
-    stdout: (Copied, Stdout),
-    stderr: (Copied, Stderr),
+    stdout: (CopyPosition, Stdout),
+    stderr: (CopyPosition, Stderr),
 }
 
 /// The files of one sandbox.
@@ -32,21 +32,21 @@ struct Files {
     directory: String,
 }
 
-/// How far one of the two has been copied.
+/// The copy position in stdout or stderr.
 #[derive(Debug, Default)]
-struct Copied {
-    /// The file that was copied last, as the agent tells it from others.
+struct CopyPosition {
+    /// The agent's identifier of the file being copied.
     file: Option<String>,
-    /// How much of it.
+    /// The bytes copied from that file.
     bytes: u64,
     /// Whether control characters are escaped.
     escapes: bool,
 }
 
-/// A piece of a file.
-struct Piece {
+/// A chunk of a file.
+struct Chunk {
     file: String,
-    /// Of all of it.
+    /// The size of the whole file.
     size: u64,
     data: Vec<u8>,
 }
@@ -54,16 +54,14 @@ struct Piece {
 /// Why output could not be copied.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OutputError {
-    /// The agent cannot be reached; its files may be read later.
+    /// The agent is unreachable; a later read may succeed.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The agent refuses.
     #[error("cannot read {path}: agent {agent} returned status {status}: {text}")]
-    Refused { agent: Address, path: String, status: u16, text: String },
-    /// The answer is not what the API says.
+    Rejected { agent: Address, path: String, status: u16, text: String },
     #[error("cannot decode the response from agent {agent}")]
     Malformed { agent: Address, source: ProtobufError },
-    /// Our own stdout or stderr is closed or full.
+    /// This process's stdout or stderr is closed or full.
     #[error("cannot write the task's output")]
     Write(#[source] io::Error),
 }
@@ -81,13 +79,13 @@ impl Sandbox {
         }
     }
 
-    /// The sandbox of the newest container of an executor; a command task's executor has the task's id.
+    /// Locates the sandbox of an executor's newest container. A command task's executor has the task's id.
     fn new(agent: Address, framework_id: &str, executor_id: &str) -> Self {
         let directory = format!("/framework/{framework_id}/executor/{executor_id}/latest");
         Self::at(agent, directory)
     }
 
-    /// The sandbox of a task's container in that of its executor.
+    /// Locates the sandbox of a task's nested container.
     fn nested(
         agent: Address,
         (framework_id, executor_id): (&str, &str),
@@ -102,8 +100,8 @@ impl Sandbox {
         let files = Files { agent, directory };
         Self {
             files,
-            stdout: (Copied::default(), tokio::io::stdout()),
-            stderr: (Copied::default(), tokio::io::stderr()),
+            stdout: (CopyPosition::default(), tokio::io::stdout()),
+            stderr: (CopyPosition::default(), tokio::io::stderr()),
         }
     }
 
@@ -119,7 +117,7 @@ impl Sandbox {
         self.files.seek_tail("stderr", lines, &mut self.stderr.0).await
     }
 
-    /// Copies what is new. It may be given up at any point: the next call goes on from there.
+    /// Copies new output. Cancel safe: the next call resumes at the same position.
     pub(crate) async fn copy(&mut self) -> Result<(), OutputError> {
         self.files.copy("stdout", &mut self.stdout).await?;
         self.files.copy("stderr", &mut self.stderr).await
@@ -127,39 +125,39 @@ impl Sandbox {
 }
 
 impl Files {
-    /// Copies what is new of the file `name`, and of those that had this name since it was looked at last. Whatever gets
-    /// another name meanwhile gets that of an older one: on the way from the newest to the oldest none is missed.
+    /// Copies the new content of the file `name` and of the files rotated since the last call. Rotation only makes a
+    /// file older, so a search from the newest to the oldest misses none.
     async fn copy(
         &self,
         name: &str,
-        (copied, to): &mut (Copied, impl AsyncWrite + Unpin),
+        (copied, to): &mut (CopyPosition, impl AsyncWrite + Unpin),
     ) -> Result<(), OutputError> {
-        // how many files are newer; the last one of them on the way here; whether the name before this was free
-        let (mut age, mut next, mut was_free) = (0, None, false);
+        // The rotation number being read, the next newer file, and whether the previous name did not exist.
+        let (mut age, mut next, mut was_missing) = (0, None, false);
         loop {
             to.flush().await.map_err(OutputError::Write)?;
             let path = if age == 0 { name.to_owned() } else { format!("{name}.{age}") };
             match self.read(&path, copied.bytes).await? {
-                Some(piece) if copied.file.as_ref() != Some(&piece.file) => {
-                    (age, next, was_free) = (age + 1, Some(piece.file), false);
+                Some(chunk) if copied.file.as_ref() != Some(&chunk.file) => {
+                    (age, next, was_missing) = (age + 1, Some(chunk.file), false);
                 }
-                Some(Piece { data, .. }) if !data.is_empty() && copied.escapes => {
+                Some(Chunk { data, .. }) if !data.is_empty() && copied.escapes => {
                     let (text, consumed) = plain::log_chunk(&data);
                     to.write_all(text.as_bytes()).await.map_err(OutputError::Write)?;
                     copied.bytes += consumed as u64;
                 }
-                Some(Piece { data, .. }) if !data.is_empty() => {
+                Some(Chunk { data, .. }) if !data.is_empty() => {
                     copied.bytes += to.write(&data).await.map_err(OutputError::Write)? as u64;
                 }
-                // the task itself has emptied it
-                Some(piece) if piece.size < copied.bytes => copied.bytes = 0,
+                // The task truncated the file.
+                Some(chunk) if chunk.size < copied.bytes => copied.bytes = 0,
                 _ if age == 0 => return Ok(()),
-                // while files get new names, one of them is free for a moment
-                None if !was_free => (age, was_free) = (age + 1, true),
-                // the last file is copied or gone
+                // During a rotation, one name briefly does not exist.
+                None if !was_missing => (age, was_missing) = (age + 1, true),
+                // The current file is completely copied or was deleted.
                 _ => {
                     (copied.file, copied.bytes) = (next.take(), 0);
-                    (age, was_free) = (0, false);
+                    (age, was_missing) = (0, false);
                 }
             }
         }
@@ -170,12 +168,12 @@ impl Files {
         &self,
         name: &str,
         mut lines: u64,
-        copied: &mut Copied,
+        copied: &mut CopyPosition,
     ) -> Result<(), OutputError> {
         let (mut path, mut age, mut is_last_byte) = (name.to_owned(), 0, true);
-        while let Some(Piece { file, size: mut end, .. }) = self.read(&path, 0).await? {
+        while let Some(Chunk { file, size: mut end, .. }) = self.read(&path, 0).await? {
             while end > 0 {
-                let start = end.saturating_sub(PIECE_BYTES);
+                let start = end.saturating_sub(CHUNK_BYTES);
                 let data = self.read(&path, start).await?.map(|it| it.data).unwrap_or_default();
                 for (index, byte) in data.iter().take((end - start) as usize).enumerate().rev() {
                     // The last byte ends a line even without a newline.
@@ -195,10 +193,10 @@ impl Files {
         Ok(())
     }
 
-    /// A piece of one file, empty at its end; none while there is no such file.
-    async fn read(&self, name: &str, offset: u64) -> Result<Option<Piece>, OutputError> {
+    /// Reads a chunk of a file, which is empty at its end. Returns `None` if the file does not exist.
+    async fn read(&self, name: &str, offset: u64) -> Result<Option<Chunk>, OutputError> {
         let path = format!("{}/{name}", self.directory);
-        let read_file = call::ReadFile { path: path.clone(), offset, length: Some(PIECE_BYTES) };
+        let read_file = call::ReadFile { path: path.clone(), offset, length: Some(CHUNK_BYTES) };
         let request = Call {
             r#type: Some(call::Type::ReadFile.into()),
             read_file: Some(read_file),
@@ -206,21 +204,21 @@ impl Files {
         };
         let media = "application/x-protobuf";
         let headers = [("content-type", media), ("accept", media)];
-        let answer = wire::post(&self.agent, "/api/v1", &headers, pb::to_vec(&request)).await?;
-        let status = answer.status();
-        let file = answer.headers().get(FILE).and_then(|file| file.to_str().ok());
+        let reply = wire::post(&self.agent, "/api/v1", &headers, pb::to_vec(&request)).await?;
+        let status = reply.status();
+        let file = reply.headers().get(FILE).and_then(|file| file.to_str().ok());
         let file = file.unwrap_or_default().to_owned();
-        let body = wire::body(&self.agent, answer).await?;
+        let body = wire::body(&self.agent, reply).await?;
         if status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
         let agent = self.agent.clone();
         if !status.is_success() {
             let text = String::from_utf8_lossy(&body).trim().to_owned();
-            return Err(OutputError::Refused { agent, path, status: status.as_u16(), text });
+            return Err(OutputError::Rejected { agent, path, status: status.as_u16(), text });
         }
         let response: Response =
             pb::from_slice(&body).map_err(|source| OutputError::Malformed { agent, source })?;
-        Ok(response.read_file.map(|read| Piece { file, size: read.size, data: read.data }))
+        Ok(response.read_file.map(|read| Chunk { file, size: read.size, data: read.data }))
     }
 }

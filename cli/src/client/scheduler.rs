@@ -12,18 +12,16 @@ use super::leader::{Leader, LeaderError};
 const PATH: &str = "/api/v1/scheduler";
 const STREAM_ID: &str = "mesos-stream-id";
 
-/// Why a call was not taken.
+/// Why a scheduler call failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
-    /// There is nobody to call.
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    /// The connection failed; whether the call was taken is not known.
+    /// The connection failed, so the call may or may not have been accepted.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The master refuses.
     #[error("the master rejected the call with status {status}: {text}")]
-    Refused { status: u16, text: String },
+    Rejected { status: u16, text: String },
 }
 
 /// A framework's open subscription with one leader.
@@ -34,8 +32,7 @@ pub(crate) struct Subscription {
 }
 
 impl Leader {
-    /// Subscribes a framework; `info.id` is set when it comes back. The first event says under which
-    /// id it is known.
+    /// Subscribes a framework, or resubscribes it if `info.id` is set. The first event carries its id.
     pub(crate) async fn subscribe(
         &self,
         info: &FrameworkInfo,
@@ -50,18 +47,18 @@ impl Leader {
             ..Call::default()
         };
         let headers = [("content-type", "application/json"), ("accept", "application/json")];
-        let (address, answer) = self.post(PATH, &headers, &json::to_vec(&request)).await?;
-        if !answer.status().is_success() {
-            return Err(refusal(&address, answer).await);
+        let (address, reply) = self.post(PATH, &headers, &json::to_vec(&request)).await?;
+        if !reply.status().is_success() {
+            return Err(rejection(&address, reply).await);
         }
-        let stream_id = answer.headers().get(STREAM_ID).and_then(|value| value.to_str().ok());
+        let stream_id = reply.headers().get(STREAM_ID).and_then(|value| value.to_str().ok());
         let stream_id = stream_id.unwrap_or_default().to_owned();
-        Ok((Subscription { address, stream_id }, EventStream::new(answer.into_body())))
+        Ok((Subscription { address, stream_id }, EventStream::new(reply.into_body())))
     }
 }
 
 impl Subscription {
-    /// Makes a call for the framework; `call.framework_id` is filled in here.
+    /// Sends a call, filling in `call.framework_id`.
     pub(crate) async fn call(
         &self,
         framework: &FrameworkId,
@@ -73,20 +70,20 @@ impl Subscription {
             ("accept", "application/json"),
             (STREAM_ID, &self.stream_id),
         ];
-        let answer = wire::post(&self.address, PATH, &headers, json::to_vec(&call)).await?;
-        if answer.status().is_success() {
+        let reply = wire::post(&self.address, PATH, &headers, json::to_vec(&call)).await?;
+        if reply.status().is_success() {
             Ok(())
         } else {
-            Err(refusal(&self.address, answer).await)
+            Err(rejection(&self.address, reply).await)
         }
     }
 }
 
-async fn refusal(address: &Address, answer: wire::Answer) -> CallError {
-    let status = answer.status().as_u16();
-    match wire::body(address, answer).await {
+async fn rejection(address: &Address, reply: wire::HttpResponse) -> CallError {
+    let status = reply.status().as_u16();
+    match wire::body(address, reply).await {
         Ok(text) => {
-            CallError::Refused { status, text: String::from_utf8_lossy(&text).trim().to_owned() }
+            CallError::Rejected { status, text: String::from_utf8_lossy(&text).trim().to_owned() }
         }
         Err(error) => error.into(),
     }

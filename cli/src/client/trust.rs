@@ -99,7 +99,7 @@ pub(crate) struct ClientSecurity;
 impl FromArgMatches for ClientSecurity {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let flags = TrustFlags::from_arg_matches(matches)?;
-        let useless = |error: anyhow::Error| {
+        let invalid = |error: anyhow::Error| {
             clap::Error::raw(ErrorKind::ValueValidation, format!("{}\n", chain(&error)))
         };
         let variables = ssl_prefix::upgrade(&variables());
@@ -111,11 +111,11 @@ impl FromArgMatches for ClientSecurity {
             let own = certificate.as_deref().zip(key.as_deref());
             let trust = Authorities::load(ca_file.as_deref(), path("CA_DIR").as_deref())
                 .and_then(|authorities| Trust::new(&authorities, own))
-                .map_err(|error| useless(error.into()))?;
+                .map_err(|error| invalid(error.into()))?;
             let _ = TRUST.set(trust);
         }
         if let Some(path) = &flags.credential {
-            let credential = Credential::load(path).map_err(|error| useless(error.into()))?;
+            let credential = Credential::load(path).map_err(|error| invalid(error.into()))?;
             let _ = CREDENTIAL.set(credential);
         }
         Ok(Self)

@@ -4,7 +4,7 @@ use protocol::v1::TaskState;
 
 use crate::exit;
 
-/// Names that agents have for signals, as in the C library's `strsignal`.
+/// The signal names that agents report, as in `strsignal`.
 const SIGNALS: [(&str, u8); 14] = [
     ("Hangup", 1),
     ("Interrupt", 2),
@@ -22,8 +22,8 @@ const SIGNALS: [(&str, u8); 14] = [
     ("Terminated", 15),
 ];
 
-/// The command's own exit code, 128 and the signal that ended it, or [`exit::NOT_RUN`] when it did not
-/// end by itself. v1 has no field for it: agents say it in the last update's message.
+/// Returns the command's exit code, 128 plus its fatal signal, or [`exit::NOT_RUN`] if it did not terminate by itself.
+/// v1 has no field for the code, so it is parsed from the last update's message.
 pub(crate) fn code(state: TaskState, message: &str) -> u8 {
     match state {
         TaskState::TaskFinished => 0,
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_code_is_the_commands() {
+    fn exit_code_is_parsed_from_the_message() {
         check(TaskState::TaskFinished, "Command exited with status 0", 0);
         check(TaskState::TaskFailed, "Command exited with status 3", 3);
         check(TaskState::TaskFailed, "Command exited with status 127", 127);
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_end_by_itself_has_a_code_of_its_own() {
+    fn task_without_an_exit_status_maps_to_125() {
         check(TaskState::TaskFailed, "fetching http://x/y: connection refused", 125);
         check(TaskState::TaskFailed, "Command exited with status", 125);
         check(TaskState::TaskFailed, "Command exited with status 256", 125);

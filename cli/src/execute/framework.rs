@@ -13,9 +13,9 @@ use protocol::v1::{Filters, FrameworkInfo, Offer, OfferId, TaskId, TaskStatus};
 use super::job::Job;
 use super::offers::volume_id;
 
-/// How long the task outlives us when we die without a farewell, or a new leader waits for us.
+/// How long the task outlives this client if it dies without a teardown, and how long a new leader waits for it.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long offers that are not needed stay away.
+/// The offer filter for unneeded offers.
 const REFUSE_SECONDS: f64 = 5.0;
 
 #[derive(Clone, Debug, Default, Args)]
@@ -124,12 +124,11 @@ pub(super) fn decline(offer_ids: Vec<OfferId>) -> Call {
     Call { decline: Some(call::Decline { offer_ids, filters }), ..of(call::Type::Decline) }
 }
 
-/// No more offers, please.
 pub(super) fn suppress() -> Call {
     of(call::Type::Suppress)
 }
 
-/// The confirmation that a status asks for; none for those that the master makes.
+/// Builds the acknowledgement of an update, or returns `None` for a master-generated one, which needs none.
 pub(super) fn acknowledge(status: &TaskStatus) -> Option<Call> {
     let acknowledge = call::Acknowledge {
         agent_id: status.agent_id.clone()?,

@@ -21,28 +21,28 @@ pub(super) fn message<M: JsonMessage + Serialize>(text: &str) -> Result<Box<M>, 
 }
 
 /// Converts JSON to a message, and fails if that would drop any of it.
-pub(super) fn convert<M: JsonMessage + Serialize>(given: &Value) -> Result<M, String> {
-    let message: M = json::from_slice(given.to_string().as_bytes()).map_err(|it| it.to_string())?;
-    let kept = serde_json::to_value(&message).map_err(|error| error.to_string())?;
-    match first_dropped(given, &kept) {
+pub(super) fn convert<M: JsonMessage + Serialize>(input: &Value) -> Result<M, String> {
+    let message: M = json::from_slice(input.to_string().as_bytes()).map_err(|it| it.to_string())?;
+    let round_trip = serde_json::to_value(&message).map_err(|error| error.to_string())?;
+    match first_dropped(input, &round_trip) {
         Some(path) => Err(format!("unknown key or value at '{}'", path.trim_start_matches('.'))),
         None => Ok(message),
     }
 }
 
-fn first_dropped(given: &Value, kept: &Value) -> Option<String> {
-    match given {
+fn first_dropped(input: &Value, round_trip: &Value) -> Option<String> {
+    match input {
         Value::Null => None,
         Value::Array(items) if items.is_empty() => None,
         Value::Object(fields) if fields.is_empty() => None,
-        _ if kept.is_null() => Some(String::new()),
-        Value::Array(items) if kept.is_array() => {
+        _ if round_trip.is_null() => Some(String::new()),
+        Value::Array(items) if round_trip.is_array() => {
             items.iter().enumerate().find_map(|(index, item)| {
-                first_dropped(item, &kept[index]).map(|rest| format!("[{index}]{rest}"))
+                first_dropped(item, &round_trip[index]).map(|rest| format!("[{index}]{rest}"))
             })
         }
         Value::Object(fields) => fields.iter().find_map(|(key, field)| {
-            first_dropped(field, &kept[key]).map(|rest| format!(".{key}{rest}"))
+            first_dropped(field, &round_trip[key]).map(|rest| format!(".{key}{rest}"))
         }),
         _ => None,
     }

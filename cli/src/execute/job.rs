@@ -92,15 +92,15 @@ impl Job {
 }
 
 /// Converts a `TaskInfo`, whose name and ids are optional here.
-fn task(mut given: Value) -> Result<TaskInfo, String> {
-    let fields = given.as_object_mut().ok_or("expected a JSON object")?;
+fn task(mut input_json: Value) -> Result<TaskInfo, String> {
+    let fields = input_json.as_object_mut().ok_or("expected a JSON object")?;
     fields.remove("slave_id");
     fields.insert("agent_id".into(), json!({"value": ""}));
     fields.entry("name").or_insert_with(|| "execute".into());
     fields
         .entry("task_id")
         .or_insert_with(|| json!({"value": format!("execute-{}", uuid::Uuid::new_v4())}));
-    let mut task: TaskInfo = input::convert(&given)?;
+    let mut task: TaskInfo = input::convert(&input_json)?;
     task.container.iter().try_for_each(container::validate)?;
     let of_executor = task.executor.iter_mut().flat_map(|it| &mut it.resources);
     task.resources.iter_mut().chain(of_executor).for_each(resource::upgrade);

@@ -8,26 +8,26 @@ const THOUSANDTHS: f64 = 1000.0;
 
 /// Removes the needed resources from the pool, in its order, or names the first that it lacks.
 pub(super) fn take(pool: &mut [Resource], needed: &[Resource]) -> Result<Vec<Resource>, String> {
-    let mut taken = Vec::new();
-    for wanted in needed {
-        if let Some(id) = volume_id(wanted) {
+    let mut selected = Vec::new();
+    for requested in needed {
+        if let Some(id) = volume_id(requested) {
             let found = pool.iter().find(|it| volume_id(it) == Some(id));
             let mut volume = found.ok_or_else(|| format!("volume {id}"))?.clone();
-            if let Some(mount) = wanted.disk.as_ref().and_then(|disk| disk.volume.clone()) {
+            if let Some(mount) = requested.disk.as_ref().and_then(|disk| disk.volume.clone()) {
                 volume.disk.get_or_insert_default().volume = Some(mount);
             }
-            taken.push(volume);
+            selected.push(volume);
             continue;
         }
-        let mut missing = wanted.clone();
-        let candidates = pool.iter_mut().filter(|it| is_usable(it, wanted));
-        taken
+        let mut missing = requested.clone();
+        let candidates = pool.iter_mut().filter(|it| is_usable(it, requested));
+        selected
             .extend(candidates.map(|it| split_common(it, &mut missing)).filter(|it| !is_empty(it)));
         if !is_empty(&missing) {
-            return Err(wanted.name.clone());
+            return Err(requested.name.clone());
         }
     }
-    Ok(taken)
+    Ok(selected)
 }
 
 pub(super) fn volume_id(resource: &Resource) -> Option<&str> {
@@ -35,12 +35,12 @@ pub(super) fn volume_id(resource: &Resource) -> Option<&str> {
 }
 
 /// Special disks and revocable resources are used only on request.
-fn is_usable(offered: &Resource, wanted: &Resource) -> bool {
-    let [has, wants] = [offered, wanted].map(|it| it.reservations.last().map(|last| &last.role));
-    offered.name == wanted.name
-        && offered.r#type == wanted.r#type
-        && offered.disk == wanted.disk
-        && offered.revocable == wanted.revocable
+fn is_usable(offered: &Resource, requested: &Resource) -> bool {
+    let [has, wants] = [offered, requested].map(|it| it.reservations.last().map(|last| &last.role));
+    offered.name == requested.name
+        && offered.r#type == requested.r#type
+        && offered.disk == requested.disk
+        && offered.revocable == requested.revocable
         && (wants.is_none() || has == wants)
 }
 
@@ -95,25 +95,25 @@ mod tests {
     }
 
     fn check(offered: &str, needed: &str, expected: Result<&str, &str>) {
-        let taken = take(&mut parse(offered), &parse(needed));
-        assert_eq!(taken, expected.map(parse).map_err(String::from), "{offered} {needed}");
+        let selected = take(&mut parse(offered), &parse(needed));
+        assert_eq!(selected, expected.map(parse).map_err(String::from), "{offered} {needed}");
     }
 
     #[test]
-    fn no_more_is_taken_than_is_needed() {
+    fn takes_only_what_is_needed() {
         check("cpus:2;mem:64", "cpus:0.1;mem:32", Ok("cpus:0.1;mem:32"));
         check("ports:[1-9];tags:{a,b}", "ports:[3-4,9-9];tags:{b}", Ok("ports:[3-4,9-9];tags:{b}"));
         check("cpus:1", "cpus:1;disk:0", Ok("cpus:1"));
     }
 
     #[test]
-    fn resources_of_one_name_add_up() {
+    fn combines_resources_of_one_name() {
         check("cpus(a):0.1;cpus:0.2", "cpus:0.3", Ok("cpus(a):0.1;cpus:0.2"));
         check("ports(a):[1-2];ports:[3-9]", "ports:[2-3]", Ok("ports(a):[2-2];ports:[3-3]"));
     }
 
     #[test]
-    fn an_offer_that_is_too_small_gives_nothing() {
+    fn insufficient_offer_names_the_missing_resource() {
         check("cpus:2;mem:31.999", "cpus:0.1;mem:32", Err("mem"));
         check("", "cpus:0.1", Err("cpus"));
         check("cpus:2", "cpus(a):1", Err("cpus"));

@@ -21,21 +21,21 @@ use crate::exit;
 use crate::interrupt::Interrupts;
 use crate::say::say;
 
-/// How long we look for a leader, at the start and whenever it is gone.
-const LEADER_PATIENCE: Duration = Duration::from_secs(60);
-/// Pause between two looks at the task's output.
-const OUTPUT_PAUSE: Duration = Duration::from_millis(50);
-/// How long an interruption waits for what the task has written since the last look. Its agent may be gone.
-const LAST_OUTPUT_PATIENCE: Duration = Duration::from_secs(3);
+/// How long to search for a leader after losing one.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between polls of the task's output.
+const OUTPUT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long an interrupted client waits for the task's remaining output. Its agent may be gone.
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between KILL calls, which a failover can lose.
 const KILL_RETRY: Duration = Duration::from_secs(10);
 
-/// How far the task is.
+/// The progress of the launch.
 enum Phase {
     /// No offer was large enough yet.
     Waiting,
-    /// We asked for its launch and do not know whether the master heard it.
-    Asked(Address),
+    /// The launch was sent, but the master may not have received it.
+    Requested(Address),
     /// It was launched on the agent with this address.
     Launched(Address),
 }
@@ -55,15 +55,15 @@ struct Runner<'a> {
     kill_deadline: Option<Instant>,
 }
 
-/// Why one subscription is over.
+/// Why a subscription ended.
 enum End {
     /// All tasks have terminated, or the offer timeout has expired.
     Done,
-    /// The stream is broken; another subscription goes on.
+    /// The stream broke, so the client resubscribes.
     Stream(StreamError),
 }
 
-/// Runs a command as a task, copying its output to ours. Gives the exit code that says how it ended.
+/// Runs a command as a task, copies its output, and returns its exit code.
 pub(crate) async fn run(
     leader: Leader,
     work: &Work,
@@ -98,27 +98,27 @@ impl Runner<'_> {
                 signal = interrupts.next() => return Ok((exit::SIGNALLED + signal).into()),
             };
             let signal = tokio::select! {
-                code = self.see_through(&subscription, &mut events) => {
+                code = self.run_subscription(&subscription, &mut events) => {
                     if let Some(code) = code? {
                         return Ok(code.into());
                     }
-                    self.leader = self.leader.clone().patient(LEADER_PATIENCE);
+                    self.leader = self.leader.clone().with_retry_timeout(LEADER_TIMEOUT);
                     continue;
                 }
                 signal = interrupts.next() => signal,
             };
             let leave = async {
-                self.say_farewell(&subscription).await;
-                let _ = timeout(LAST_OUTPUT_PATIENCE, self.copy_rest()).await;
+                self.tear_down(&subscription).await;
+                let _ = timeout(LAST_OUTPUT_TIMEOUT, self.copy_rest()).await;
             };
-            // Who interrupts once more waits for nothing.
+            // A second signal exits immediately.
             tokio::select! { () = leave => {}, _ = interrupts.next() => {} }
             return Ok((exit::SIGNALLED + signal).into());
         }
     }
 
-    /// The exit code, unless another subscription has to go on.
-    async fn see_through(
+    /// Runs one subscription. Returns the exit code, or `None` to resubscribe.
+    async fn run_subscription(
         &mut self,
         subscription: &Subscription,
         events: &mut EventStream,
@@ -126,9 +126,9 @@ impl Runner<'_> {
         match self.follow(subscription, events).await? {
             End::Done => {
                 let copied = self.copy_rest().await;
-                self.say_farewell(subscription).await;
+                self.tear_down(subscription).await;
                 copied?;
-                Ok(Some(self.conclude()))
+                Ok(Some(self.exit_code()))
             }
             End::Stream(error) => {
                 tracing::warn!(%error, "lost the connection to the leader; resubscribing");
@@ -161,7 +161,7 @@ impl Runner<'_> {
                     self.kill_deadline = from_now(Some(KILL_RETRY));
                     continue;
                 }
-                () = sleep(OUTPUT_PAUSE), if !self.sandboxes.is_empty() => {
+                () = sleep(OUTPUT_POLL_INTERVAL), if !self.sandboxes.is_empty() => {
                     if let Some(error) = self.copy().await? {
                         tracing::debug!(error = &error as &dyn std::error::Error, "cannot read output; retrying");
                     }
@@ -191,7 +191,7 @@ impl Runner<'_> {
                 self.call_per_task(subscription, framework::reconcile).await;
             }
         } else if let Some(offers) = event.offers {
-            self.consider(subscription, offers.offers).await;
+            self.handle_offers(subscription, offers.offers).await;
         } else if let Some(event::Update { status }) = event.update {
             return Ok(self.update(subscription, status).await);
         } else if let Some(event::Error { message }) = event.error {
@@ -200,8 +200,8 @@ impl Runner<'_> {
         Ok(None)
     }
 
-    /// Launches on the first offer that is large enough, and gives the others back.
-    async fn consider(&mut self, subscription: &Subscription, offers: Vec<Offer>) {
+    /// Launches on the first sufficient offer and declines the others.
+    async fn handle_offers(&mut self, subscription: &Subscription, offers: Vec<Offer>) {
         let mut unwanted: Vec<OfferId> = Vec::new();
         let mut shortage = None;
         for offer in offers {
@@ -212,7 +212,7 @@ impl Runner<'_> {
                 continue;
             };
             let agent = agent_address(&offer);
-            self.phase = Phase::Asked(agent.clone());
+            self.phase = Phase::Requested(agent.clone());
             if self.call(subscription, framework::launch(&offer, operation)).await {
                 self.phase = Phase::Launched(agent);
                 self.call(subscription, framework::suppress()).await;
@@ -233,11 +233,11 @@ impl Runner<'_> {
         if let Some(acknowledgement) = framework::acknowledge(&status) {
             self.call(subscription, acknowledgement).await;
         }
-        if self.never_began(&status) {
+        if self.was_never_launched(&status) {
             self.phase = Phase::Waiting;
             return None;
         }
-        if let Phase::Asked(agent) | Phase::Launched(agent) = &self.phase {
+        if let Phase::Requested(agent) | Phase::Launched(agent) = &self.phase {
             let agent = agent.clone();
             self.watch(agent.clone(), &status);
             self.phase = Phase::Launched(agent);
@@ -256,13 +256,13 @@ impl Runner<'_> {
         ids.filter(|id| self.outcomes.iter().all(|outcome| outcome.task_id != **id))
     }
 
-    /// Whether a new leader has never heard of a launch whose answer we never got.
-    fn never_began(&self, status: &TaskStatus) -> bool {
-        let unheard = matches!(self.phase, Phase::Asked(_) | Phase::Waiting);
-        unheard && status.reason() == Reason::Reconciliation && status.state().is_terminal()
+    /// Returns whether a new leader does not know a launch that was never confirmed.
+    fn was_never_launched(&self, status: &TaskStatus) -> bool {
+        let is_unconfirmed = matches!(self.phase, Phase::Requested(_) | Phase::Waiting);
+        is_unconfirmed && status.reason() == Reason::Reconciliation && status.state().is_terminal()
     }
 
-    /// Looks at the task's output from now on.
+    /// Starts polling the task's output.
     fn watch(&mut self, agent: Address, status: &TaskStatus) {
         let Some(framework_id) = &self.info.id else { return };
         let task_id = &status.task_id.value;
@@ -276,7 +276,7 @@ impl Runner<'_> {
         self.sandboxes.entry(task_id.clone()).or_insert_with(sandbox);
     }
 
-    /// Tells why the agent shows nothing, as one that is restarting does. Output that cannot be written ends us.
+    /// Copies new output and returns any read error, as a restarting agent causes. A write error is fatal.
     async fn copy(&mut self) -> anyhow::Result<Option<OutputError>> {
         let mut failure = None;
         for sandbox in self.sandboxes.values_mut() {
@@ -290,7 +290,7 @@ impl Runner<'_> {
         Ok(failure)
     }
 
-    /// The same for the last time.
+    /// Copies the remaining output, and warns if that fails.
     async fn copy_rest(&mut self) -> anyhow::Result<()> {
         if let Some(error) = self.copy().await? {
             say(&format!("the task's output may be incomplete: {:#}", anyhow::Error::from(error)));
@@ -298,13 +298,13 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// The whole framework goes, and its task with it if it still runs.
-    async fn say_farewell(&self, subscription: &Subscription) {
+    /// Tears the framework down, which kills its task if it is still running.
+    async fn tear_down(&self, subscription: &Subscription) {
         self.call(subscription, framework::teardown()).await;
     }
 
-    /// Makes a call; says whether it was taken. What a failed one leaves undone is done after the next
-    /// subscription, which a failed call foretells.
+    /// Sends a call and returns whether it was accepted. A failure means that the connection is lost; the work is
+    /// repeated after resubscribing.
     async fn call(&self, subscription: &Subscription, call: Call) -> bool {
         let Some(framework_id) = &self.info.id else { return false };
         match subscription.call(framework_id, call).await {
@@ -328,7 +328,7 @@ impl Runner<'_> {
     }
 
     /// Returns the exit code. In a group, a failure takes precedence over the kills that it causes.
-    fn conclude(&self) -> u8 {
+    fn exit_code(&self) -> u8 {
         let rank = |it: &&TaskStatus| {
             (it.state() == TaskState::TaskFinished, it.state() == TaskState::TaskKilled)
         };
@@ -356,7 +356,7 @@ async fn expiry(deadline: Option<Instant>) {
     }
 }
 
-/// Where the offer's agent listens.
+/// Returns the address of the offer's agent.
 fn agent_address(offer: &Offer) -> Address {
     let address = offer.url.as_ref().map(|url| &url.address);
     let host = address.and_then(|address| address.ip.as_ref().or(address.hostname.as_ref()));

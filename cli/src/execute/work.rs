@@ -149,7 +149,7 @@ impl Work {
     }
 }
 
-/// One word is for the shell; several are a program and its arguments.
+/// Builds a command. One word is run by a shell; several are a program and its arguments.
 pub(crate) fn command_info(
     command: &[String],
     env: &[Variable],
@@ -224,14 +224,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn docker_is_told_each_word_once() {
+    fn docker_command_is_not_duplicated() {
         let container = ContainerInfo { r#type: Type::Docker.into(), ..ContainerInfo::default() };
         let info = Work::default().command_info(&["ls".into(), "/".into()], Some(&container));
         assert_eq!((info.value, info.arguments), (None, vec!["ls".into(), "/".into()]));
     }
 
     #[test]
-    fn one_word_is_for_the_shell_and_several_are_not() {
+    fn only_a_single_word_uses_the_shell() {
         let shell = Work::default().command_info(&["echo $HOME".into()], None);
         assert_eq!((shell.shell, shell.arguments.len()), (Some(true), 0));
         assert_eq!(shell.value.as_deref(), Some("echo $HOME"));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_that_mean_nothing_are_refused() {
+    fn invalid_flag_values_are_rejected() {
         for text in ["-1", "NaN", "inf", "many", ""] {
             assert!(amount(text).is_err(), "{text}");
         }

@@ -72,7 +72,7 @@ fn all_problems_are_reported_together_without_passwords() {
 }
 
 #[test]
-fn slips_and_ignored_flags_get_notices() {
+fn typos_and_ignored_flags_get_notices() {
     let line = "agent --master m:1 --work_dir d --no-systemd_enable_support --resources=cpu:1;memory:2;fpgas:1";
     let (_, report) = run(line, "MESOLITH_X=1 MESOS_ATRIBUTES=a:b MESOS_SANDBOX=/s MESOS_QUORUM=1");
     let expected = "--no-systemd_enable_support --resources --resources MESOLITH_X MESOS_ATRIBUTES";

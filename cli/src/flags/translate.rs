@@ -50,16 +50,16 @@ pub(super) fn apply(settings: &mut Settings<'_>) {
 /// Mesos has one flag for v0 frameworks and one for HTTP frameworks. Either turns authentication on for both.
 fn merge_framework_authentication(settings: &mut Settings<'_>) {
     const HTTP: &str = "authenticate-http-frameworks";
-    let mut given: Vec<_> =
+    let mut values: Vec<_> =
         [V0_AUTHENTICATION, HTTP].iter().filter_map(|it| settings.take(it)).collect();
     // An invalid value sorts first, so that it is reported, and then true.
-    given.sort_by_key(|it| boolean(&it.value).map(|is_on| !is_on));
-    if let [on, off] = &given[..]
+    values.sort_by_key(|it| boolean(&it.value).map(|is_on| !is_on));
+    if let [on, off] = &values[..]
         && (boolean(&on.value), boolean(&off.value)) == (Some(true), Some(false))
     {
         settings.notice(&off.origin, format!("ignored: {} applies to all frameworks", on.origin));
     }
-    if let Some(strictest) = given.into_iter().next() {
+    if let Some(strictest) = values.into_iter().next() {
         settings.set(HTTP, strictest);
     }
 }

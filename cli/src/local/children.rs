@@ -20,36 +20,36 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::plan::Member;
 use crate::daemon::PARENT_PID;
 
-/// How long members may take to end by themselves.
-const FAREWELL: Duration = Duration::from_secs(5);
-/// How long the kernel may take to end what was killed.
-const DEATH: Duration = Duration::from_secs(10);
-/// Pause between two rounds of killing.
-const ROUND_PAUSE: Duration = Duration::from_millis(20);
+/// How long members may take to exit after SIGTERM.
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// How long killed processes may take to disappear.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval between rounds of SIGKILL.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Our children, by their number.
+/// The child processes, by pid.
 #[derive(Debug)]
-pub(super) struct Family {
+pub(super) struct Children {
     members: BTreeMap<Pid, String>,
-    deaths: Signal,
+    sigchld: Signal,
 }
 
-/// A member that has ended.
+/// A member that has exited.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Death {
+pub(super) struct ChildExit {
     pub(super) name: String,
     pub(super) pid: Pid,
     /// Such as `exit status 1` or `SIGKILL`.
     pub(super) how: String,
 }
 
-impl Family {
+impl Children {
     pub(super) fn new() -> io::Result<Self> {
         prctl::set_child_subreaper(true)?;
-        Ok(Self { members: BTreeMap::new(), deaths: signal(SignalKind::child())? })
+        Ok(Self { members: BTreeMap::new(), sigchld: signal(SignalKind::child())? })
     }
 
-    /// Starts a member: this very program, with its log as stdout and stderr.
+    /// Spawns this executable as a member, with stdout and stderr redirected to its log.
     pub(super) fn start(&mut self, member: &Member) -> io::Result<Pid> {
         let log = File::options().create(true).append(true).open(&member.log)?;
         // The host's Mesos configuration must not connect this cluster to a real one.
@@ -72,54 +72,54 @@ impl Family {
         Ok(pid)
     }
 
-    /// The next member to end. Cancel safe; to be awaited all the time, since orphans are reaped here.
-    pub(super) async fn next_death(&mut self) -> Death {
+    /// Waits for the next member to exit. Cancel safe. Await it continuously, because it also reaps orphans.
+    pub(super) async fn next_exit(&mut self) -> ChildExit {
         loop {
-            if let Some(death) = self.reap() {
-                return death;
+            if let Some(exit) = self.reap() {
+                return exit;
             }
-            self.deaths.recv().await;
+            self.sigchld.recv().await;
         }
     }
 
-    /// Ends everything: members first, then whatever is left below us.
+    /// Stops the members, then kills all remaining descendants.
     pub(super) async fn end(mut self) {
         for pid in self.members.keys() {
-            // It may have ended by itself meanwhile.
+            // It may have exited already.
             let _ = kill(*pid, SignalNumber::SIGTERM);
         }
-        let deadline = Instant::now() + FAREWELL;
+        let deadline = Instant::now() + GRACE_PERIOD;
         while !self.members.is_empty() {
-            if timeout_at(deadline, self.next_death()).await.is_err() {
+            if timeout_at(deadline, self.next_exit()).await.is_err() {
                 break;
             }
         }
-        let deadline = Instant::now() + DEATH;
+        let deadline = Instant::now() + KILL_TIMEOUT;
         while kill_descendants() && Instant::now() < deadline {
             while self.reap().is_some() {}
-            sleep(ROUND_PAUSE).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Takes the status of every child that has ended, until one of them is a member.
-    fn reap(&mut self) -> Option<Death> {
+    /// Reaps exited children until one of them is a member.
+    fn reap(&mut self) -> Option<ChildExit> {
         loop {
             let status = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
                 Err(Errno::EINTR) => continue,
                 Err(_) | Ok(WaitStatus::StillAlive) => return None,
                 Ok(status) => status,
             };
-            let Some((pid, how)) = end_of(status) else {
+            let Some((pid, how)) = describe_exit(status) else {
                 continue;
             };
             if let Some(name) = self.members.remove(&pid) {
-                return Some(Death { name, pid, how });
+                return Some(ChildExit { name, pid, how });
             }
         }
     }
 }
 
-fn end_of(status: WaitStatus) -> Option<(Pid, String)> {
+fn describe_exit(status: WaitStatus) -> Option<(Pid, String)> {
     match status {
         WaitStatus::Exited(pid, code) => Some((pid, format!("exit status {code}"))),
         WaitStatus::Signaled(pid, signal, _) => Some((pid, signal.as_str().to_owned())),
@@ -127,17 +127,17 @@ fn end_of(status: WaitStatus) -> Option<(Pid, String)> {
     }
 }
 
-/// Kills all that is below us; says whether there was anything.
+/// Kills all descendants and returns whether there were any.
 fn kill_descendants() -> bool {
     let found = descendants(Pid::this());
     for pid in &found {
-        // It may have ended by itself meanwhile.
+        // It may have exited already.
         let _ = kill(*pid, SignalNumber::SIGKILL);
     }
     !found.is_empty()
 }
 
-/// All processes below one.
+/// Returns all descendants of a process.
 fn descendants(root: Pid) -> BTreeSet<Pid> {
     let mut children: BTreeMap<Pid, Vec<Pid>> = BTreeMap::new();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -157,10 +157,10 @@ fn descendants(root: Pid) -> BTreeSet<Pid> {
     found
 }
 
-/// The parent that `/proc/<pid>/stat` names, none when the process has ended meanwhile.
+/// Reads the parent pid from `/proc/<pid>/stat`, or returns `None` if the process has exited.
 fn parent(pid: Pid) -> Option<Pid> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name, in parentheses, may hold anything; the state and the parent follow it.
+    // The name in parentheses may contain any character. The state and the parent pid follow it.
     let (_, rest) = stat.rsplit_once(')')?;
     let parent = rest.split_whitespace().nth(1)?.parse().ok()?;
     Some(Pid::from_raw(parent))

@@ -4,84 +4,82 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::family::{Death, Family};
+use super::children::{ChildExit, Children};
 use super::plan::Plan;
 use super::readiness::{self, NotReady};
 use super::report::{Process, Report};
 use crate::say::say;
 
-/// Lines of a dead member's log that are shown.
+/// The number of log lines shown for a process that exited.
 const LOG_LINES: usize = 5;
 
-/// A cluster's processes. They die with this process, and in order with [`Cluster::end`].
+/// A cluster's processes. They die with this process; [`Cluster::end`] stops them gracefully.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     plan: Plan,
-    family: Family,
+    children: Children,
     processes: Vec<Process>,
 }
 
 /// Why a cluster could not be started.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClusterError {
-    /// Signals or the directory cannot be had.
+    /// Installing signal handlers or creating the directory failed.
     #[error("cannot prepare {0}")]
     Prepare(PathBuf, #[source] io::Error),
-    /// A process cannot be started.
     #[error("cannot start {0}")]
     Start(String, #[source] io::Error),
-    /// A process ended before the cluster served.
+    /// A process exited before the cluster was ready.
     #[error("{name} exited with {how}; last log lines:\n{log}")]
     Died { name: String, how: String, log: String },
-    /// It takes too long.
     #[error(transparent)]
     NotReady(#[from] NotReady),
 }
 
 impl Cluster {
-    /// Starts every process of the plan. Waits for none.
+    /// Spawns every process of the plan without waiting for it.
     pub(crate) fn start(plan: Plan) -> Result<Self, ClusterError> {
         let prepare = |error| ClusterError::Prepare(plan.work_dir.clone(), error);
         fs::create_dir_all(&plan.work_dir).map_err(prepare)?;
-        let mut family = Family::new().map_err(prepare)?;
+        let mut children = Children::new().map_err(prepare)?;
         let mut processes = Vec::new();
         for member in &plan.members {
-            let pid = family
+            let pid = children
                 .start(member)
                 .map_err(|error| ClusterError::Start(member.name.clone(), error))?;
             processes.push(Process::new(member, pid.as_raw()));
         }
-        Ok(Self { plan, family, processes })
+        Ok(Self { plan, children, processes })
     }
 
-    /// Returns once the cluster serves.
+    /// Waits until the cluster is ready.
     pub(crate) async fn ready(&mut self) -> Result<Report, ClusterError> {
         let masters = self.plan.masters();
         tokio::select! {
             ready = readiness::wait(&masters, self.plan.agent_count()) => ready?,
-            death = self.family.next_death() => return Err(self.died(death)),
+            exit = self.children.next_exit() => return Err(self.exit_error(exit)),
         }
         Ok(Report::new(&self.plan.work_dir, self.processes.clone()))
     }
 
-    /// Tells of every process that ends. To be awaited while the cluster is in use.
+    /// Reports each process that exits. Await it while the cluster is in use.
     pub(crate) async fn watch(&mut self) -> Infallible {
         loop {
-            let Death { name, pid, how } = self.family.next_death().await;
+            let ChildExit { name, pid, how } = self.children.next_exit().await;
             say(&format!("{name} (pid {pid}) exited with {how} and is not restarted"));
         }
     }
 
-    /// Ends every process, tasks included.
+    /// Stops all processes, including tasks.
     pub(crate) async fn end(self) {
-        self.family.end().await;
+        self.children.end().await;
     }
 
-    fn died(&self, death: Death) -> ClusterError {
-        let member = self.plan.members.iter().find(|member| member.name == death.name);
+    fn exit_error(&self, exit: ChildExit) -> ClusterError {
+        let member = self.plan.members.iter().find(|member| member.name == exit.name);
         ClusterError::Died {
-            name: death.name,
-            how: death.how,
+            name: exit.name,
+            how: exit.how,
             log: member.map(|member| tail(&member.log)).unwrap_or_default(),
         }
     }

@@ -4,21 +4,20 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// Why a directory is not used.
+/// Why a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DirectoryError {
-    /// Somebody else's things would lie between ours.
+    /// The directory contains unrelated files.
     #[error("cannot use {dir}: it is not a cluster directory (found {name})")]
     Foreign { dir: PathBuf, name: String },
-    /// It cannot be read.
     #[error("cannot read the directory {0}")]
     Read(PathBuf, #[source] io::Error),
 }
 
-/// What file systems keep in a directory that is empty otherwise.
+/// Filesystems create this in an otherwise empty directory.
 const IGNORED: &str = "lost+found";
 
-/// Refuses a directory that holds anything else than what a cluster keeps in it.
+/// Rejects a directory that contains anything but a local cluster's files.
 pub(crate) fn check_own(dir: &Path) -> Result<(), DirectoryError> {
     let failed = |error| DirectoryError::Read(dir.to_owned(), error);
     let entries = match fs::read_dir(dir) {
@@ -27,15 +26,15 @@ pub(crate) fn check_own(dir: &Path) -> Result<(), DirectoryError> {
     };
     for entry in entries {
         let name = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();
-        if !is_ours(&name) {
+        if !is_cluster_file(&name) {
             return Err(DirectoryError::Foreign { dir: dir.to_owned(), name });
         }
     }
     Ok(())
 }
 
-/// Such as `master-1` and `master-1.log`.
-fn is_ours(name: &str) -> bool {
+/// Returns whether a name is like `master-1` or `master-1.log`.
+fn is_cluster_file(name: &str) -> bool {
     let member = name.strip_suffix(".log").unwrap_or(name);
     let number = member.strip_prefix("master-").or_else(|| member.strip_prefix("agent-"));
     name == IGNORED || number.is_some_and(|number| number.parse::<u16>().is_ok())
@@ -58,13 +57,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_cluster_is_found_in_its_directory() {
+    fn directory_with_unrelated_files_is_rejected() {
         check(&[], Ok(()));
         check(&["lost+found"], Ok(()));
         check(&["master-1", "master-1.log", "agent-12", "agent-12.log"], Ok(()));
         check(&["master-1", "diary"], Err("found diary"));
         check(&["master-one"], Err("is not a cluster directory"));
         check(&["agent-1.txt"], Err("is not a cluster directory"));
-        check_own(Path::new("/nowhere/to/be/found")).expect("it can be made");
+        check_own(Path::new("/nowhere/to/be/found")).expect("a new directory");
     }
 }

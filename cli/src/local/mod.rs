@@ -1,8 +1,8 @@
 //! A cluster on one host. Each master and agent is a separate process and is never restarted.
 
+mod children;
 mod cluster;
 mod directory;
-mod family;
 mod plan;
 mod readiness;
 mod report;

@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 
 use crate::client::Address;
 
-/// Ports between one master and the next, or one agent and the next: masters' and agents' never meet
-/// as long as their first ports differ by something else than a multiple of it.
+/// The distance between the ports of consecutive masters or agents. The two series collide only if their first ports
+/// differ by a multiple of it.
 const PORT_STEP: u16 = 10;
-/// Ports that each agent offers to tasks, so that tasks of two agents never want the same one.
+/// The number of task ports per agent. The ranges are disjoint, because all agents share the host.
 const TASK_PORTS: u16 = 1000;
 /// First port offered to tasks, as in Mesos.
 const TASK_PORT_FIRST: u16 = 31000;
-/// Above this many agents there would be no ports left for tasks.
+/// More agents would run out of task ports.
 const AGENTS_MAX: u16 = 30;
-/// Sizes that a quorum may have.
+/// The supported quorum sizes.
 const MASTERS_ALLOWED: [u16; 3] = [1, 3, 5];
 
-/// What the user asks for.
+/// The requested size and ports of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
     pub(crate) masters: u16,
@@ -28,7 +28,6 @@ pub(crate) struct Shape {
     pub(crate) agent_port: u16,
 }
 
-/// What a process of the cluster is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Master,
@@ -39,12 +38,12 @@ pub(super) enum Kind {
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) kind: Kind,
-    /// Such as `master-1`: its directory and its log are named so.
+    /// Such as `master-1`; also the name of its directory and log.
     pub(super) name: String,
     pub(super) address: Address,
     pub(super) work_dir: PathBuf,
     pub(super) log: PathBuf,
-    /// After the name of the program.
+    /// The arguments after the program name.
     pub(super) arguments: Vec<OsString>,
 }
 
@@ -55,30 +54,28 @@ pub(crate) struct Plan {
     pub(super) members: Vec<Member>,
 }
 
-/// Why there can be no such cluster.
+/// Why a cluster layout is invalid.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlanError {
-    /// Raft needs a majority; an even number of masters survives no more deaths than one fewer.
+    /// An even number of masters tolerates no more failures than one master fewer.
     #[error("--masters {0}: expected 1, 3 or 5")]
     Masters(u16),
-    /// Too many.
     #[error("--agents {0}: the maximum is {AGENTS_MAX}")]
     Agents(u16),
-    /// A port that is 0 or beyond 65535.
+    /// A port would be 0 or above 65535.
     #[error("cannot assign {count} ports from {first} in steps of {PORT_STEP}")]
     PortRange { first: u16, count: u16 },
-    /// `--port` and `--agent-port` lead to the same one.
     #[error("port {0} is assigned to both a master and an agent: change --port or --agent-port")]
     Clash(u16),
     #[error("port {0} is assigned to both DNS and a master or agent: change --dns-port")]
     DnsClash(u16),
-    /// Somebody listens there.
+    /// The port is in use.
     #[error("cannot listen on port {port}, which {name} needs")]
     Taken { port: u16, name: String, source: io::Error },
 }
 
 impl Plan {
-    /// Lays out a cluster below `work_dir`.
+    /// Lays out a cluster in `work_dir`.
     pub(crate) fn new(shape: Shape, work_dir: &Path) -> Result<Self, PlanError> {
         if !MASTERS_ALLOWED.contains(&shape.masters) {
             return Err(PlanError::Masters(shape.masters));
@@ -125,7 +122,7 @@ impl Plan {
         Ok(self)
     }
 
-    /// Finds out whether all ports are free, so that a clash is named before anything starts.
+    /// Checks that all ports are free, so that a conflict is reported before anything starts.
     pub(crate) fn check_ports(&self) -> Result<(), PlanError> {
         for member in &self.members {
             if let Err(source) = TcpListener::bind(member.address.as_str()) {
@@ -139,7 +136,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Where the masters listen.
+    /// Returns the masters' addresses.
     pub(crate) fn masters(&self) -> Vec<Address> {
         let masters = self.members.iter().filter(|member| member.kind == Kind::Master);
         masters.map(|member| member.address.clone()).collect()
@@ -194,7 +191,7 @@ mod tests {
     fn check(shape: [u16; 4], expected: Result<&str, &str>) {
         let [masters, agents, port, agent_port] = shape;
         let shape = Shape { masters, agents, port, agent_port };
-        let shown = match Plan::new(shape, Path::new("/w")) {
+        let formatted = match Plan::new(shape, Path::new("/w")) {
             Ok(plan) => {
                 let members = plan.members.iter();
                 let members = members.map(|m| format!("{} {}", m.name, m.address.port()));
@@ -202,11 +199,11 @@ mod tests {
             }
             Err(error) => Err(error.to_string()),
         };
-        assert_eq!(shown.as_deref().map_err(String::as_str), expected);
+        assert_eq!(formatted.as_deref().map_err(String::as_str), expected);
     }
 
     #[test]
-    fn masters_and_agents_take_turns() {
+    fn master_and_agent_ports_interleave() {
         check(
             [3, 2, 5050, 5051],
             Ok("master-1 5050, master-2 5060, master-3 5070, agent-1 5051, agent-2 5061"),
@@ -214,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn shapes_that_cannot_be_are_named() {
+    fn invalid_layouts_are_explained() {
         check([2, 1, 5050, 5051], Err("--masters 2: expected 1, 3 or 5"));
         check([1, 31, 5050, 5051], Err("--agents 31: the maximum is 30"));
         check(
@@ -227,17 +224,17 @@ mod tests {
     }
 
     #[test]
-    fn each_agent_offers_ports_of_its_own() {
+    fn task_port_ranges_are_disjoint() {
         assert_eq!(task_ports(0), "ports:[31000-31999]");
         assert_eq!(task_ports(AGENTS_MAX - 1), "ports:[60000-60999]");
     }
 
     #[test]
-    fn a_taken_port_is_named_with_who_needs_it() {
+    fn port_in_use_is_reported_with_its_process() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = taken.local_addr().expect("a bound socket").port();
         let shape = Shape { masters: 1, agents: 0, port, agent_port: 1 };
-        let plan = Plan::new(shape, Path::new("/w")).expect("a fine shape");
+        let plan = Plan::new(shape, Path::new("/w")).expect("a valid shape");
         let error = plan.check_ports().expect_err("the port is taken");
         assert_eq!(
             error.to_string(),

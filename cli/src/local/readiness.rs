@@ -7,17 +7,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::{Address, Leader};
 
-/// How long a cluster may take to serve.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between two questions.
-const QUESTION_PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The cluster did not come up.
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster is not ready after {READY_TIMEOUT:?}: {0}")]
 pub(crate) struct NotReady(String);
 
-/// Returns once `agents` agents are active.
+/// Waits until `agents` agents are active.
 pub(super) async fn wait(masters: &[Address], agents: usize) -> Result<(), NotReady> {
     let deadline = Instant::now() + READY_TIMEOUT;
     let leader = Leader::among(masters);
@@ -36,6 +33,6 @@ pub(super) async fn wait(masters: &[Address], agents: usize) -> Result<(), NotRe
         if Instant::now() >= deadline {
             return Err(NotReady(obstacle));
         }
-        sleep(QUESTION_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

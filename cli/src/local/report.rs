@@ -9,7 +9,7 @@ use super::plan::{Kind, Member};
 use crate::client::Address;
 use crate::table::{self, Row};
 
-/// One process that was started.
+/// A spawned process.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Process {
     #[serde(skip)]
@@ -19,7 +19,7 @@ pub(super) struct Process {
     pid: i32,
     work_dir: PathBuf,
     log: PathBuf,
-    /// The whole command line, to start it again by hand.
+    /// The full command line, for restarting the process manually.
     command: Vec<String>,
 }
 
@@ -55,7 +55,7 @@ impl Report {
         Self { work_dir: work_dir.to_owned(), masters, agents }
     }
 
-    /// One line of JSON on stdout.
+    /// Prints one line of JSON.
     pub(crate) fn print_json(&self) -> io::Result<()> {
         let mut stdout = io::stdout().lock();
         serde_json::to_writer(&mut stdout, self)?;
@@ -63,7 +63,7 @@ impl Report {
         stdout.flush()
     }
 
-    /// A table on stdout.
+    /// Prints a table.
     pub(crate) fn print_table(&self) -> io::Result<()> {
         let rows: Vec<_> = self.masters.iter().chain(&self.agents).cloned().collect();
         table::print(&rows, false)?;

@@ -10,7 +10,7 @@ use super::agent_change::{AgentAction, Change, Drain, Gone};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
 use super::agent_show::AgentShow;
-use crate::daemon::{self, Lifeline};
+use crate::daemon::{self, ParentWatch};
 use crate::flags::StartupFlags;
 
 const EXAMPLES: &str = "\
@@ -43,7 +43,7 @@ Examples:
     subcommand_negates_reqs = true
 )]
 pub(crate) struct Agent {
-    // before the verb, which is taken out of what was given
+    // Must precede `verb`, whose parsing removes the subcommand from the matches.
     #[command(flatten)]
     config: Daemon,
 
@@ -51,14 +51,14 @@ pub(crate) struct Agent {
     verb: Option<Verb>,
 
     #[command(flatten)]
-    lifeline: Lifeline,
+    parent_watch: ParentWatch,
 
     #[command(flatten)]
     pub(super) startup: StartupFlags,
 }
 
-/// The daemon's flags; none beside a verb. The environment may have some of them all the same, such as
-/// the masters that every command asks.
+/// The daemon's flags, or `None` with a subcommand. The environment may still set some of them, such as
+/// `MESOLITH_MASTER`.
 #[derive(Debug)]
 struct Daemon(Option<agent::Config>);
 
@@ -117,7 +117,7 @@ impl Agent {
             None => {}
         }
         let config = self.config.0.context("an agent requires --master and --work-dir")?;
-        daemon::run(&self.lifeline, |shutdown| agent::run(config, shutdown))
+        daemon::run(&self.parent_watch, |shutdown| agent::run(config, shutdown))
             .context("cannot run the agent")
     }
 
@@ -129,7 +129,7 @@ impl Agent {
         self.config.0.as_ref()?.logs.own_log()
     }
 
-    /// Whether this is the daemon, rather than a question about agents.
+    /// Returns whether this runs the daemon instead of a subcommand.
     pub(super) fn is_daemon(&self) -> bool {
         self.verb.is_none()
     }

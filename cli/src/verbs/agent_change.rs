@@ -16,14 +16,14 @@ use protocol::v1::master::{Call, call};
 use serde::Serialize;
 
 use super::agent_show::active_tasks;
-use super::{Masters, about, block_on};
+use super::{Masters, block_on, resolve_agents};
 use crate::client::{Leader, OperatorError};
 use crate::say::say;
 
-/// How often a drain that is waited for is looked at.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between polls of a drain.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One agent.
+/// The arguments of a change to one agent.
 #[derive(Debug, Args)]
 pub(crate) struct Change {
     #[command(flatten)]
@@ -48,7 +48,6 @@ pub(crate) struct Gone {
     yes: bool,
 }
 
-/// What becomes of the agent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AgentAction {
     Deactivate,
@@ -78,7 +77,7 @@ pub(crate) struct Drain {
     cancel: bool,
 }
 
-/// What has become of the agent.
+/// The agent's resulting state.
 #[derive(Debug, PartialEq, Serialize)]
 struct Outcome<'a> {
     agent_id: &'a str,
@@ -106,7 +105,7 @@ impl Change {
     }
 
     fn leader(&mut self) -> anyhow::Result<Leader> {
-        about(self.masters.leader(), [&mut self.agent_id])
+        resolve_agents(self.masters.leader(), [&mut self.agent_id])
     }
 
     fn print(&self, state: &'static str) -> anyhow::Result<ExitCode> {
@@ -166,34 +165,34 @@ impl Drain {
         Call { r#type, drain_agent: Some(drain), ..Call::default() }
     }
 
-    /// Waits for the drain's end, across changes of leader.
+    /// Waits for the drain to finish, across leader changes.
     async fn drained(&self, leader: &Leader) -> anyhow::Result<&'static str> {
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let agents = match leader.operate(Type::GetAgents).await {
-                Ok(answer) => answer.get_agents.unwrap_or_default(),
-                // a master that is asked while it takes over does not know yet; the next one does
+                Ok(reply) => reply.get_agents.unwrap_or_default(),
+                // A master may fail the request while it takes over; a later poll succeeds.
                 Err(error) => {
                     tracing::warn!(%error, "cannot poll the drain; retrying");
                     continue;
                 }
             };
             let id = self.change.agent_id.as_str();
-            let is_it =
+            let has_id =
                 |agent: &&Agent| agent.agent_info.id.as_ref().is_some_and(|it| it.value == id);
             let awaited = agents.recovered_agents.iter();
             if awaited.filter_map(|it| it.id.as_ref()).any(|it| it.value == id) {
                 continue;
             }
-            match agents.agents.iter().find(is_it).map(|agent| &agent.drain_info) {
+            match agents.agents.iter().find(has_id).map(|agent| &agent.drain_info) {
                 Some(Some(info)) if info.state() == DrainState::Drained => return Ok("DRAINED"),
                 Some(Some(_)) => {}
                 Some(None) => bail!("the drain was cancelled"),
-                // it is unreachable and drains on, or is not there any more: asked once more, the
-                // master tells which
+                // The agent is either unreachable and still draining, or removed. Repeating the call distinguishes the
+                // two.
                 None => match leader.change(&self.call()).await {
-                    Err(OperatorError::Refused { .. }) if self.mark_gone => return Ok("GONE"),
-                    Err(OperatorError::Refused { .. }) => bail!("the agent was removed"),
+                    Err(OperatorError::Rejected { .. }) if self.mark_gone => return Ok("GONE"),
+                    Err(OperatorError::Rejected { .. }) => bail!("the agent was removed"),
                     Ok(()) | Err(_) => {}
                 },
             }

@@ -7,7 +7,7 @@ use clap::Args;
 use protocol::held::HeldAgent;
 use serde::Serialize;
 
-use super::{Listing, Masters, about, block_on};
+use super::{Listing, Masters, block_on, resolve_agents};
 use crate::table::{self, Row};
 
 const EXAMPLES: &str = "\
@@ -74,10 +74,10 @@ impl AgentHeld {
 
 impl AgentGiveUp {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let leader = about(self.masters.leader(), &mut self.agent_ids)?;
+        let leader = resolve_agents(self.masters.leader(), &mut self.agent_ids)?;
         let agents = (!self.all).then_some(self.agent_ids.as_slice());
-        let given_up = block_on(async { Ok(leader.give_up(agents).await?) });
-        print(given_up.context("cannot mark agents unreachable")?.agents, self.json)
+        let marked = block_on(async { Ok(leader.mark_unreachable(agents).await?) });
+        print(marked.context("cannot mark agents unreachable")?.agents, self.json)
     }
 }
 

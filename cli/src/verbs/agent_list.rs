@@ -39,7 +39,7 @@ struct AgentRow {
     disk: Usage,
 }
 
-/// Megabytes of memory and disk, shares of a processor.
+/// An amount in MB for memory and disk, or in CPUs.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 struct Usage {
     total: f64,
@@ -93,7 +93,7 @@ fn row(agent: Agent) -> AgentRow {
     }
 }
 
-/// Whether it is offered, and why not.
+/// Returns `ACTIVE`, or the reason why the agent is not offered.
 pub(super) fn state(agent: &Agent) -> &'static str {
     match agent.drain_info.as_ref().map(DrainInfo::state) {
         Some(DrainState::Drained) => "DRAINED",
@@ -104,10 +104,10 @@ pub(super) fn state(agent: &Agent) -> &'static str {
     }
 }
 
-/// Sum of the scalars with this name, with the three decimals that scalars have.
+/// Sums the scalars with this name, rounded to three decimals.
 fn amount(resources: &[Resource], name: &str) -> f64 {
     let named = resources.iter().filter(|resource| resource.name == name);
     let sum: f64 = named.filter_map(|resource| resource.scalar).map(|scalar| scalar.value).sum();
-    // An empty sum is -0, which people would see.
+    // Adding zero turns the -0 of an empty sum into 0.
     (sum * 1000.0).round() / 1000.0 + 0.0
 }

@@ -18,9 +18,9 @@ pub(crate) struct Completions {
     shell: Shell,
 }
 
-/// The command without what is hidden from people, which clap would offer them all the same.
+/// Copies a command without its hidden parts, which clap would otherwise complete.
 fn visible(command: &Command) -> Command {
-    // the process prints a script and ends: nothing is gained by freeing a few names
+    // The process exits after printing, so leaking a few names is harmless.
     let name: &'static str = command.get_name().to_owned().leak();
     let about = command.get_about().cloned().unwrap_or_default();
     let arguments = command.get_arguments().filter(|argument| !argument.is_hide_set());
@@ -34,7 +34,7 @@ fn visible(command: &Command) -> Command {
 
 impl Completions {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        // clap_complete panics when it cannot write; a pipe may be closed, a buffer is not.
+        // clap_complete panics on a write error, such as a closed pipe, so write to a buffer.
         let mut script = Vec::new();
         let mut command = visible(&super::Arguments::command());
         clap_complete::generate(self.shell, &mut command, "mesolith", &mut script);
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_hidden_is_offered_and_everything_else_is() {
+    fn only_visible_flags_are_completed() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let mut script = Vec::new();
             let mut command = visible(&super::super::Arguments::command());

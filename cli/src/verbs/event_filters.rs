@@ -4,11 +4,11 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use replay::{Field, Filter};
 
-/// What help calls these, and `--event`, of which there are more in a journal than masters tell.
+/// The help heading of these flags and of `--event`, whose values differ between the two commands.
 pub(super) const HEADING: &str =
     "Filters (all must match; repeat a flag to match any of its values)";
 
-/// Several flags narrow what is shown; a flag that is given several times widens it.
+/// Different flags must all match; a repeated flag matches any of its values.
 #[derive(Debug, Args)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct EventFilters {
@@ -42,7 +42,7 @@ pub(super) struct EventFilters {
 }
 
 impl EventFilters {
-    /// Together with the names of events that are wanted.
+    /// Builds the filter from these flags and the requested event kinds.
     pub(super) fn filter(&self, events: &[String]) -> Filter {
         let all = [
             (Field::Framework, &self.framework),

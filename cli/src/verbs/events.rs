@@ -10,13 +10,13 @@ use clap::builder::PossibleValuesParser;
 use replay::Line;
 use serde::Deserialize;
 
-use super::wanted::{self, EventFilters};
+use super::event_filters::{self, EventFilters};
 use super::{Masters, block_on};
-use crate::client::{DecisionsError, Leader};
+use crate::client::{AuditStreamError, Leader};
 use crate::plain::escape_json;
 
-/// How long to wait before the masters are asked again.
-const AGAIN: Duration = Duration::from_secs(1);
+/// Delay before reconnecting.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
 The format is that of `mesolith replay log`. Every master serves the same events. With --follow, a
@@ -48,35 +48,35 @@ pub(crate) struct Events {
     json: bool,
 
     /// Only these event kinds, such as `TaskLaunched`
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = wanted::HEADING,
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = event_filters::HEADING,
           value_parser = PossibleValuesParser::new(replay::decision_names()))]
     event: Vec<String>,
 
     #[command(flatten)]
-    wanted: EventFilters,
+    filters: EventFilters,
 }
 
-/// What every line has.
+/// The fields that every line has.
 #[derive(Deserialize)]
 struct Head {
     index: u64,
     event: String,
 }
 
-/// How far all has been shown.
+/// The position up to which events were printed.
 #[derive(Debug, Default, PartialEq)]
 struct Progress {
-    /// Where to go on; not known before the master has said anything.
+    /// The index to resume from, or `None` before the first line.
     from: Option<u64>,
-    /// Lines of that entry that have been shown.
+    /// The number of lines of that entry already printed.
     shown: u64,
 }
 
-/// What ends the printing for good.
+/// Why a stream ended.
 enum End {
-    /// All has been shown, or nobody reads on.
+    /// All events were printed, or stdout was closed.
     Done,
-    /// The stream is lost: there may be more.
+    /// The connection was lost, so more events may follow.
     Lost,
 }
 
@@ -90,40 +90,40 @@ impl Events {
     async fn print(&self, leader: &Leader) -> anyhow::Result<()> {
         let first = self.from.or((!self.follow).then_some(0));
         let mut progress = Progress { from: first, shown: 0 };
-        let mut has_begun = false;
+        let mut has_connected = false;
         loop {
-            match self.listen(leader, &mut progress, &mut has_begun).await {
+            match self.listen(leader, &mut progress, &mut has_connected).await {
                 Ok(End::Done) => return Ok(()),
                 Ok(End::Lost) => {}
                 Err(error) => match error.downcast_ref() {
-                    // masters may all be away for a while
-                    Some(DecisionsError::Leader(_) | DecisionsError::Http(_))
-                        if has_begun && self.follow =>
+                    // All masters may be down temporarily.
+                    Some(AuditStreamError::Leader(_) | AuditStreamError::Http(_))
+                        if has_connected && self.follow =>
                     {
                         tracing::warn!(%error, "cannot connect to a master; retrying");
                     }
                     _ => return Err(error),
                 },
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RECONNECT_DELAY).await;
         }
     }
 
-    /// Shows what one master tells.
+    /// Prints the events of one connection.
     async fn listen(
         &self,
         leader: &Leader,
         progress: &mut Progress,
-        has_begun: &mut bool,
+        has_connected: &mut bool,
     ) -> anyhow::Result<End> {
-        let mut decisions =
-            leader.decisions(progress.from, &self.wanted.filter(&self.event)).await?;
-        *has_begun = true;
-        let (mut known, mut is_further) = (progress.shown, false);
+        let mut audit_stream =
+            leader.audit_stream(progress.from, &self.filters.filter(&self.event)).await?;
+        *has_connected = true;
+        let (mut duplicates, mut has_advanced) = (progress.shown, false);
         loop {
-            let line = match decisions.next().await {
+            let line = match audit_stream.next().await {
                 Ok(line) => line,
-                Err(error) if self.follow || is_further => {
+                Err(error) if self.follow || has_advanced => {
                     tracing::warn!(%error, "event stream interrupted; reconnecting");
                     return Ok(End::Lost);
                 }
@@ -137,19 +137,19 @@ impl Events {
                 progress.passed(head.index);
                 continue;
             }
-            if progress.from == Some(head.index) && known > 0 {
-                known -= 1;
+            if progress.from == Some(head.index) && duplicates > 0 {
+                duplicates -= 1;
                 continue;
             }
             if !self.show(&line)? {
                 return Ok(End::Done);
             }
             progress.show(head.index);
-            is_further = true;
+            has_advanced = true;
         }
     }
 
-    /// Whether somebody still reads.
+    /// Prints a line and returns whether stdout is still open.
     fn show(&self, line: &str) -> anyhow::Result<bool> {
         let mut stdout = io::stdout().lock();
         let written = if self.json {
@@ -166,7 +166,7 @@ impl Events {
 }
 
 impl Progress {
-    /// A line of this entry has been shown.
+    /// Records a printed line of this entry.
     fn show(&mut self, index: u64) {
         if self.from == Some(index) {
             self.shown += 1;
@@ -175,7 +175,7 @@ impl Progress {
         }
     }
 
-    /// All up to this entry has been told.
+    /// Records that all entries up to this one were received.
     fn passed(&mut self, index: u64) {
         if self.from.is_none_or(|from| from <= index) {
             *self = Self { from: Some(index + 1), shown: 0 };
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_missed_or_told_twice_when_a_master_is_lost() {
+    fn resuming_neither_skips_nor_repeats_events() {
         let mut progress = Progress::default();
         progress.passed(7);
         assert_eq!(progress, Progress { from: Some(8), shown: 0 });

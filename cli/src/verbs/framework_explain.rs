@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{Masters, block_on};
 use crate::table::{self, Row};
 
-/// How many agents of one row are named.
+/// Maximum number of agents listed in one row.
 const NAMED_MAX: usize = 3;
 
 const EXAMPLES: &str = "\
@@ -48,7 +48,7 @@ pub(crate) struct FrameworkExplain {
     json: bool,
 }
 
-/// Agents of which the same can be said.
+/// The agents that share a verdict.
 #[derive(Debug, PartialEq, Serialize)]
 struct WhyRow {
     role: String,
@@ -76,16 +76,17 @@ impl FrameworkExplain {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.masters.leader();
         let id = block_on(leader.framework_id(&self.framework))?;
-        let asked = [
+        let parameters = [
             ("framework_id", Some(&id)),
             ("role", self.role.as_ref()),
             ("agent_id", self.agent.as_ref()),
             ("needs", self.needs.as_ref()),
         ];
-        let asked = asked.into_iter().filter_map(|(name, value)| Some((name, value?.as_str())));
-        let asked: Vec<_> = asked.collect();
+        let parameters =
+            parameters.into_iter().filter_map(|(name, value)| Some((name, value?.as_str())));
+        let parameters: Vec<_> = parameters.collect();
         let explanation =
-            block_on(async { Ok(leader.explain(&asked).await?) }).with_context(|| {
+            block_on(async { Ok(leader.explain(&parameters).await?) }).with_context(|| {
                 format!("cannot explain the offers of framework {}", self.framework)
             })?;
         print(&explanation, self.json).context("cannot print the explanation")?;
@@ -103,7 +104,7 @@ fn rows(explanation: &Explanation) -> Vec<WhyRow> {
     of_all.chain(explanation.roles.iter().flat_map(rows_of_role)).collect()
 }
 
-/// What can be said without a look at any agent.
+/// Builds a row that does not depend on any agent.
 fn for_all(role: &str, verdict: &str, why: &str) -> WhyRow {
     let (role, verdict, why) = (role.into(), verdict.into(), why.into());
     WhyRow { role, verdict, agents: 0, which: "-".into(), why }
@@ -116,11 +117,11 @@ fn rows_of_role(role: &RoleExplanation) -> Vec<WhyRow> {
     if role.agents.is_empty() {
         return vec![for_all(&role.role, "NO_AGENTS", "no agent is registered")];
     }
-    let mut alike: BTreeMap<&str, Vec<&AgentExplanation>> = BTreeMap::new();
+    let mut by_verdict: BTreeMap<&str, Vec<&AgentExplanation>> = BTreeMap::new();
     for agent in &role.agents {
-        alike.entry(&agent.verdict).or_default().push(agent);
+        by_verdict.entry(&agent.verdict).or_default().push(agent);
     }
-    alike.into_iter().map(|(verdict, agents)| row(&role.role, verdict, &agents)).collect()
+    by_verdict.into_iter().map(|(verdict, agents)| row(&role.role, verdict, &agents)).collect()
 }
 
 fn row(role: &str, verdict: &str, agents: &[&AgentExplanation]) -> WhyRow {
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_of_which_the_same_is_said_share_a_row() {
+    fn agents_with_the_same_verdict_share_a_row() {
         let taken = |host: &str, by: &str| agent(host, "TAKEN", by);
         let four = vec![taken("h1", "x"), taken("h2", "x"), taken("h3", "x"), taken("h4", "x")];
         check(None, four, &[["TAKEN", "4", "h1,h2,h3,…", "x"]]);
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_roles_hears_that() {
+    fn framework_without_roles_gets_an_explanation() {
         let obstacle = Some("no role".into());
         let explanation = Explanation { framework_id: "f".into(), obstacle, roles: Vec::new() };
         let found: Vec<_> = rows(&explanation).iter().map(Row::cells).collect();
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_for_all_agents_is_said_once() {
+    fn role_wide_obstacle_is_one_row() {
         check(Some("away"), Vec::new(), &[["NO_OFFERS", "0", "-", "away"]]);
         check(None, Vec::new(), &[["NO_AGENTS", "0", "-", "no agent is registered"]]);
     }

@@ -35,7 +35,7 @@ pub(crate) struct FrameworkTeardown {
     json: bool,
 }
 
-/// What has become of the framework.
+/// The framework's resulting state.
 #[derive(Debug, Serialize)]
 struct Outcome<'a> {
     framework_id: &'a str,

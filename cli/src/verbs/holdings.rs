@@ -12,30 +12,30 @@ use protocol::v1::value::{self, Scalar};
 
 use crate::client::Leader;
 
-/// Every agent that is there, with all that it has, by id.
+/// Returns the total resources of each registered agent, by id.
 pub(super) async fn of_agents(leader: &Leader) -> anyhow::Result<BTreeMap<String, Vec<Resource>>> {
     Ok(by_id(leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default()))
 }
 
-/// A leader that is new knows what the agents have that have yet to come back to it.
+/// Includes the agents that have not yet reregistered with a new leader.
 fn by_id(agents: GetAgents) -> BTreeMap<String, Vec<Resource>> {
-    let there = agents.agents.into_iter().map(|it| (it.agent_info.id, it.total_resources));
+    let registered = agents.agents.into_iter().map(|it| (it.agent_info.id, it.total_resources));
     let awaited = agents.recovered_agents.into_iter().map(|it| (it.id, it.resources));
-    there.chain(awaited).filter_map(|(id, held)| Some((id?.value, held))).collect()
+    registered.chain(awaited).filter_map(|(id, held)| Some((id?.value, held))).collect()
 }
 
-/// All that one agent has.
+/// Returns the total resources of one agent.
 pub(super) async fn of_agent(leader: &Leader, id: &str) -> anyhow::Result<Vec<Resource>> {
     let held = of_agents(leader).await?.remove(id);
     held.with_context(|| format!("no registered agent has the id '{id}'"))
 }
 
-/// The reservation that counts, if any.
+/// Returns the most refined reservation, if any.
 pub(super) fn reservation(resource: &Resource) -> Option<&ReservationInfo> {
     resource.reservations.last()
 }
 
-/// Whether something is reserved for this role while the cluster runs, and is no volume.
+/// Returns whether a resource is dynamically reserved for this role and is not a volume.
 fn is_reserved(resource: &Resource, role: &str) -> bool {
     let is_volume = resource.disk.as_ref().is_some_and(|disk| disk.persistence.is_some());
     reservation(resource).is_some_and(|it| {
@@ -43,24 +43,25 @@ fn is_reserved(resource: &Resource, role: &str) -> bool {
     })
 }
 
-/// What of `held` is reserved for `role` and is as much as each of `wanted`: of scalars parts, of all
-/// else what is wanted with the reservation of what is held.
+/// Selects the `requested` amounts from the role's reservations in `held`. Scalars may span several reservations; other
+/// resources take the first one.
 pub(super) fn reserved_for(
     held: &[Resource],
     role: &str,
-    wanted: &[Resource],
+    requested: &[Resource],
 ) -> anyhow::Result<Vec<Resource>> {
     let mut found = Vec::new();
-    for wanted in wanted {
+    for requested in requested {
         let mut of_name =
-            held.iter().filter(|it| it.name == wanted.name && is_reserved(it, role)).peekable();
-        if wanted.r#type() != value::Type::Scalar {
+            held.iter().filter(|it| it.name == requested.name && is_reserved(it, role)).peekable();
+        if requested.r#type() != value::Type::Scalar {
             let first = of_name.next();
-            let first = first.with_context(|| format!("no {} reserved for {role}", wanted.name))?;
-            found.push(Resource { reservations: first.reservations.clone(), ..wanted.clone() });
+            let first =
+                first.with_context(|| format!("no {} reserved for {role}", requested.name))?;
+            found.push(Resource { reservations: first.reservations.clone(), ..requested.clone() });
             continue;
         }
-        let mut missing = amount(wanted);
+        let mut missing = amount(requested);
         for resource in of_name {
             let part = missing.min(amount(resource));
             if part > 0.0 {
@@ -69,29 +70,29 @@ pub(super) fn reserved_for(
             missing = rounded(missing - part);
         }
         if missing > 0.0 {
-            let (name, all) = (&wanted.name, amount(wanted));
+            let (name, all) = (&requested.name, amount(requested));
             bail!("{name}:{all} is not reserved for {role}: {missing} is missing");
         }
     }
     Ok(found)
 }
 
-/// How much of a scalar.
+/// Returns the value of a scalar.
 pub(super) fn amount(resource: &Resource) -> f64 {
     resource.scalar.as_ref().map_or(0.0, |scalar| scalar.value)
 }
 
-/// The same, of another size.
+/// Returns a copy with another scalar value.
 pub(super) fn with_amount(resource: &Resource, value: f64) -> Resource {
     Resource { scalar: Some(Scalar { value }), allocation_info: None, ..resource.clone() }
 }
 
-/// Scalars have three decimals.
+/// Rounds to the three decimals of a scalar.
 fn rounded(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
 
-/// `name:amount;…`, each name once.
+/// Formats resources as `name:amount;…`, summing scalars by name.
 pub(super) fn shown<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> String {
     let mut sums: BTreeMap<&str, f64> = BTreeMap::new();
     let mut others = Vec::new();
@@ -119,7 +120,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Resources reserved for `role` by `principal`.
+    /// Parses resources and reserves them for `role` as `principal`.
     pub(in crate::verbs) fn reserved(text: &str, role: &str, principal: &str) -> Vec<Resource> {
         let reservation = ReservationInfo {
             r#type: Some(reservation_info::Type::Dynamic as i32),
@@ -144,14 +145,14 @@ pub(super) mod tests {
         held
     }
 
-    fn check(wanted: &str, expected: Option<&[Resource]>) {
-        let wanted = protocol::resource::parse(wanted, "*").expect("resources");
-        let found = reserved_for(&held(), "a", &wanted).ok();
-        assert_eq!(found.as_deref(), expected, "{wanted:?}");
+    fn check(requested: &str, expected: Option<&[Resource]>) {
+        let requested = protocol::resource::parse(requested, "*").expect("resources");
+        let found = reserved_for(&held(), "a", &requested).ok();
+        assert_eq!(found.as_deref(), expected, "{requested:?}");
     }
 
     #[test]
-    fn what_is_reserved_is_found_with_who_reserved_it() {
+    fn selection_keeps_each_reservations_principal() {
         check("cpus:0.5", Some(&reserved("cpus:0.5", "a", "p")));
         let both = [reserved("cpus:1", "a", "p"), reserved("cpus:1.5", "a", "q")].concat();
         check("cpus:2.5", Some(&both));
@@ -163,7 +164,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn agents_that_a_new_leader_awaits_are_there() {
+    fn recovered_agents_are_included() {
         let mut agents = GetAgents::default();
         let (id, resources) = (Some("S0".into()), held());
         agents.recovered_agents.push(AgentInfo { id, resources, ..AgentInfo::default() });

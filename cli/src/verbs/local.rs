@@ -73,7 +73,7 @@ impl Local {
             say("a command requires at least one agent, but --agents is 0");
             return Ok(exit::USAGE.into());
         }
-        let (work_dir, _removed_at_the_end) = self.work_dir()?;
+        let (work_dir, _temporary) = self.work_dir()?;
         let shape = Shape {
             masters: self.masters,
             agents: self.agents,
@@ -99,7 +99,7 @@ impl Local {
         masters: &[crate::client::Address],
     ) -> anyhow::Result<ExitCode> {
         let report = cluster.ready().await?;
-        // With a command, stdout is the command's.
+        // With a command, stdout is reserved for its output.
         match (self.json, self.command.is_empty()) {
             (true, _) => report.print_json()?,
             (false, true) => {
@@ -122,12 +122,12 @@ impl Local {
         }
     }
 
-    /// For a cluster without a command this is the way to end.
+    /// Returns the exit code after a signal. Without a command, a signal is the normal way to stop.
     fn interrupted_exit(&self, signal: u8) -> ExitCode {
         if self.command.is_empty() { ExitCode::SUCCESS } else { (exit::SIGNALLED + signal).into() }
     }
 
-    /// The directory, and what removes it if it is ours alone.
+    /// Returns the work directory and, if it is temporary, the guard that deletes it.
     fn work_dir(&self) -> anyhow::Result<(PathBuf, Option<TempDir>)> {
         if let Some(directory) = &self.work_dir {
             let directory = std::path::absolute(directory)?;

@@ -21,10 +21,9 @@ use crate::client::Leader;
 use crate::say::say;
 use crate::table::{self, Row, or_dash};
 
-/// How long an agent may take to come back to a new leader.
-const RETURN_PATIENCE: Duration = Duration::from_secs(15);
-/// How often it is looked for.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// How long to wait for an agent to reregister with a new leader.
+const REREGISTRATION_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 const EXAMPLES: &str = "\
 A machine is HOSTNAME/IP, as its agents report them, or the id of one of its agents. Frameworks that
@@ -176,21 +175,21 @@ fn of_type(r#type: Type) -> Call {
     Call { r#type: Some(r#type.into()), ..Call::default() }
 }
 
-/// A schedule is set whole: what others have scheduled stays in it.
+/// Updates the schedule. The API replaces it as a whole, so existing windows are read and kept.
 async fn reschedule(leader: &Leader, next: impl Fn(Schedule) -> Schedule) -> anyhow::Result<()> {
-    let update = |seen: Response| {
-        let update = Some(UpdateMaintenanceSchedule { schedule: next(schedule(seen)) });
+    let update = |current: Response| {
+        let update = Some(UpdateMaintenanceSchedule { schedule: next(schedule(current)) });
         let call = of_type(Type::UpdateMaintenanceSchedule);
         Call { update_maintenance_schedule: update, ..call }
     };
     Ok(leader.replace(Type::GetMaintenanceSchedule, update).await?)
 }
 
-fn schedule(answer: Response) -> Schedule {
-    answer.get_maintenance_schedule.unwrap_or_default().schedule
+fn schedule(reply: Response) -> Schedule {
+    reply.get_maintenance_schedule.unwrap_or_default().schedule
 }
 
-/// The schedule without these machines, and without windows that are then empty.
+/// Removes machines from a schedule, and any window that becomes empty.
 fn without(mut schedule: Schedule, machines: &[MachineId]) -> Schedule {
     for window in &mut schedule.windows {
         window.machine_ids.retain(|id| !machines.iter().any(|other| key(other) == key(id)));
@@ -199,7 +198,7 @@ fn without(mut schedule: Schedule, machines: &[MachineId]) -> Schedule {
     schedule
 }
 
-/// What tells machines apart.
+/// Returns a machine's identity, as masters compare it.
 fn key(id: &MachineId) -> (String, String) {
     (id.hostname().to_lowercase(), id.ip().to_owned())
 }
@@ -212,7 +211,7 @@ fn since_epoch(text: &str) -> Result<Duration, String> {
 async fn warn_about_unknown(leader: &Leader, machines: &[MachineId]) {
     let Ok(response) = leader.operate(Type::GetAgents).await else { return };
     let agents = response.get_agents.unwrap_or_default().agents;
-    let known = agents.iter().filter_map(|it| named(it, &it.agent_info.id.as_ref()?.value));
+    let known = agents.iter().filter_map(|it| machine_of(it, &it.agent_info.id.as_ref()?.value));
     let known: Vec<_> = known.map(|machine| key(&machine)).collect();
     for (hostname, ip) in machines.iter().map(key).filter(|it| !known.contains(it)) {
         let similar = known.iter().find(|it| it.0 == hostname || it.1 == ip);
@@ -232,7 +231,7 @@ fn unavailability(start: Duration, duration: Option<Duration>) -> anyhow::Result
     })
 }
 
-/// Machines as people name them.
+/// Resolves `HOSTNAME/IP` pairs and agent names to machines.
 async fn resolve(leader: &Leader, names: &[String]) -> anyhow::Result<Vec<MachineId>> {
     let mut machines = Vec::new();
     for name in names {
@@ -244,12 +243,12 @@ async fn resolve(leader: &Leader, names: &[String]) -> anyhow::Result<Vec<Machin
     Ok(machines)
 }
 
-/// The machine of the agent with this id. A new leader tells its address once it has come back.
+/// Returns the machine of an agent. A new leader knows its address only after it has reregistered.
 async fn of_agent(leader: &Leader, id: &str) -> anyhow::Result<MachineId> {
-    let deadline = Instant::now() + RETURN_PATIENCE;
+    let deadline = Instant::now() + REREGISTRATION_TIMEOUT;
     loop {
         let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
-        if let Some(machine) = agents.agents.iter().find_map(|agent| named(agent, id)) {
+        if let Some(machine) = agents.agents.iter().find_map(|agent| machine_of(agent, id)) {
             return Ok(machine);
         }
         let mut awaited = agents.recovered_agents.iter().filter_map(|it| it.id.as_ref());
@@ -259,7 +258,7 @@ async fn of_agent(leader: &Leader, id: &str) -> anyhow::Result<MachineId> {
         if Instant::now() >= deadline {
             bail!("agent {id} has not reregistered with the new leader: use its HOSTNAME/IP");
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -268,32 +267,32 @@ fn machine(hostname: &str, ip: &str) -> MachineId {
     MachineId { hostname: known(hostname), ip: known(ip) }
 }
 
-/// The machine of the agent with this id.
-fn named(agent: &Agent, id: &str) -> Option<MachineId> {
+/// Returns the agent's machine if the agent has this id.
+fn machine_of(agent: &Agent, id: &str) -> Option<MachineId> {
     agent.agent_info.id.as_ref().filter(|it| it.value == id)?;
-    // its pid is slave(1)@ip:port
+    // The pid has the form slave(1)@ip:port.
     let (_, address) = agent.pid().split_once('@')?;
     let (ip, _) = protocol::address::split(address)?;
     Some(machine(&agent.agent_info.hostname, ip))
 }
 
-/// Every machine of the schedule.
+/// Lists the machines in the schedule.
 async fn machines(leader: &Leader) -> anyhow::Result<Vec<MachineRow>> {
     let status = leader.operate(Type::GetMaintenanceStatus).await?;
     let status = status.get_maintenance_status.unwrap_or_default().status;
-    let mut answers = BTreeMap::new();
+    let mut responses = BTreeMap::new();
     for draining in &status.draining_machines {
         use protocol::v1::allocator::inverse_offer_status::Status;
         let count = |wanted| draining.statuses.iter().filter(|it| it.status() == wanted).count();
-        answers.insert(key(&draining.id), (count(Status::Accept), count(Status::Decline)));
+        responses.insert(key(&draining.id), (count(Status::Accept), count(Status::Decline)));
     }
     let mut rows = Vec::new();
     for window in schedule(leader.operate(Type::GetMaintenanceSchedule).await?).windows {
         for id in window.machine_ids {
-            let answered = answers.get(&key(&id));
-            let (accepted, declined) = answered.copied().unwrap_or_default();
+            let counts = responses.get(&key(&id));
+            let (accepted, declined) = counts.copied().unwrap_or_default();
             rows.push(MachineRow {
-                mode: if answered.is_some() { "DRAINING" } else { "DOWN" },
+                mode: if counts.is_some() { "DRAINING" } else { "DOWN" },
                 start: window.unavailability.start.nanoseconds,
                 duration: window.unavailability.duration.map(|it| it.nanoseconds),
                 hostname: id.hostname.unwrap_or_default(),
@@ -315,7 +314,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_leaves_the_schedule_in_any_case_with_its_window() {
+    fn cancel_ignores_case_and_removes_empty_windows() {
         let window = |ids: &[(&str, &str)]| Window {
             machine_ids: ids.iter().map(|(hostname, ip)| machine(hostname, ip)).collect(),
             ..Window::default()
@@ -326,11 +325,11 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_tells_its_machine() {
+    fn machine_is_derived_from_the_agents_pid() {
         let mut agent = Agent { pid: Some("slave(1)@10.0.0.7:5051".into()), ..Agent::default() };
         agent.agent_info.id = Some("c-S1".into());
         agent.agent_info.hostname = "h".into();
-        assert_eq!(named(&agent, "c-S1"), Some(machine("h", "10.0.0.7")));
-        assert_eq!(named(&agent, "c-S2"), None);
+        assert_eq!(machine_of(&agent, "c-S1"), Some(machine("h", "10.0.0.7")));
+        assert_eq!(machine_of(&agent, "c-S2"), None);
     }
 }

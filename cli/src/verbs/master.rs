@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 
-use crate::daemon::{self, Lifeline};
+use crate::daemon::{self, ParentWatch};
 use crate::flags::StartupFlags;
 
 const EXAMPLES: &str = "\
@@ -30,7 +30,7 @@ pub(crate) struct Master {
     options: master::Options,
 
     #[command(flatten)]
-    lifeline: Lifeline,
+    parent_watch: ParentWatch,
 
     #[command(flatten)]
     pub(super) startup: StartupFlags,
@@ -41,7 +41,7 @@ impl Master {
         master::check_with(&self.config, &self.options).into_iter().map(Into::into).collect()
     }
 
-    /// What is off and on by default.
+    /// Returns one flag that is off by default and one that is on.
     #[cfg(test)]
     pub(super) fn switches(&self) -> (bool, bool) {
         (self.config.join, self.config.root_submissions)
@@ -53,7 +53,7 @@ impl Master {
 
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         disable_huge_pages();
-        daemon::run(&self.lifeline, |shutdown| {
+        daemon::run(&self.parent_watch, |shutdown| {
             master::run_with(self.config, self.options, shutdown)
         })
         .context("cannot run the master")

@@ -7,6 +7,7 @@ mod agent_list;
 mod agent_show;
 mod completions;
 mod details;
+mod event_filters;
 mod events;
 mod execute;
 mod framework_explain;
@@ -35,7 +36,6 @@ mod task_list;
 mod task_log;
 mod task_show;
 mod volume;
-mod wanted;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -80,7 +80,6 @@ pub(crate) struct Arguments {
     pub(crate) report: Report,
 }
 
-/// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     Local(local::Local),
@@ -114,7 +113,6 @@ pub(crate) enum Verb {
     Reference,
 }
 
-/// What to do about tasks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
     List(task_list::TaskList),
@@ -125,7 +123,6 @@ pub(crate) enum Task {
     Attach(task_attach::TaskAttach),
 }
 
-/// What to do about frameworks.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Framework {
     List(framework_list::FrameworkList),
@@ -160,7 +157,7 @@ impl Arguments {
         })
     }
 
-    /// The file in which a daemon keeps its log, if it does.
+    /// Returns the daemon's log file, if it has one.
     pub(crate) fn log_file(&self) -> Option<PathBuf> {
         match &self.verb {
             Verb::Master(master) => master.log_file(),
@@ -187,7 +184,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
 }
 
 impl Verb {
-    /// Does it. An error has not been shown yet.
+    /// Runs the command. The caller prints any error.
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Local(verb) => verb.run(),
@@ -223,7 +220,7 @@ impl Verb {
     }
 }
 
-/// Where the masters are: the flag that all clients of a cluster share.
+/// The connection flags that all client commands share.
 #[derive(Debug, Args)]
 pub(crate) struct Masters {
     /// Comma-separated master addresses, or a zk:// URL; redirects to the leader are followed
@@ -248,7 +245,7 @@ impl Masters {
     }
 }
 
-/// Where the masters are, and how a listing is shown.
+/// The connection and output flags of a listing.
 #[derive(Debug, Args)]
 pub(crate) struct Listing {
     #[command(flatten)]
@@ -264,14 +261,13 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Whom to ask.
     fn leader(&self) -> Leader {
         if self.any_master { self.masters.leader().any_master() } else { self.masters.leader() }
     }
 }
 
-/// Whom to ask about agents: of each the end of its id is enough, and is made whole.
-fn about<'a>(
+/// Replaces short agent ids and hostnames with full ids, and returns the client.
+fn resolve_agents<'a>(
     leader: Leader,
     agent_ids: impl IntoIterator<Item = &'a mut String>,
 ) -> anyhow::Result<Leader> {
@@ -287,7 +283,7 @@ fn about<'a>(
 pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(work);
-    // A write that was given up may never end: nobody reads our output.
+    // Do not wait for a cancelled write, which blocks forever if stdout is not being read.
     runtime.shutdown_background();
     done
 }
@@ -301,24 +297,24 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_contradicts_nothing() {
+    fn clap_definitions_are_consistent() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn daemons_take_flags_as_mesos_writes_them() {
+    fn daemons_accept_mesos_flag_syntax() {
         let arguments =
             parse("mesolith --logging-level info agent --work_dir=/a_b --master m:5050");
-        let Verb::Agent(agent) = arguments.expect("a fine command line").verb else {
+        let Verb::Agent(agent) = arguments.expect("a valid command line").verb else {
             panic!("not an agent")
         };
         assert!(agent.is_daemon());
     }
 
     #[test]
-    fn daemons_keep_their_logs_if_they_are_told_where() {
+    fn log_dir_selects_the_log_file() {
         let check = |line: &str, expected: Option<&str>| {
-            let arguments = parse(line).expect("a fine command line");
+            let arguments = parse(line).expect("a valid command line");
             assert_eq!(arguments.log_file(), expected.map(PathBuf::from), "{line}");
         };
         check("mesolith master --work-dir d --log_dir=/l", Some("/l/mesolith-master.log"));
@@ -330,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_true_or_false_is_said_as_in_mesos() {
+    fn booleans_accept_mesos_syntax() {
         let check = |flags: &str, expected: Option<(bool, bool)>| {
             let arguments = parse(&format!("mesolith master --work-dir d {flags}"));
             let found = arguments.ok().map(|arguments| {
@@ -372,25 +368,25 @@ mod tests {
     #[test]
     fn commands_keep_their_underscores() {
         let arguments = parse("mesolith execute agent --work_dir");
-        let Verb::Execute(execute) = arguments.expect("a fine command line").verb else {
+        let Verb::Execute(execute) = arguments.expect("a valid command line").verb else {
             panic!("not execute")
         };
         assert!(format!("{execute:?}").contains("--work_dir"));
     }
 
     #[test]
-    fn an_agent_without_its_flags_is_refused_and_a_listing_needs_none() {
+    fn only_the_agent_daemon_requires_its_flags() {
         assert!(parse("mesolith agent").is_err());
         assert!(parse("mesolith agent --work-dir /a").is_err());
         let listing = parse("mesolith agent list --master a:1,b:2");
-        let Verb::Agent(agent) = listing.expect("a fine command line").verb else {
+        let Verb::Agent(agent) = listing.expect("a valid command line").verb else {
             panic!("not an agent")
         };
         assert!(!agent.is_daemon());
     }
 
     #[test]
-    fn operators_find_their_verbs() {
+    fn operator_commands_parse() {
         for line in [
             "mesolith quota set eng --limit cpus:4",
             "mesolith weight set eng --weight 2",
@@ -444,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn masters_that_are_no_addresses_are_refused() {
+    fn invalid_master_addresses_are_rejected() {
         assert!(parse("mesolith task list --master zk://a:1,b:1/mesos").is_ok());
         assert!(parse("mesolith task list --master zk://a:1").is_err());
         assert!(parse("mesolith task list --master a:x").is_err());

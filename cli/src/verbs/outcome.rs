@@ -19,9 +19,8 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// Makes a call about resources of an agent; an error if it is to be waited for and is not done in
-    /// time.
-    pub(super) async fn carry_out(&self, leader: &Leader, call: &Call) -> anyhow::Result<()> {
+    /// Sends an operation on an agent's resources. With `--wait`, fails unless the agent applies it in time.
+    pub(super) async fn apply(&self, leader: &Leader, call: &Call) -> anyhow::Result<()> {
         let outcome = leader.convert(call, self.wait.unwrap_or_default()).await?;
         match (self.wait.map(duration_text::format), outcome.as_deref()) {
             (None, _) | (Some(_), Some("FINISHED")) => Ok(()),

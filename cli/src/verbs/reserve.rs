@@ -11,7 +11,7 @@ use protocol::v1::{Label, Labels, Resource};
 use serde::Serialize;
 
 use super::outcome::Waiting;
-use super::{Listing, Masters, about, block_on, holdings};
+use super::{Listing, Masters, block_on, holdings, resolve_agents};
 use crate::client::{self, Leader};
 use crate::table::{self, Row, or_dash};
 
@@ -32,7 +32,7 @@ Examples:
 #[command(after_help = RESERVE_EXAMPLES)]
 pub(crate) struct Reserve {
     #[command(flatten)]
-    part: Part,
+    target: Target,
 
     /// Add a label to the reservation (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
@@ -48,7 +48,7 @@ pub(crate) struct Reserve {
 #[command(after_help = UNRESERVE_EXAMPLES)]
 pub(crate) struct Unreserve {
     #[command(flatten)]
-    part: Part,
+    target: Target,
 }
 
 /// List reservations by agent
@@ -62,9 +62,9 @@ pub(crate) struct Reservations {
     agent_id: Option<String>,
 }
 
-/// Some resources of one agent, for one role.
+/// The resources, agent and role of a reservation change.
 #[derive(Debug, Args)]
-struct Part {
+struct Target {
     #[command(flatten)]
     masters: Masters,
 
@@ -112,7 +112,7 @@ fn label(text: &str) -> Result<Label, String> {
 struct ReservationRow {
     agent_id: String,
     role: String,
-    /// STATIC ones are in the agent's flags.
+    /// `STATIC` for a reservation in the agent's flags, otherwise `DYNAMIC`.
     r#type: String,
     principal: String,
     labels: Vec<String>,
@@ -137,40 +137,40 @@ impl Row for ReservationRow {
 
 impl Reserve {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let leader = self.part.leader()?;
-        let doing = || format!("cannot reserve resources on agent {}", self.part.agent_id);
-        self.part.change(&leader, self.call(&leader)).with_context(doing)
+        let leader = self.target.leader()?;
+        let context = || format!("cannot reserve resources on agent {}", self.target.agent_id);
+        self.target.change(&leader, self.call(&leader)).with_context(context)
     }
 
     async fn call(&self, leader: &Leader) -> anyhow::Result<Call> {
-        let wanted = &self.part.resources.0;
+        let wanted = &self.target.resources.0;
         let free = match &self.of {
             None => wanted.clone(),
             Some(of) => {
-                let held = holdings::of_agent(leader, &self.part.agent_id).await?;
+                let held = holdings::of_agent(leader, &self.target.agent_id).await?;
                 holdings::reserved_for(&held, of, wanted)?
             }
         };
         let reserve = ReserveResources {
-            agent_id: self.part.agent_id.as_str().into(),
-            resources: free.into_iter().map(|it| self.pushed(it)).collect(),
+            agent_id: self.target.agent_id.as_str().into(),
+            resources: free.into_iter().map(|it| self.with_reservation(it)).collect(),
             ..ReserveResources::default()
         };
         let r#type = Some(Type::ReserveResources.into());
         Ok(Call { r#type, reserve_resources: Some(reserve), ..Call::default() })
     }
 
-    /// The same, reserved for the role.
+    /// Pushes a reservation for the role onto a resource.
     #[allow(
         deprecated,
-        reason = "masters say in the old way, too, who has it, which knows no second reservation"
+        reason = "masters also set the legacy fields, which cannot express a refinement"
     )]
-    fn pushed(&self, mut resource: Resource) -> Resource {
+    fn with_reservation(&self, mut resource: Resource) -> Resource {
         let labels = Labels { labels: self.labels.clone() };
         (resource.role, resource.reservation) = (None, None);
         resource.reservations.push(ReservationInfo {
             r#type: Some(reservation_info::Type::Dynamic as i32),
-            role: Some(self.part.role.clone()),
+            role: Some(self.target.role.clone()),
             principal: client::principal(),
             labels: Some(labels).filter(|it| !it.labels.is_empty()),
         });
@@ -180,35 +180,35 @@ impl Reserve {
 
 impl Unreserve {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let leader = self.part.leader()?;
-        let part = &self.part;
-        let doing = || format!("cannot unreserve resources on agent {}", part.agent_id);
+        let leader = self.target.leader()?;
+        let target = &self.target;
+        let context = || format!("cannot unreserve resources on agent {}", target.agent_id);
         let call = async {
-            let held = holdings::of_agent(&leader, &part.agent_id).await?;
+            let held = holdings::of_agent(&leader, &target.agent_id).await?;
             let unreserve = UnreserveResources {
-                agent_id: part.agent_id.as_str().into(),
-                resources: holdings::reserved_for(&held, &part.role, &part.resources.0)?,
+                agent_id: target.agent_id.as_str().into(),
+                resources: holdings::reserved_for(&held, &target.role, &target.resources.0)?,
             };
             let r#type = Some(Type::UnreserveResources.into());
             Ok(Call { r#type, unreserve_resources: Some(unreserve), ..Call::default() })
         };
-        part.change(&leader, call).with_context(doing)
+        target.change(&leader, call).with_context(context)
     }
 }
 
-impl Part {
+impl Target {
     fn leader(&mut self) -> anyhow::Result<Leader> {
-        about(self.masters.leader(), [&mut self.agent_id])
+        resolve_agents(self.masters.leader(), [&mut self.agent_id])
     }
 
-    /// Makes a call, and shows what is reserved on the agent then.
+    /// Sends a call and prints the agent's resulting reservations.
     fn change(
         &self,
         leader: &Leader,
         call: impl Future<Output = anyhow::Result<Call>>,
     ) -> anyhow::Result<ExitCode> {
         let rows = block_on(async {
-            self.waiting.carry_out(leader, &call.await?).await?;
+            self.waiting.apply(leader, &call.await?).await?;
             let held = holdings::of_agent(leader, &self.agent_id).await?;
             Ok(rows(&self.agent_id, &held))
         })?;
@@ -219,7 +219,7 @@ impl Part {
 
 impl Reservations {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let leader = about(self.listing.leader(), &mut self.agent_id)?;
+        let leader = resolve_agents(self.listing.leader(), &mut self.agent_id)?;
         let agents = block_on(async {
             match &self.agent_id {
                 None => holdings::of_agents(&leader).await,
@@ -233,28 +233,28 @@ impl Reservations {
     }
 }
 
-/// What is reserved on an agent: one row for each way in which it is.
+/// Lists an agent's reservations, one row per distinct `ReservationInfo`.
 fn rows(agent_id: &str, held: &[Resource]) -> Vec<ReservationRow> {
-    let mut ways: Vec<(&ReservationInfo, Vec<&Resource>)> = Vec::new();
+    let mut groups: Vec<(&ReservationInfo, Vec<&Resource>)> = Vec::new();
     for resource in held {
         let Some(reservation) = holdings::reservation(resource) else { continue };
-        match ways.iter_mut().find(|(way, _)| *way == reservation) {
+        match groups.iter_mut().find(|(info, _)| *info == reservation) {
             Some((_, resources)) => resources.push(resource),
-            None => ways.push((reservation, vec![resource])),
+            None => groups.push((reservation, vec![resource])),
         }
     }
-    let row = |(way, resources): (&ReservationInfo, Vec<&Resource>)| ReservationRow {
+    let row = |(info, resources): (&ReservationInfo, Vec<&Resource>)| ReservationRow {
         agent_id: agent_id.to_owned(),
-        role: way.role().to_owned(),
-        r#type: way.r#type().as_str_name().to_owned(),
-        principal: way.principal().to_owned(),
-        labels: way.labels.iter().flat_map(|it| &it.labels).map(written).collect(),
+        role: info.role().to_owned(),
+        r#type: info.r#type().as_str_name().to_owned(),
+        principal: info.principal().to_owned(),
+        labels: info.labels.iter().flat_map(|it| &it.labels).map(label_text).collect(),
         resources: holdings::shown(resources),
     };
-    ways.into_iter().map(row).collect()
+    groups.into_iter().map(row).collect()
 }
 
-fn written(label: &Label) -> String {
+fn label_text(label: &Label) -> String {
     label.value.as_ref().map_or_else(|| label.key.clone(), |value| format!("{}={value}", label.key))
 }
 
@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reservations_are_shown_by_who_has_them() {
+    fn reservations_are_grouped_by_principal() {
         let mut held = reserved("cpus:1;mem:64", "a", "p");
         held.extend(reserved("cpus:2", "a", "q"));
         held.extend(resources("cpus:8").expect("resources").0);
@@ -274,10 +274,10 @@ mod tests {
     }
 
     #[test]
-    fn words_of_the_command_line_are_checked() {
+    fn resources_and_labels_are_validated() {
         assert!(resources("").is_err());
         assert!(resources("cpus").is_err());
-        assert_eq!(written(&label("a=b=c").expect("a label")), "a=b=c");
+        assert_eq!(label_text(&label("a=b=c").expect("a label")), "a=b=c");
         assert_eq!(label("a").expect("a label").value.as_deref(), Some(""));
         assert!(label("=b").is_err());
     }

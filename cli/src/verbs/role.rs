@@ -74,7 +74,7 @@ struct Set {
     force: bool,
 }
 
-/// `cpus:4;mem:1024`.
+/// Amounts by name, written as `cpus:4;mem:1024`.
 type Quantities = BTreeMap<String, Scalar>;
 
 fn quantities(text: &str) -> Result<Quantities, String> {
@@ -126,7 +126,7 @@ impl Role {
         let rows = match &self.verb {
             Verb::List => block_on(list(&leader)).context("cannot list roles")?,
             Verb::Set(set) => block_on(async {
-                set.carry_out(&leader).await?;
+                set.apply(&leader).await?;
                 list(&leader).await
             })
             .with_context(|| format!("cannot update role {}", set.role))?,
@@ -161,7 +161,7 @@ fn rows(roles: GetRoles, quotas: &GetQuota) -> Vec<RoleRow> {
     roles.roles.into_iter().map(row).collect()
 }
 
-/// Scalars by name, with the three decimals that scalars have.
+/// Sums scalars by name, rounded to three decimals.
 fn sum(resources: &[Resource]) -> BTreeMap<String, f64> {
     let mut sum: BTreeMap<String, f64> = BTreeMap::new();
     for resource in resources {
@@ -192,14 +192,14 @@ impl Set {
         }
     }
 
-    async fn carry_out(&self, leader: &Leader) -> anyhow::Result<()> {
+    async fn apply(&self, leader: &Leader) -> anyhow::Result<()> {
         let changes_quota = self.no_quota || self.guarantee.is_some() || self.limit.is_some();
         if self.weight.is_none() && !changes_quota {
             bail!("nothing to change: pass --weight, --guarantee, --limit or --no-quota");
         }
         if changes_quota {
             self.warn_about_names(leader).await;
-            let next = |seen: Response| self.quota(&seen.get_quota.unwrap_or_default());
+            let next = |current: Response| self.quota(&current.get_quota.unwrap_or_default());
             leader.replace(Type::GetQuota, next).await?;
         }
         if let Some(weight) = self.weight {
@@ -215,7 +215,7 @@ impl Set {
         Ok(())
     }
 
-    /// A quota is set whole: what is not named is what it was.
+    /// Builds the call. The API replaces a quota as a whole, so omitted parts are copied from the current one.
     fn quota(&self, known: &GetQuota) -> Call {
         let mut config = QuotaConfig { role: self.role.clone(), ..QuotaConfig::default() };
         if !self.no_quota {
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    /// What is asked for of a role that is guaranteed one CPU and limited to two.
+    /// Checks the quota sent for a role with a guarantee of one CPU and a limit of two.
     fn check(set: &Set, guarantees: &str, limits: &str) {
         let known = QuotaConfig {
             role: "a".into(),
@@ -261,21 +261,21 @@ mod tests {
             limits: quantities("cpus:2").expect("quantities"),
         };
         let status = QuotaStatus { configs: vec![known], ..QuotaStatus::default() };
-        let asked = set.quota(&GetQuota { status }).update_quota.expect("a quota");
-        let asked = &asked.quota_configs[0];
-        assert_eq!(asked.guarantees, quantities(guarantees).expect("quantities"), "{set:?}");
-        assert_eq!(asked.limits, quantities(limits).expect("quantities"), "{set:?}");
+        let sent = set.quota(&GetQuota { status }).update_quota.expect("a quota");
+        let sent = &sent.quota_configs[0];
+        assert_eq!(sent.guarantees, quantities(guarantees).expect("quantities"), "{set:?}");
+        assert_eq!(sent.limits, quantities(limits).expect("quantities"), "{set:?}");
     }
 
     #[test]
-    fn what_is_not_named_stays() {
+    fn omitted_settings_are_unchanged() {
         check(&set(Some("cpus:3; mem:64"), None, false), "cpus:3;mem:64", "cpus:2");
         check(&set(None, Some(""), false), "cpus:1", "");
         check(&set(None, None, true), "", "");
     }
 
     #[test]
-    fn quantities_have_a_form() {
+    fn malformed_quantities_are_rejected() {
         assert!(quantities("cpus").is_err());
         assert!(quantities("cpus:x").is_err());
         assert_eq!(quantities(" ; ").expect("nothing"), Quantities::new());

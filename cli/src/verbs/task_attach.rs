@@ -10,17 +10,16 @@ use protocol::v1::agent::call::{AttachContainerOutput, Type};
 use tokio::time::sleep;
 
 use super::block_on;
-use super::task_console::{Console, Parting};
+use super::task_console::{Console, SessionEnd};
 use super::task_exec::container;
 use super::task_find::TaskSelector;
 use crate::client::{ContainerError, Containers};
 use crate::execute::exit_status;
 use crate::exit;
 
-/// Looks at a task whose program has ended, until the cluster says how.
-const LOOKS: u32 = 50;
-/// Pause between two of them.
-const PAUSE: Duration = Duration::from_millis(200);
+/// Maximum number of polls for the terminal state after the task's process has exited.
+const POLLS_MAX: u32 = 50;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 const EXAMPLES: &str = "\
 The task must have a TTY ('tty_info' in its container); otherwise use 'mesolith task log --follow'.
@@ -61,31 +60,31 @@ impl TaskAttach {
             }),
             ..Call::default()
         };
-        let written = agent.watch(&watch).await.map_err(|error| match error {
-            ContainerError::Refused { status: 400, .. } => {
+        let output = agent.watch(&watch).await.map_err(|error| match error {
+            ContainerError::Rejected { status: 400, .. } => {
                 anyhow::anyhow!("the task has no terminal: use 'mesolith task log --follow'")
             }
             error => error.into(),
         })?;
         let console = Console { has_input: !self.no_stdin, is_terminal: true, is_attached: true };
-        match console.lend(&agent, container_id, written).await? {
-            Parting::Interrupted(code) => Ok(code),
-            Parting::Detached => Ok(0),
-            Parting::Ended => self.status().await,
+        match console.connect(&agent, container_id, output).await? {
+            SessionEnd::Interrupted(code) => Ok(code),
+            SessionEnd::Detached => Ok(0),
+            SessionEnd::Ended => self.status().await,
         }
     }
 
-    /// How the task ended, once the cluster knows.
+    /// Returns the task's exit code, once the master knows it.
     async fn status(&mut self) -> anyhow::Result<u8> {
         let leader = self.selector.leader();
-        for _ in 0..LOOKS {
+        for _ in 0..POLLS_MAX {
             let (task, has_ended) = self.selector.find(&leader).await?;
             let last = task.statuses.last();
             if has_ended || task.state().is_terminal() {
                 let message = last.map_or("", |status| status.message());
                 return Ok(exit_status::code(task.state(), message));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(exit::NOT_RUN)
     }

@@ -16,36 +16,36 @@ use crate::client::{ContainerOutput, Containers};
 use crate::exit;
 use crate::interrupt::Interrupts;
 
-/// Bytes of our input that are sent at a time.
-const PIECE_BYTES: usize = 16 << 10;
-/// Pieces that may wait to be sent.
-const PIECES: usize = 16;
-/// How long what was typed last may take to leave.
-const LAST_WORD: Duration = Duration::from_millis(200);
+/// Maximum bytes per input message.
+const CHUNK_BYTES: usize = 16 << 10;
+/// Maximum number of queued input messages.
+const QUEUED_CHUNKS: usize = 16;
+/// How long to wait for the last input to be sent.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// What of our streams the program has.
+/// Which local streams are connected to the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Console {
-    /// It reads what we read.
+    /// Whether stdin is forwarded.
     pub(super) has_input: bool,
-    /// It has a terminal, and ours is to be that one's face.
+    /// Whether the process has a TTY, which the local terminal mirrors.
     pub(super) is_terminal: bool,
-    /// It goes on when we leave, which the keys Ctrl-P Ctrl-Q ask for.
+    /// Whether the process keeps running after Ctrl-P Ctrl-Q detaches.
     pub(super) is_attached: bool,
 }
 
-/// Why the streams are ours again.
+/// Why a console session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Parting {
-    /// The program has ended.
+pub(super) enum SessionEnd {
+    /// The process exited.
     Ended,
-    /// By the keys that ask for it.
+    /// The user typed the detach keys.
     Detached,
-    /// With this exit code: a signal came, or nobody reads what we write.
+    /// A signal arrived or stdout was closed. Holds the exit code.
     Interrupted(u8),
 }
 
-/// Our terminal without its own idea of lines and signals, until this is dropped.
+/// Keeps the local terminal in raw mode until it is dropped.
 struct Raw;
 
 impl Raw {
@@ -56,12 +56,12 @@ impl Raw {
 
 impl Drop for Raw {
     fn drop(&mut self) {
-        // What cannot be undone cannot be helped either.
+        // A failure cannot be handled here.
         let _ = terminal::disable_raw_mode();
     }
 }
 
-/// The size of our terminal; nothing if we have none.
+/// Returns the size of the local terminal, if there is one.
 pub(super) fn size() -> Option<TtyInfo> {
     let (columns, rows) = terminal::size().ok()?;
     let window_size = Some(WindowSize { rows: rows.into(), columns: columns.into() });
@@ -69,108 +69,114 @@ pub(super) fn size() -> Option<TtyInfo> {
 }
 
 impl Console {
-    /// Lends our streams to a container's program until one of us goes.
-    pub(super) async fn lend(
+    /// Connects the local streams to a container's process until either side ends the session.
+    pub(super) async fn connect(
         self,
         agent: &Containers,
         container_id: ContainerId,
         mut written: ContainerOutput,
-    ) -> anyhow::Result<Parting> {
-        let is_ours = self.has_input && self.is_terminal && io::stdin().is_terminal();
-        let _raw =
-            is_ours.then(Raw::enter).transpose().context("cannot put the terminal in raw mode")?;
-        let (say, said) = mpsc::channel(PIECES);
+    ) -> anyhow::Result<SessionEnd> {
+        let needs_raw_mode = self.has_input && self.is_terminal && io::stdin().is_terminal();
+        let _raw = needs_raw_mode
+            .then(Raw::enter)
+            .transpose()
+            .context("cannot put the terminal in raw mode")?;
+        let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
         let feeding = {
             let agent = agent.clone();
-            // Its errors are those of the output that we read.
-            tokio::spawn(async move { agent.feed(container_id, said).await })
+            // A failure of the input stream also surfaces on the output stream.
+            tokio::spawn(async move { agent.feed(container_id, receiver).await })
         };
-        let left = self.begin_input(&say, is_ours).await;
+        let detached = self.begin_input(&sender, needs_raw_mode).await;
         let mut interrupts = Interrupts::new().context("cannot install signal handlers")?;
         let mut resizes =
             signal(SignalKind::window_change()).context("cannot install signal handlers")?;
-        let parting = loop {
+        let end = loop {
             tokio::select! {
                 next = written.next() => match next? {
-                    None => break Parting::Ended,
+                    None => break SessionEnd::Ended,
                     Some(message) => if show(&message).is_err() {
-                        break Parting::Interrupted(exit::SIGNALLED + libc::SIGPIPE as u8);
+                        break SessionEnd::Interrupted(exit::SIGNALLED + libc::SIGPIPE as u8);
                     },
                 },
-                _ = resizes.recv(), if self.is_terminal => resize(&say).await,
+                _ = resizes.recv(), if self.is_terminal => resize(&sender).await,
                 number = interrupts.next() => {
-                    break Parting::Interrupted(exit::SIGNALLED + number);
+                    break SessionEnd::Interrupted(exit::SIGNALLED + number);
                 }
-                () = left.cancelled() => break Parting::Detached,
+                () = detached.cancelled() => break SessionEnd::Detached,
             }
         };
-        drop(say);
-        if parting == Parting::Detached {
-            let _ = tokio::time::timeout(LAST_WORD, feeding).await;
+        drop(sender);
+        if end == SessionEnd::Detached {
+            let _ = tokio::time::timeout(FLUSH_TIMEOUT, feeding).await;
         }
-        Ok(parting)
+        Ok(end)
     }
 
-    /// Begins to send what we read. The token is cancelled when the keys to leave are typed.
-    async fn begin_input(self, say: &mpsc::Sender<ProcessIo>, has_keys: bool) -> CancellationToken {
-        let left = CancellationToken::new();
+    /// Starts forwarding stdin. The token is cancelled when the detach keys are typed.
+    async fn begin_input(
+        self,
+        sender: &mpsc::Sender<ProcessIo>,
+        has_keys: bool,
+    ) -> CancellationToken {
+        let detached = CancellationToken::new();
         if self.is_terminal {
-            resize(say).await;
+            resize(sender).await;
         }
         if self.has_input {
-            let (say, left) = (say.clone(), left.clone());
-            let keys = (self.is_attached && has_keys).then(Keys::default);
-            // A thread of its own: nothing can stop it from reading, and nobody waits for it.
-            std::thread::spawn(move || read(&say, keys, self.is_attached, &left));
+            let (sender, detached) = (sender.clone(), detached.clone());
+            let keys = (self.is_attached && has_keys).then(DetachKeys::default);
+            // A read from stdin cannot be cancelled, so it runs on a detached thread.
+            std::thread::spawn(move || read(&sender, keys, self.is_attached, &detached));
         } else if !self.is_attached && !self.is_terminal {
-            let _ = say.send(typed(&[])).await;
+            let _ = sender.send(typed(&[])).await;
         }
-        left
+        detached
     }
 }
 
-/// Sends what we read until there is no more. A program that we only visit is not told of that end.
+/// Forwards stdin until it ends. An attached task does not receive the end of file.
 fn read(
-    say: &mpsc::Sender<ProcessIo>,
-    mut keys: Option<Keys>,
+    sender: &mpsc::Sender<ProcessIo>,
+    mut keys: Option<DetachKeys>,
     is_attached: bool,
-    left: &CancellationToken,
+    detached: &CancellationToken,
 ) {
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        let data = match io::stdin().read(&mut piece) {
+        let data = match io::stdin().read(&mut chunk) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Ok(0) | Err(_) => break,
-            Ok(count) => &piece[..count],
+            Ok(count) => &chunk[..count],
         };
-        let (data, is_over) = match &mut keys {
+        let (data, has_detached) = match &mut keys {
             Some(keys) => keys.take(data),
             None => (data.to_vec(), false),
         };
-        if !data.is_empty() && say.blocking_send(typed(&data)).is_err() {
+        if !data.is_empty() && sender.blocking_send(typed(&data)).is_err() {
             return;
         }
-        if is_over {
-            return left.cancel();
+        if has_detached {
+            return detached.cancel();
         }
     }
     if !is_attached {
-        let _ = say.blocking_send(typed(&[]));
+        let _ = sender.blocking_send(typed(&[]));
     }
 }
 
-/// Looks for the keys Ctrl-P Ctrl-Q.
+/// Detects the key sequence Ctrl-P Ctrl-Q.
 #[derive(Debug, Default)]
-struct Keys {
-    /// The first of them was typed, and is kept back.
+struct DetachKeys {
+    /// Whether Ctrl-P was typed and is being held back.
     is_first_held: bool,
 }
 
-impl Keys {
+impl DetachKeys {
     const FIRST: u8 = 16;
     const SECOND: u8 = 17;
 
-    /// What is to be sent, and whether both were typed.
+    /// Returns the bytes to forward, and whether the sequence was completed.
     fn take(&mut self, typed: &[u8]) -> (Vec<u8>, bool) {
         let mut sent = Vec::with_capacity(typed.len() + 1);
         for key in typed {
@@ -196,12 +202,12 @@ fn typed(data: &[u8]) -> ProcessIo {
     ProcessIo { r#type: kind, data: Some(data), ..ProcessIo::default() }
 }
 
-async fn resize(say: &mpsc::Sender<ProcessIo>) {
+async fn resize(sender: &mpsc::Sender<ProcessIo>) {
     let Some(tty_info) = size() else { return };
     let kind = Some(control::Type::TtyInfo.into());
     let control = Control { r#type: kind, tty_info: Some(tty_info), ..Control::default() };
     let kind = Some(process_io::Type::Control.into());
-    let _ = say.send(ProcessIo { r#type: kind, control: Some(control), data: None }).await;
+    let _ = sender.send(ProcessIo { r#type: kind, control: Some(control), data: None }).await;
 }
 
 fn show(message: &ProcessIo) -> io::Result<()> {
@@ -219,19 +225,19 @@ mod tests {
     use super::*;
 
     fn check(typed: &[&[u8]], sent: &[u8], leaves: bool) {
-        let mut keys = Keys::default();
+        let mut keys = DetachKeys::default();
         let mut all = Vec::new();
-        let mut is_over = false;
-        for piece in typed {
-            let (data, left) = keys.take(piece);
+        let mut has_detached = false;
+        for chunk in typed {
+            let (data, detached) = keys.take(chunk);
             all.extend(data);
-            is_over |= left;
+            has_detached |= detached;
         }
-        assert_eq!((all.as_slice(), is_over), (sent, leaves), "{typed:?}");
+        assert_eq!((all.as_slice(), has_detached), (sent, leaves), "{typed:?}");
     }
 
     #[test]
-    fn two_keys_leave_and_one_alone_is_passed_on() {
+    fn only_the_full_key_sequence_detaches() {
         check(&[b"ls\n"], b"ls\n", false);
         check(&[b"a\x10\x11b"], b"a", true);
         check(&[b"a\x10", b"\x11"], b"a", true);

@@ -11,7 +11,7 @@ use protocol::v1::{ContainerId, ContainerInfo, Task, container_info};
 use uuid::Uuid;
 
 use super::block_on;
-use super::task_console::{Console, Parting, size};
+use super::task_console::{Console, SessionEnd, size};
 use super::task_find::{TaskSelector, address};
 use crate::client::{Address, Containers};
 use crate::execute::{command_info, variable};
@@ -76,15 +76,15 @@ impl TaskExec {
         let value = Uuid::new_v4().to_string();
         let container_id = ContainerId { value, parent: Some(Box::new(host)) };
         let launch = self.launch(container_id.clone());
-        let written = agent.watch(&launch).await?;
+        let output = agent.watch(&launch).await?;
         let console =
             Console { has_input: self.interactive, is_terminal: self.tty, is_attached: false };
-        let ended = match console.lend(&agent, container_id.clone(), written).await {
-            Ok(Parting::Interrupted(code)) => Ok(code),
-            Ok(Parting::Ended | Parting::Detached) => status(&agent, container_id).await,
+        let ended = match console.connect(&agent, container_id.clone(), output).await {
+            Ok(SessionEnd::Interrupted(code)) => Ok(code),
+            Ok(SessionEnd::Ended | SessionEnd::Detached) => status(&agent, container_id).await,
             Err(error) => Err(error),
         };
-        // It has been launched: 1 would be taken for its own answer.
+        // The command was launched, so exit code 1 would be mistaken for its own status.
         Ok(ended.unwrap_or_else(|error| {
             say(&format!("the command's exit status is unknown: {error:#}"));
             exit::NOT_RUN
@@ -117,7 +117,7 @@ impl TaskExec {
     }
 }
 
-/// Where a running task is: its agent, and its container there.
+/// Returns a running task's agent address and container id.
 pub(super) async fn container(
     selector: &mut TaskSelector,
 ) -> anyhow::Result<(Address, ContainerId)> {
@@ -135,19 +135,19 @@ fn container_id(task: &Task) -> Option<ContainerId> {
     statuses.find_map(|status| status.container_status.as_ref()?.container_id.clone())
 }
 
-/// How the command ended, as a shell would say it.
+/// Waits for the command and returns its exit code, as a shell would.
 async fn status(agent: &Containers, container_id: ContainerId) -> anyhow::Result<u8> {
     let call = Call {
         r#type: Some(Type::WaitContainer.into()),
         wait_container: Some(WaitContainer { container_id }),
         ..Call::default()
     };
-    let answer = agent.ask(&call).await.context("cannot wait for the container")?;
-    let status = answer.wait_container.and_then(|end| end.exit_status);
+    let reply = agent.send(&call).await.context("cannot wait for the container")?;
+    let status = reply.wait_container.and_then(|end| end.exit_status);
     Ok(status.map_or(exit::NOT_RUN, code))
 }
 
-/// The exit code in a raw wait status, as shells say it.
+/// Converts a wait status to an exit code, as a shell would.
 fn code(status: i32) -> u8 {
     match status & 0x7f {
         0 => (status >> 8) as u8,
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statuses_are_told_as_shells_tell_them() {
+    fn wait_statuses_map_to_shell_exit_codes() {
         for (status, expected) in [(0, 0), (3 << 8, 3), (255 << 8, 255), (9, 137), (0x8b, 139)] {
             assert_eq!(code(status), expected, "{status}");
         }

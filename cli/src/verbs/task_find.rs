@@ -9,7 +9,7 @@ use replay::Unknown;
 use super::Masters;
 use crate::client::{Address, Leader};
 
-/// A task by its id.
+/// The arguments that select one task.
 #[derive(Debug, Args)]
 pub(super) struct TaskSelector {
     #[command(flatten)]
@@ -29,7 +29,7 @@ impl TaskSelector {
         self.masters.leader()
     }
 
-    /// The task, and whether it has ended. The next time the same one is found.
+    /// Returns the task and whether it is completed. Later calls find the same task.
     pub(super) async fn find(&mut self, leader: &Leader) -> anyhow::Result<(Task, bool)> {
         let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
         let mut all = tasks.tasks.iter().chain(&tasks.completed_tasks);
@@ -43,7 +43,7 @@ impl TaskSelector {
         let all = live.map(|task| (task, false)).chain(ended);
         let of_framework = |task: &Task| {
             let framework = self.framework.as_ref();
-            framework.is_none_or(|wanted| *wanted == task.framework_id.value)
+            framework.is_none_or(|requested| *requested == task.framework_id.value)
         };
         let found = choose(&self.task, all.filter(|(task, _)| of_framework(task)).collect())?;
         self.task.clone_from(&found.0.task_id.value);
@@ -52,36 +52,37 @@ impl TaskSelector {
     }
 }
 
-/// The task that is meant, among those that there are.
-fn choose(wanted: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool)> {
+/// Selects the task that a name refers to.
+fn choose(requested: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool)> {
     let id = |task: &Task| task.task_id.value.clone();
-    let is_match = |(task, _): &&(Task, bool)| id(task).starts_with(wanted) || task.name == wanted;
+    let is_match =
+        |(task, _): &&(Task, bool)| id(task).starts_with(requested) || task.name == requested;
     let (completed, active): (Vec<_>, Vec<_>) = all.iter().filter(is_match).partition(|it| it.1);
     let matches = if active.is_empty() { completed } else { active };
-    let is_there = all.iter().any(|(task, _)| id(task) == wanted);
+    let is_exact = all.iter().any(|(task, _)| id(task) == requested);
     let name = match matches[..] {
-        [(only, _)] if !is_there && !wanted.is_empty() => id(only),
-        _ => wanted.to_owned(),
+        [(only, _)] if !is_exact && !requested.is_empty() => id(only),
+        _ => requested.to_owned(),
     };
-    let near = || replay::near(wanted, all.iter().map(|(task, _)| task.task_id.value.as_str()));
+    let near = || replay::near(requested, all.iter().map(|(task, _)| task.task_id.value.as_str()));
     if !all.iter().any(|(task, _)| id(task) == name) {
         let place = "in this cluster".to_owned();
         return Err(Unknown { what: "task", name, place, near: near() }.into());
     }
-    // A framework that comes back under a new id has tasks of the same ids: those that run are meant.
+    // A framework that returns under a new id may reuse task ids, so active tasks take precedence.
     let runs = all.iter().any(|(task, ended)| !ended && id(task) == name);
-    let is_meant = |(task, ended): &(Task, bool)| id(task) == name && !(runs && *ended);
-    let mut found: Vec<_> = all.into_iter().filter(is_meant).collect();
+    let is_selected = |(task, ended): &(Task, bool)| id(task) == name && !(runs && *ended);
+    let mut found: Vec<_> = all.into_iter().filter(is_selected).collect();
     let frameworks: Vec<_> =
         found.iter().map(|(task, _)| task.framework_id.value.clone()).collect();
     if frameworks.iter().any(|framework| *framework != frameworks[0]) {
         bail!("the task id is ambiguous: pass --framework with one of {}", frameworks.join(", "));
     }
-    // A task id may be used again once its task has ended: the newest counts.
+    // A task id may be reused after its task has terminated, so take the newest.
     Ok(found.swap_remove(found.len() - 1))
 }
 
-/// Where an agent listens.
+/// Returns an agent's address.
 pub(super) async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<Address> {
     let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default().agents;
     let has_id = |id: &AgentId| id.value == agent_id;
@@ -102,21 +103,21 @@ pub(super) async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<A
 mod tests {
     use super::*;
 
-    /// `live` and `ended` are ids, each with its framework: `a/F`.
-    fn check(wanted: &str, live: &[&str], ended: &[&str], expected: Result<(&str, bool), &str>) {
+    /// Checks a selection. `live` and `ended` list tasks as `ID/FRAMEWORK`.
+    fn check(requested: &str, live: &[&str], ended: &[&str], expected: Result<(&str, bool), &str>) {
         let task = |name: &&str| {
             let (id, framework) = name.split_once('/').expect("a framework");
             Task { task_id: id.into(), framework_id: framework.into(), ..Task::default() }
         };
         let live = live.iter().map(|name| (task(name), false));
         let all = live.chain(ended.iter().map(|name| (task(name), true))).collect();
-        let chosen = choose(wanted, all).map_err(|error| error.to_string());
+        let chosen = choose(requested, all).map_err(|error| error.to_string());
         let chosen = chosen.as_ref().map(|(task, ended)| (task.task_id.value.as_str(), *ended));
-        assert_eq!(chosen.map_err(String::as_str), expected, "{wanted}");
+        assert_eq!(chosen.map_err(String::as_str), expected, "{requested}");
     }
 
     #[test]
-    fn tasks_are_found_by_their_ids_and_how_those_begin() {
+    fn tasks_are_found_by_id_or_unique_prefix() {
         check("web", &["web/F", "web-1/F"], &[], Ok(("web", false)));
         check("w", &["web/F"], &["work/F"], Ok(("web", false)));
         check("web", &["web/F"], &["web/F"], Ok(("web", false)));

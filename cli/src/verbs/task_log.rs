@@ -12,12 +12,12 @@ use super::block_on;
 use super::task_find::{TaskSelector, address};
 use crate::client::{Address, OutputError, Sandbox};
 
-/// Pause between two looks at the task's files.
-const OUTPUT_PAUSE: Duration = Duration::from_millis(200);
-/// Looks at the files between two questions whether the task has ended.
-const LOOKS_PER_QUESTION: u32 = 5;
-/// How long an agent may be away.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Interval between polls of the task's files.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The number of file polls between two checks of the task's state.
+const POLLS_PER_STATE_CHECK: u32 = 5;
+/// How long to wait for an unreachable agent.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(120);
 
 const EXAMPLES: &str = "\
 Its stdout goes to stdout, its stderr to stderr.
@@ -46,7 +46,7 @@ pub(crate) struct TaskLog {
     raw: bool,
 }
 
-/// Where a task's output is: with its executor's, or beside it if the task has a container to itself.
+/// Locates a task's output: in its executor's sandbox, or in that of its nested container.
 pub(super) fn sandbox(agent: Address, task: &Task) -> Sandbox {
     // A command task's executor has the task's id.
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
@@ -77,25 +77,25 @@ impl TaskLog {
         self.copy(&mut sandbox).await?;
         let mut ended = ended || !self.follow;
         while !ended {
-            for _ in 0..LOOKS_PER_QUESTION {
-                sleep(OUTPUT_PAUSE).await;
+            for _ in 0..POLLS_PER_STATE_CHECK {
+                sleep(POLL_INTERVAL).await;
                 self.copy(&mut sandbox).await?;
             }
             ended = self.selector.find(&leader).await?.1;
         }
-        // What was written between the last look and the end.
+        // Copy what was written between the last poll and the termination.
         Ok(self.copy(&mut sandbox).await?)
     }
 
-    /// Who follows waits for an agent that is restarting.
+    /// Copies new output. With `--follow`, waits for a restarting agent.
     async fn copy(&self, sandbox: &mut Sandbox) -> Result<(), OutputError> {
         let began = Instant::now();
         loop {
             match sandbox.copy().await {
-                Err(OutputError::Http(_)) if self.follow && began.elapsed() < PATIENCE => {}
+                Err(OutputError::Http(_)) if self.follow && began.elapsed() < AGENT_TIMEOUT => {}
                 copied => return copied,
             }
-            sleep(OUTPUT_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

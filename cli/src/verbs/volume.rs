@@ -13,7 +13,7 @@ use protocol::v1::{self, Resource};
 use serde::Serialize;
 
 use super::outcome::Waiting;
-use super::{Masters, about, block_on, holdings};
+use super::{Masters, block_on, holdings, resolve_agents};
 use crate::client::{self, Leader};
 use crate::table::{self, Row, or_dash};
 
@@ -126,7 +126,7 @@ struct VolumeRow {
     /// In MB.
     size: f64,
     path: String,
-    /// Root of the disk it is on, if that is not the one that the agent works on.
+    /// The root of its PATH or MOUNT disk; empty for the agent's root disk.
     disk: String,
     shared: bool,
 }
@@ -150,15 +150,15 @@ impl Row for VolumeRow {
 
 impl Volume {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
-        let leader = about(self.masters.leader(), self.verb.agent_id())?;
-        let rows = block_on(self.verb.carry_out(&leader)).context("volume command failed")?;
+        let leader = resolve_agents(self.masters.leader(), self.verb.agent_id())?;
+        let rows = block_on(self.verb.apply(&leader)).context("volume command failed")?;
         table::print(&rows, self.json).context("cannot print volumes")?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 impl Verb {
-    /// The agent that it names, if it does.
+    /// Returns the agent argument, if any.
     fn agent_id(&mut self) -> Option<&mut String> {
         match self {
             Self::List { agent_id } => agent_id.as_mut(),
@@ -169,8 +169,8 @@ impl Verb {
         }
     }
 
-    /// Does it, and says which volumes there are then.
-    async fn carry_out(&self, leader: &Leader) -> anyhow::Result<Vec<VolumeRow>> {
+    /// Runs the subcommand and returns the resulting volumes.
+    async fn apply(&self, leader: &Leader) -> anyhow::Result<Vec<VolumeRow>> {
         let (target, call) = match self {
             Self::List { agent_id: None } => {
                 let agents = holdings::of_agents(leader).await?;
@@ -187,11 +187,11 @@ impl Verb {
                 (target, self.call(target, &held)?)
             }
         };
-        target.waiting.carry_out(leader, &call).await?;
+        target.waiting.apply(leader, &call).await?;
         Ok(rows(&target.agent_id, &holdings::of_agent(leader, &target.agent_id).await?))
     }
 
-    /// The call that does it on an agent that has all this.
+    /// Builds the operator call for an agent whose total resources are `held`.
     fn call(&self, target: &Target, held: &[Resource]) -> anyhow::Result<Call> {
         let agent_id: v1::AgentId = target.agent_id.as_str().into();
         let mut call = Call::default();
@@ -233,14 +233,14 @@ impl Target {
         self.role.as_deref().context("creating a volume requires --role")
     }
 
-    /// The volume, as the agent has it.
+    /// Finds the volume among the agent's resources.
     fn find(&self, held: &[Resource]) -> anyhow::Result<Resource> {
-        let is_it = |resource: &&Resource| {
+        let is_match = |resource: &&Resource| {
             let role = holdings::reservation(resource).map(ReservationInfo::role);
             id(resource) == Some(&self.volume_id)
                 && self.role.as_ref().is_none_or(|wanted| role == Some(wanted))
         };
-        let mut found = held.iter().filter(is_it);
+        let mut found = held.iter().filter(is_match);
         let (agent, name) = (&self.agent_id, &self.volume_id);
         match (found.next(), found.next()) {
             (None, _) => bail!("agent {agent} has no volume {name}"),
@@ -252,16 +252,16 @@ impl Target {
     }
 }
 
-/// Space of this size that is reserved for a role on one disk and is no volume yet.
+/// Selects unused disk space of this size from one reservation of a role on one disk.
 fn space(held: &[Resource], role: &str, size: f64, disk: Option<&str>) -> anyhow::Result<Resource> {
-    let is_it = |resource: &&Resource| {
+    let is_match = |resource: &&Resource| {
         resource.name == "disk"
             && id(resource).is_none()
             && root(resource) == disk
             && holdings::reservation(resource).is_some_and(|it| it.role() == role)
             && holdings::amount(resource) >= size
     };
-    let found = held.iter().find(is_it);
+    let found = held.iter().find(is_match);
     let found = found.with_context(|| {
         let on = disk.map_or_else(String::new, |root| format!(" on {root}"));
         format!("role {role} has no single reservation with {size} MB of unused disk{on}")
@@ -271,23 +271,23 @@ fn space(held: &[Resource], role: &str, size: f64, disk: Option<&str>) -> anyhow
 
 fn volume(space: Resource, id: &str, path: &str, shared: bool) -> Resource {
     let persistence = Some(Persistence { id: id.to_owned(), principal: client::principal() });
-    let place = v1::Volume {
+    let mount = v1::Volume {
         mode: v1::volume::Mode::Rw as i32,
         container_path: path.to_owned(),
         ..v1::Volume::default()
     };
     let disk = space.disk.clone().unwrap_or_default();
-    let disk = DiskInfo { persistence, volume: Some(place), ..disk };
+    let disk = DiskInfo { persistence, volume: Some(mount), ..disk };
     let shared = shared.then(SharedInfo::default);
     Resource { disk: Some(disk), shared, ..space }
 }
 
-/// The id of a volume; none of anything else.
+/// Returns the persistence id, if the resource is a volume.
 fn id(resource: &Resource) -> Option<&String> {
     Some(&resource.disk.as_ref()?.persistence.as_ref()?.id)
 }
 
-/// The root of the disk that something is on; none for the one that the agent works on.
+/// Returns the root of a resource's PATH or MOUNT disk, or `None` for the agent's root disk.
 fn root(resource: &Resource) -> Option<&str> {
     let source: &Source = resource.disk.as_ref()?.source.as_ref()?;
     let path = source.path.as_ref().and_then(|path| path.root.as_deref());
@@ -296,7 +296,7 @@ fn root(resource: &Resource) -> Option<&str> {
 
 fn rows(agent_id: &str, held: &[Resource]) -> Vec<VolumeRow> {
     let row = |resource: &Resource| {
-        let place = resource.disk.as_ref()?.volume.as_ref();
+        let mount = resource.disk.as_ref()?.volume.as_ref();
         Some(VolumeRow {
             agent_id: agent_id.to_owned(),
             role: holdings::reservation(resource)
@@ -304,7 +304,7 @@ fn rows(agent_id: &str, held: &[Resource]) -> Vec<VolumeRow> {
                 .unwrap_or_default(),
             volume_id: id(resource)?.clone(),
             size: holdings::amount(resource),
-            path: place.map(|it| it.container_path.clone()).unwrap_or_default(),
+            path: mount.map(|it| it.container_path.clone()).unwrap_or_default(),
             disk: root(resource).unwrap_or_default().to_owned(),
             shared: resource.shared.is_some(),
         })
@@ -337,14 +337,14 @@ mod tests {
     fn volumes_are_found_by_id_and_role() {
         let held = held();
         assert_eq!(target(Some("b")).find(&held).expect("one"), held[2]);
-        let refused = target(None).find(&held).expect_err("two").to_string();
-        assert!(refused.contains("--role"), "{refused}");
-        let refused = target(Some("c")).find(&held).expect_err("none").to_string();
-        assert!(refused.contains("no volume"), "{refused}");
+        let error = target(None).find(&held).expect_err("two").to_string();
+        assert!(error.contains("--role"), "{error}");
+        let error = target(Some("c")).find(&held).expect_err("none").to_string();
+        assert!(error.contains("no volume"), "{error}");
     }
 
     #[test]
-    fn a_volume_is_made_of_what_is_reserved_and_free() {
+    fn volume_is_created_from_unused_reserved_space() {
         let found = space(&held(), "a", 40.0, None).expect("space");
         assert_eq!(found, reserved("disk:40", "a", "p")[0]);
         for (role, size, disk) in [("a", 101.0, None), ("b", 1.0, None), ("a", 1.0, Some("/d"))] {
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_above_nothing() {
+    fn sizes_must_be_positive() {
         assert_eq!(megabytes("0.5"), Ok(0.5));
         for text in ["0", "-1", "inf", "x"] {
             megabytes(text).expect_err(text);

@@ -24,7 +24,7 @@ pub(super) fn transfer(node_id: u64) -> ChangeRequest {
     ChangeRequest { kind: Kind::Transfer.into(), address: String::new(), node_id }
 }
 
-/// Asks the leader for a change, and shows the quorum as it is then.
+/// Sends a change to the leader and prints the resulting quorum.
 pub(super) async fn request(
     masters: &[Address],
     change: ChangeRequest,
@@ -40,8 +40,8 @@ pub(super) async fn request(
         .await?
         .change(change)
         .await
-        .map_err(|status| super::refusal(&status))?
+        .map_err(|status| super::to_error(&status))?
         .into_inner();
     let status = reply.status.context("the leader's response has no status")?;
-    show::print(&show::led(status).await?, json)
+    show::print(&show::wait_for_leader(status).await?, json)
 }

@@ -23,10 +23,9 @@ use crate::client::{self, Address, Undecided};
 use crate::exit;
 use crate::say::say;
 
-/// How long a connection to a master may take to open.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an answer may take: a new member is fed the whole journal first.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
+/// Long, because a new member first receives the whole journal.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -85,10 +84,11 @@ impl Quorum {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let masters = &block_on(async { Ok(self.masters.leader().addresses().await?) })?;
         let json = self.json;
-        let (doing, change) = match self.verb {
+        let (context_text, change) = match self.verb {
             Verb::Show => {
-                let led = block_on(show::show(masters, json)).context("cannot show the quorum")?;
-                if led {
+                let has_leader =
+                    block_on(show::show(masters, json)).context("cannot show the quorum")?;
+                if has_leader {
                     return Ok(ExitCode::SUCCESS);
                 }
                 say(
@@ -107,7 +107,7 @@ impl Quorum {
                 (format!("cannot transfer leadership to node {node}"), change::transfer(node))
             }
         };
-        block_on(change::request(masters, change, json)).context(doing)?;
+        block_on(change::request(masters, change, json)).context(context_text)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -115,15 +115,15 @@ impl Quorum {
 async fn connect(address: &Address) -> anyhow::Result<QuorumClient<Channel>> {
     let endpoint = rpc::endpoint(address.as_str(), client::trust())?
         .connect_timeout(CONNECT_TIMEOUT)
-        .timeout(ANSWER_TIMEOUT);
+        .timeout(RESPONSE_TIMEOUT);
     let channel =
         endpoint.connect().await.with_context(|| format!("cannot connect to {address}"))?;
-    let signature = AuthInterceptor::of(client::credential());
-    Ok(QuorumClient::new(InterceptedService::new(channel, signature)))
+    let interceptor = AuthInterceptor::of(client::credential());
+    Ok(QuorumClient::new(InterceptedService::new(channel, interceptor)))
 }
 
 /// Converts a gRPC status into an error, and marks those after which the outcome is unknown.
-fn refusal(status: &tonic::Status) -> anyhow::Error {
+fn to_error(status: &tonic::Status) -> anyhow::Error {
     if std::error::Error::source(status).is_some() {
         let why =
             "the connection to the master was lost; the change may or may not have been committed";

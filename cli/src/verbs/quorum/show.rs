@@ -10,12 +10,12 @@ use super::connect;
 use crate::client::Address;
 use crate::table::{self, Row};
 
-/// How long members may take to elect a leader after the one before was removed.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(15);
+/// How long the members may take to elect a leader after the previous one was removed.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// A master that hangs is skipped after this long.
 const SHOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between polls.
-const ROUND_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Serialize)]
 struct MemberRow {
@@ -23,7 +23,7 @@ struct MemberRow {
     address: String,
     voter: bool,
     leader: bool,
-    /// How far the leader knows it to have the journal; unknown while there is no leader.
+    /// The last index that the leader knows it has replicated; unknown while there is no leader.
     matched_index: Option<u64>,
     /// Whether it responds to the leader; unknown while there is no leader.
     reachable: Option<bool>,
@@ -64,61 +64,60 @@ impl Row for MemberRow {
     }
 }
 
-/// Says whether there is a leader.
+/// Prints the quorum and returns whether it has a leader.
 pub(super) async fn show(masters: &[Address], json: bool) -> anyhow::Result<bool> {
     let status = best(masters).await?;
     print(&status, json)?;
     Ok(leader(&status).is_some())
 }
 
-/// The quorum after a change that may have taken its leader: as the one after sees it, once there is
-/// one.
-pub(super) async fn led(mut status: QuorumStatus) -> anyhow::Result<QuorumStatus> {
+/// Returns the new leader's view after a change that may have removed the leader, waiting for the election.
+pub(super) async fn wait_for_leader(mut status: QuorumStatus) -> anyhow::Result<QuorumStatus> {
     let members: Vec<Address> =
         status.members.iter().filter_map(|member| member.address.parse().ok()).collect();
-    let deadline = Instant::now() + ELECTION_PATIENCE;
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
     while leader(&status).is_none() && Instant::now() < deadline {
-        sleep(ROUND_PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
         status = best(&members).await?;
     }
     Ok(status)
 }
 
-/// The leader's view, if one of the masters leads to it, else the first that was given.
+/// Returns the leader's view if any master leads to it, or else the first view received.
 pub(in crate::verbs) async fn best(masters: &[Address]) -> anyhow::Result<QuorumStatus> {
-    let mut second_best = None;
+    let mut fallback = None;
     let mut error = anyhow::anyhow!("no master address was given");
     for master in masters {
-        match ask(master).await {
+        match fetch_status(master).await {
             Ok(status) if status.leader > 0 && status.leader == status.node_id => {
                 return Ok(status);
             }
             Ok(status) => {
                 if let Some(leader) = leader(&status)
-                    && let Ok(status) = ask(&leader).await
+                    && let Ok(status) = fetch_status(&leader).await
                 {
                     return Ok(status);
                 }
-                second_best = second_best.or(Some(status));
+                fallback = fallback.or(Some(status));
             }
             Err(failure) => error = failure,
         }
     }
-    second_best.ok_or(error)
+    fallback.ok_or(error)
 }
 
-/// Address of the leader that a master knows of.
+/// Returns the address of the leader in a master's view.
 pub(super) fn leader(status: &QuorumStatus) -> Option<Address> {
     let leads = |member: &&Member| member.node_id == status.leader;
     status.members.iter().find(leads)?.address.parse().ok()
 }
 
-async fn ask(master: &Address) -> anyhow::Result<QuorumStatus> {
+async fn fetch_status(master: &Address) -> anyhow::Result<QuorumStatus> {
     let mut client = connect(master).await?;
     let response = timeout(SHOW_TIMEOUT, client.show(ShowRequest {})).await;
     let response = response
         .map_err(|_| anyhow::anyhow!("{master} did not respond within {SHOW_TIMEOUT:?}"))?;
-    Ok(response.map_err(|status| super::refusal(&status))?.into_inner())
+    Ok(response.map_err(|status| super::to_error(&status))?.into_inner())
 }
 
 pub(super) fn print(status: &QuorumStatus, json: bool) -> anyhow::Result<()> {

@@ -29,15 +29,13 @@ pub(super) struct Compare {
     json: bool,
 }
 
-/// Not all tell the same.
 #[derive(Debug, thiserror::Error)]
 #[error("the journals diverge at entry {0}")]
-pub(super) struct Parted(u64);
+pub(super) struct Diverged(u64);
 
-/// They have nothing in common.
 #[derive(Debug, thiserror::Error)]
 #[error("the journals have no entry in common")]
-pub(super) struct Apart;
+pub(super) struct Disjoint;
 
 impl Compare {
     pub(super) fn print(&self) -> anyhow::Result<()> {
@@ -49,8 +47,8 @@ impl Compare {
         let compared = replay::compare(&journals)?;
         table::print_report(&compared, self.json)?;
         match compared.parting {
-            Some(parting) => Err(Parted(parting.index).into()),
-            None if compared.shared.is_none() => Err(Apart.into()),
+            Some(parting) => Err(Diverged(parting.index).into()),
+            None if compared.shared.is_none() => Err(Disjoint.into()),
             None => Ok(()),
         }
     }

@@ -72,7 +72,7 @@ impl Diff {
     }
 }
 
-/// Changes under the names of their kinds, with short ids.
+/// Writes changes grouped by kind, with short ids.
 pub(super) fn write_grouped(
     out: &mut impl Write,
     changes: Vec<Change>,

@@ -14,11 +14,11 @@ use super::printer::{Form, Printer};
 use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
 use crate::say::{chain, say};
-use crate::verbs::wanted::{self, EventFilters};
+use crate::verbs::event_filters::{self, EventFilters};
 
-/// How often it is looked for more.
+/// Minimum interval between polls.
 const POLL: Duration = Duration::from_millis(200);
-/// A master waits while its newest entries are copied: for this share of the time at most.
+/// A master is blocked while its tail is copied, so polling takes at most this fraction (1/n) of the time.
 const POLL_SHARE: u32 = 50;
 
 const EXAMPLES: &str = "\
@@ -60,15 +60,15 @@ pub(super) struct Log {
     pub(super) source: Source,
 
     /// Only these event kinds, such as `TaskLaunched`
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = wanted::HEADING,
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = event_filters::HEADING,
           value_parser = PossibleValuesParser::new(replay::event_names()))]
     event: Vec<String>,
 
     #[command(flatten)]
-    wanted: EventFilters,
+    filters: EventFilters,
 }
 
-/// What was said of it while it went on.
+/// The final error after missed entries, which were reported as they occurred.
 #[derive(Debug, thiserror::Error)]
 #[error("entries were missed")]
 struct Missed;
@@ -90,7 +90,7 @@ impl Log {
 
     pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
         anyhow::ensure!(!self.follow, "--follow requires DIR; use `mesolith events --follow`");
-        let filter = self.wanted.filter(&self.event);
+        let filter = self.filters.filter(&self.event);
         let mut parameters: Vec<_> =
             filter.asked().map(|(field, name)| (field.name(), name.to_owned())).collect();
         parameters.extend(self.from.map(|it| ("from", moment(it))));
@@ -120,11 +120,11 @@ impl Log {
         let dir = journal.dir().to_owned();
         let (mut printer, mut next) = (Printer::new(self.form())?, 0);
         let read = |journal| self.print_from(&journal, &mut next, &mut printer);
-        let place = self.source.read(journal, read)?;
-        if self.follow { self.follow(&dir, place, &mut printer) } else { Ok(()) }
+        let bookmark = self.source.read(journal, read)?;
+        if self.follow { self.follow(&dir, bookmark, &mut printer) } else { Ok(()) }
     }
 
-    /// Prints what is there from the entry `next` on.
+    /// Prints the retained entries from `next` on.
     fn print_from(
         &self,
         journal: &Journal,
@@ -136,59 +136,59 @@ impl Log {
         }
         let from = self.from.unwrap_or(Moment::Index(journal.first()));
         let to = match journal.committed() {
-            // what may yet be replaced is shown once it cannot be any more
+            // An uncommitted entry may still be replaced, so it is printed only once committed.
             Some(committed) if self.follow => Moment::Index(committed),
             _ => self.to.unwrap_or(Moment::Now),
         };
         let range = if journal.last().is_some() {
             journal.range(from, to)?
         } else {
-            // what it has lost has been said
+            // Lost entries were already reported.
             if journal.lost().is_none() {
                 say("the journal is empty");
             }
             0..=0
         };
         let range = (*next).max(*range.start())..=*range.end();
-        let (start, filter) = (*range.start(), self.wanted.filter(&self.event));
-        say_what_is_unknown(journal, start, &filter);
+        let (start, filter) = (*range.start(), self.filters.filter(&self.event));
+        warn_about_pruning(journal, start, &filter);
         for (first, last) in journal.gaps().filter(|gap| range.contains(&gap.1)) {
             say(&format!("no file holds entries {first} to {last}"));
         }
-        let place = if let Some(count) = self.last {
-            let (lines, place) = replay::last(journal, range, &filter, count)?;
+        let bookmark = if let Some(count) = self.last {
+            let (lines, bookmark) = replay::last(journal, range, &filter, count)?;
             lines.iter().try_for_each(|line| printer.print(line))?;
-            place
+            bookmark
         } else {
             let mut log = replay::search(journal, range, &filter)?;
             for line in &mut log {
                 let line = line?;
                 printer.print(&line)?;
-                // an entry is told whole before the next is read
+                // All lines of an entry are returned before the next entry is read.
                 *next = line.index + 1;
             }
             log.end()
         };
         printer.flush()?;
         if self.follow {
-            return Ok(place);
+            return Ok(bookmark);
         }
         if printer.is_unused()
             && let Some(unknown) = replay::unknown(journal, &filter)?
         {
             return Err(unknown.into());
         }
-        // unless that has been said
+        // Skip the notice if `warn_about_pruning` has printed it.
         if printer.is_unused() && journal.first() > 1 && start >= journal.first() {
             say(&format!("entries before {} have been pruned", journal.first()));
         }
-        Ok(place)
+        Ok(bookmark)
     }
 
-    /// Goes on until nobody reads any more.
-    fn follow(&self, dir: &Path, place: Bookmark, printer: &mut Printer) -> anyhow::Result<()> {
+    /// Prints new entries until stdout is closed.
+    fn follow(&self, dir: &Path, bookmark: Bookmark, printer: &mut Printer) -> anyhow::Result<()> {
         let mut has_missed = false;
-        match self.follow_on(dir, place, printer, &mut has_missed) {
+        match self.follow_on(dir, bookmark, printer, &mut has_missed) {
             Err(error) if !super::is_closed_pipe(&error) => Err(error),
             _ if has_missed => Err(Missed.into()),
             _ => Ok(()),
@@ -198,16 +198,16 @@ impl Log {
     fn follow_on(
         &self,
         dir: &Path,
-        mut place: Bookmark,
+        mut bookmark: Bookmark,
         printer: &mut Printer,
         has_missed: &mut bool,
     ) -> anyhow::Result<()> {
         let mut follow = Follow::new(dir, &self.source.archive);
         let mut pause = POLL;
-        while is_read(pause) {
-            let begun = Instant::now();
-            let newer = follow.newer(place.next())?;
-            pause = POLL.max(begun.elapsed() * POLL_SHARE);
+        while wait_while_open(pause) {
+            let started = Instant::now();
+            let newer = follow.newer(bookmark.next())?;
+            pause = POLL.max(started.elapsed() * POLL_SHARE);
             let journal = match newer {
                 Newer::Nothing => continue,
                 Newer::Journal(journal) => journal,
@@ -217,7 +217,7 @@ impl Log {
                 }
             };
             let Some(committed) = journal.committed() else { continue };
-            let missing = journal.missing(place.next()..=committed);
+            let missing = journal.missing(bookmark.next()..=committed);
             if !missing.is_empty() {
                 say(&format!(
                     "missed {}: not found in the journal or its archives",
@@ -225,23 +225,23 @@ impl Log {
                 ));
                 *has_missed = true;
             }
-            let mut log = place.go_on(&journal, committed)?;
+            let mut log = bookmark.go_on(&journal, committed)?;
             log.try_for_each(|line| anyhow::Ok(printer.print(&line?)?))?;
-            place = log.end();
+            bookmark = log.end();
             printer.flush()?;
         }
         Ok(())
     }
 }
 
-/// `entries 3 to 7 and 9 to 9`.
+/// Formats ranges as `entries 3 to 7 and 9 to 9`.
 fn entries(ranges: &[(u64, u64)]) -> String {
     let ranges: Vec<_> = ranges.iter().map(|(first, last)| format!("{first} to {last}")).collect();
     format!("entries {}", ranges.join(" and "))
 }
 
-/// What a journal that does not go back to the beginning leaves open.
-fn say_what_is_unknown(journal: &Journal, from: u64, filter: &Filter) {
+/// Warns about what a pruned journal cannot show.
+fn warn_about_pruning(journal: &Journal, from: u64, filter: &Filter) {
     let first = journal.first();
     if first <= 1 {
         return;
@@ -249,11 +249,11 @@ fn say_what_is_unknown(journal: &Journal, from: u64, filter: &Filter) {
     if from < first {
         say(&format!("entries before {first} have been pruned"));
     }
-    let asks_whose = filter
+    let filters_by_owner = filter
         .asked()
         .any(|(field, _)| matches!(field, Field::Framework | Field::Agent | Field::Role));
     match journal.extent() {
-        Ok(extent) if asks_whose && from <= extent.first => say(&format!(
+        Ok(extent) if filters_by_owner && from <= extent.first => say(&format!(
             "up to entry {}, filters may miss offers that were made before entry {first}",
             extent.first
         )),
@@ -262,8 +262,8 @@ fn say_what_is_unknown(journal: &Journal, from: u64, filter: &Filter) {
     }
 }
 
-/// Waits, and says whether anybody still reads what is printed.
-fn is_read(pause: Duration) -> bool {
+/// Sleeps, and returns whether stdout is still open.
+fn wait_while_open(pause: Duration) -> bool {
     let stdout = io::stdout();
     let mut closed = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
     let pause = PollTimeout::try_from(pause).unwrap_or(PollTimeout::MAX);

@@ -117,7 +117,7 @@ impl Verb {
 
     fn print(&self) -> anyhow::Result<()> {
         let source = self.source();
-        // these print nothing before all is read
+        // These commands print only after reading everything, so they can be retried without a corrupt segment.
         let read = |print: &dyn Fn(&Journal) -> anyhow::Result<()>| {
             source.read(source.open()?, |journal| print(&journal))
         };
@@ -140,7 +140,7 @@ impl Verb {
 
 impl Replay {
     pub(super) fn run(&self) -> ExitCode {
-        quieten_redb();
+        silence_redb_panics();
         replay::stand_back();
         let (result, context) = if self.remote.is_set() {
             (self.verb.print_remote(&self.remote), "cannot query the master".to_owned())
@@ -149,7 +149,7 @@ impl Replay {
         };
         match result {
             Ok(()) => ExitCode::SUCCESS,
-            // whoever closes the pipe has read enough
+            // A reader that closes the pipe has all the output it needs.
             Err(error) if is_closed_pipe(&error) => ExitCode::SUCCESS,
             Err(error) if error.is::<Unknown>() => {
                 say(&error.to_string());
@@ -164,9 +164,8 @@ impl Replay {
     }
 }
 
-/// redb panics over damaged pages. The reader makes errors of that, which name the file; the panic's own
-/// words before them would only frighten.
-fn quieten_redb() {
+/// Silences redb's panics on corrupt pages. The reader converts them to errors that name the file.
+fn silence_redb_panics() {
     let default = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         let file = panic.location().map_or("", panic::Location::file);
@@ -182,8 +181,8 @@ fn is_closed_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(|error: &io::Error| error.kind() == ErrorKind::BrokenPipe)
 }
 
-/// What is wrong with the journal, if an answer failed because of that.
-fn to_blame(error: &anyhow::Error) -> Option<&JournalError> {
+/// Returns the journal error behind a failure, if any.
+fn journal_error(error: &anyhow::Error) -> Option<&JournalError> {
     let past = match (error.downcast_ref(), error.downcast_ref()) {
         (Some(WhyError::Past(past)), _) | (_, Some(WhatIfError::Past(past))) => Some(past),
         _ => error.downcast_ref(),
@@ -195,10 +194,10 @@ fn to_blame(error: &anyhow::Error) -> Option<&JournalError> {
 }
 
 fn exit_code(error: &anyhow::Error) -> u8 {
-    let journal = to_blame(error).is_some_and(JournalError::is_damage);
+    let journal = journal_error(error).is_some_and(JournalError::is_damage);
     let verify = error.downcast_ref().is_some_and(VerifyError::is_damage);
-    if journal || verify || error.is::<compare::Parted>() {
-        exit::DAMAGED
+    if journal || verify || error.is::<compare::Diverged>() {
+        exit::CORRUPT
     } else {
         exit::UNREADABLE
     }

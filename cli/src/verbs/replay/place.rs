@@ -5,13 +5,13 @@ use std::fmt;
 use replay::{Journal, Past, Shown, Time};
 use serde::{Deserialize, Serialize};
 
-/// An entry, and when it was decided.
+/// An entry's index and time.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Place {
     pub(super) index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
-    /// Whether it is known to be committed: if not, it may never have taken effect.
+    /// Whether the entry is known to be committed. If not, it may never have taken effect.
     committed: bool,
 }
 
@@ -20,7 +20,7 @@ impl Place {
         let now = past.state.cluster.now;
         Self {
             index: past.index,
-            // nothing was decided before the first time
+            // The state has no time before the first batch.
             time: (now != Time(0)).then(|| replay::moment_text(now)),
             committed: journal.committed().is_some_and(|committed| past.index <= committed),
         }
@@ -34,7 +34,7 @@ impl From<&Shown> for Place {
 }
 
 impl fmt::Display for Place {
-    /// `entry 7 (2026-11-20T14:02:03.921Z)`.
+    /// Writes `entry 7 (2026-11-20T14:02:03.921Z)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "entry {}", self.index)?;
         if let Some(time) = &self.time {

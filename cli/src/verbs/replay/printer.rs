@@ -7,7 +7,6 @@ use replay::{Fact, Facts, Line};
 
 use crate::plain;
 
-/// How lines are written.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form {
     Text,
@@ -26,11 +25,11 @@ enum Out {
     Csv(Box<csv::Writer<Stdout>>),
 }
 
-/// Columns of what all events have.
-const OWN: [&str; 8] =
+/// The columns that every event has.
+const COMMON_COLUMNS: [&str; 8] =
     ["index", "term", "committed", "time", "cause", "principal", "origin", "event"];
-/// Columns of what most events name, and the facts that say it.
-const NAMED: [(&str, [&str; 2]); 5] = [
+/// The columns for common ids, with the facts that fill them.
+const ID_COLUMNS: [(&str, [&str; 2]); 5] = [
     ("framework", ["framework_id", "framework_ids"]),
     ("task", ["task_id", "task_ids"]),
     ("agent", ["agent_id", "agent_ids"]),
@@ -45,7 +44,10 @@ impl Printer {
             Form::Json => Out::Json(BufWriter::new(io::stdout())),
             Form::Csv => {
                 let mut out = csv::Writer::from_writer(io::stdout());
-                let names = OWN.into_iter().chain(NAMED.map(|(name, _)| name)).chain(["facts"]);
+                let names = COMMON_COLUMNS
+                    .into_iter()
+                    .chain(ID_COLUMNS.map(|(name, _)| name))
+                    .chain(["facts"]);
                 out.write_record(names).map_err(into_io)?;
                 Out::Csv(Box::new(out))
             }
@@ -69,13 +71,13 @@ impl Printer {
         }
     }
 
-    /// Whether nothing has been printed.
+    /// Returns whether nothing has been printed.
     pub(super) fn is_unused(&self) -> bool {
         self.is_unused
     }
 }
 
-/// What went wrong below: a pipe that is closed has to be told from all else.
+/// Unwraps an I/O error, so that a closed pipe can be recognized.
 fn into_io(error: csv::Error) -> io::Error {
     match error.into_kind() {
         csv::ErrorKind::Io(error) => error,
@@ -83,7 +85,7 @@ fn into_io(error: csv::Error) -> io::Error {
     }
 }
 
-/// A cell for each column. What has no column of its own is JSON in the last.
+/// Returns one cell per column. Facts without a column go into the last one as JSON.
 fn cells(line: &Line) -> io::Result<Vec<String>> {
     let or_empty = |text: &Option<Arc<str>>| text.as_deref().unwrap_or_default().to_owned();
     let mut cells = vec![
@@ -96,9 +98,9 @@ fn cells(line: &Line) -> io::Result<Vec<String>> {
         or_empty(&line.origin),
         line.event.to_string(),
     ];
-    let said = |names: [&str; 2]| names.into_iter().find_map(|name| line.facts.get(name));
-    cells.extend(NAMED.map(|(_, names)| said(names).map(Fact::to_string).unwrap_or_default()));
-    let has_column = |name: &str| NAMED.iter().any(|(_, names)| names.contains(&name));
+    let fact = |names: [&str; 2]| names.into_iter().find_map(|name| line.facts.get(name));
+    cells.extend(ID_COLUMNS.map(|(_, names)| fact(names).map(Fact::to_string).unwrap_or_default()));
+    let has_column = |name: &str| ID_COLUMNS.iter().any(|(_, names)| names.contains(&name));
     let rest = line.facts.0.iter().filter(|(name, _)| !has_column(name)).cloned().collect();
     let mut cells: Vec<_> = cells.iter().map(|cell| plain::csv_cell(cell)).collect();
     cells.push(plain::json(&Facts(rest))?);

@@ -56,12 +56,12 @@ fn write(out: &mut impl Write, shown: Shown) -> io::Result<()> {
         let from = record.origin.map(|address| format!(" from {address}"));
         let [by, from] = [by, from].map(Option::unwrap_or_default);
         writeln!(out, "\n{cause}{by}{from}")?;
-        for told in record.events {
-            writeln!(out, "  {}", told.event)?;
-            for (name, fact) in told.facts.shortened(cluster).0 {
+        for event in record.events {
+            writeln!(out, "  {}", event.event)?;
+            for (name, fact) in event.facts.shortened(cluster).0 {
                 writeln!(out, "    {name}: {}", fact.to_string().escape_debug())?;
             }
-            for (name, message) in told.messages {
+            for (name, message) in event.messages {
                 writeln!(out, "    {name}: {}", plain::json(&message)?)?;
             }
         }

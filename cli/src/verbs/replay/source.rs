@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use replay::{Journal, JournalError};
 
-use super::to_blame;
+use super::journal_error;
 use crate::say::{chain, say};
 
 #[derive(Debug, Args)]
@@ -20,53 +20,53 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Refuses one whose newest entries cannot be read.
+    /// Opens the journal, and fails if its tail is unreadable.
     pub(super) fn open_whole(&self) -> Result<Journal, JournalError> {
         Journal::open_with(&self.dir, &self.archive)
     }
 
-    /// If a file is missing, or the newest entries cannot be read, the others still are.
+    /// Opens the journal, falling back to the readable part if a file is missing or the tail is unreadable.
     pub(super) fn open(&self) -> Result<Journal, JournalError> {
         let error = match self.open_whole() {
             Err(error) if error.is_damage() => error,
-            opened => return opened.inspect(say_lost),
+            opened => return opened.inspect(warn_about_lost_entries),
         };
         match self.open_rest(&[]) {
             Ok(journal) => {
-                say_left(&error.into(), &journal);
+                warn_about_partial_read(&error.into(), &journal);
                 Ok(journal)
             }
             Err(_) => Err(error),
         }
     }
 
-    fn open_rest(&self, damaged: &[PathBuf]) -> Result<Journal, JournalError> {
-        Journal::open_rest(&self.dir, &self.archive, damaged)
+    fn open_rest(&self, corrupt: &[PathBuf]) -> Result<Journal, JournalError> {
+        Journal::open_rest(&self.dir, &self.archive, corrupt)
     }
 
-    /// Reads a journal, and once more without each closed file that turns out to be damaged meanwhile.
+    /// Runs `read`, and retries without each segment that turns out to be corrupt.
     pub(super) fn read<T>(
         &self,
         mut journal: Journal,
         mut read: impl FnMut(Journal) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let mut damaged = Vec::new();
+        let mut corrupt = Vec::new();
         loop {
             let error = match read(journal) {
                 Err(error) => error,
                 done => return done,
             };
-            match to_blame(&error).and_then(JournalError::damaged_segment) {
-                Some(path) if !damaged.iter().any(|it| it == path) => damaged.push(path.into()),
+            match journal_error(&error).and_then(JournalError::damaged_segment) {
+                Some(path) if !corrupt.iter().any(|it| it == path) => corrupt.push(path.into()),
                 _ => return Err(error),
             }
-            let Ok(rest) = self.open_rest(&damaged) else { return Err(error) };
-            say_left(&error, &rest);
+            let Ok(rest) = self.open_rest(&corrupt) else { return Err(error) };
+            warn_about_partial_read(&error, &rest);
             journal = rest;
         }
     }
 
-    /// The same for who follows it: what comes may be the first to be archived.
+    /// Opens the journal for following, when the archive may still be empty.
     pub(super) fn open_followed(&self) -> Result<Journal, JournalError> {
         match self.open() {
             Err(error) if error.is_unclosed() => {
@@ -78,19 +78,19 @@ impl Source {
     }
 }
 
-fn say_lost(journal: &Journal) {
+fn warn_about_lost_entries(journal: &Journal) {
     if let Some((first, last)) = journal.lost() {
         say(&format!("no file holds entries {first} to {last}, which were committed"));
     }
 }
 
-fn say_left(error: &anyhow::Error, journal: &Journal) {
+fn warn_about_partial_read(error: &anyhow::Error, journal: &Journal) {
     let end = journal.last().unwrap_or(0);
     say(&format!("{}. Reading the remaining entries, up to {end}", chain(error)));
 }
 
 impl fmt::Display for Source {
-    /// What is being done with it, for errors.
+    /// Writes the context for errors.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cannot replay the journal in {}", self.dir.display())
     }

@@ -58,7 +58,7 @@ pub(super) struct State {
     pub(super) source: Source,
 }
 
-/// Things by kind, each as what is said of it.
+/// The facts of each item, by kind.
 type Rows = BTreeMap<Kind, Vec<Facts>>;
 
 impl State {
@@ -66,7 +66,7 @@ impl State {
         let filter = self.filter();
         let past = self.past(journal, &filter)?;
         if self.json && filter.is_empty() {
-            return Ok(table::print_object(&answer(master::get_state(&past.state)))?);
+            return Ok(table::print_object(&to_response(master::get_state(&past.state)))?);
         }
         let (rows, place) = (replay::rows(&past.state), Place::of(&past, journal));
         self.output(rows, &past.state.cluster.id, &place, || Ok(master::get_state(&past.state)))
@@ -96,7 +96,7 @@ impl State {
     ) -> anyhow::Result<()> {
         let filter = self.filter();
         if self.json && filter.is_empty() {
-            return Ok(table::print_object(&answer(get_state()?))?);
+            return Ok(table::print_object(&to_response(get_state()?))?);
         }
         if let Some(unknown) = unknown(&filter, &rows, cluster, place.index) {
             return Err(unknown.into());
@@ -107,23 +107,24 @@ impl State {
         if self.json {
             let mut state = get_state()?;
             select(&mut state, &rows);
-            return Ok(table::print_object(&answer(state))?);
+            return Ok(table::print_object(&to_response(state))?);
         }
         if !self.all && filter.is_empty() {
-            // what its framework has yet to hear of is not over for it
-            let says = |row: &Facts, name| row.get(name).is_some_and(|it| !it.is_empty());
-            let is_over = |row: &Facts| says(row, "ended") && !says(row, "unacknowledged");
+            // A task stays listed until its terminal update is acknowledged.
+            let has_value = |row: &Facts, name| row.get(name).is_some_and(|it| !it.is_empty());
+            let is_completed =
+                |row: &Facts| has_value(row, "ended") && !has_value(row, "unacknowledged");
             for rows in rows.values_mut() {
-                rows.retain(|row| !is_over(row));
+                rows.retain(|row| !is_completed(row));
             }
         }
         Ok(write(&mut BufWriter::new(io::stdout()), cluster, place, rows)?)
     }
 
-    /// What is asked for must be in it, and more need not.
+    /// Reconstructs a state that contains at least the filtered items.
     fn past(&self, journal: &Journal, filter: &Filter) -> Result<Past, PastError> {
         let mut asked = filter.asked();
-        let alone = match (asked.next(), asked.next()) {
+        let single = match (asked.next(), asked.next()) {
             (Some((Field::Task, task)), None) => journal.past_of_task(task, self.at)?,
             (Some((Field::Offer, offer)), None) => match replay::offer_number(offer) {
                 Some(id) => journal.past_of_offer(id, self.at)?,
@@ -131,7 +132,7 @@ impl State {
             },
             _ => None,
         };
-        alone.map_or_else(|| journal.past(self.at), Ok)
+        single.map_or_else(|| journal.past(self.at), Ok)
     }
 
     fn filter(&self) -> Filter {
@@ -149,22 +150,22 @@ impl State {
     }
 }
 
-/// The first name that is asked for and that nothing has.
+/// Returns the error for the first filter value that matches nothing.
 fn unknown(filter: &Filter, rows: &Rows, cluster: &str, index: u64) -> Option<Unknown> {
     let is_known = |(field, name): &(Field, &str)| {
-        let alone = Filter::default().with(*field, [(*name).to_owned()]);
-        rows.values().flatten().any(|row| alone.takes_facts(row))
+        let single = Filter::default().with(*field, [(*name).to_owned()]);
+        rows.values().flatten().any(|row| single.takes_facts(row))
     };
     let asked = filter.asked().find(|asked| !is_known(asked))?;
     Some(Unknown::among(rows, cluster, asked, format!("at index {index}")))
 }
 
-fn answer(state: GetState) -> Response {
+fn to_response(state: GetState) -> Response {
     let r#type = Some(Type::GetState as i32);
     Response { r#type, get_state: Some(state), ..Response::default() }
 }
 
-/// Leaves of what a master answers only what is in `rows`; a framework stays for its offers, too.
+/// Reduces a `GET_STATE` response to the items in `rows`. A framework also stays if one of its offers does.
 fn select(state: &mut GetState, rows: &Rows) {
     let has = |kind: Kind, names: &[&str]| {
         let is_named = |row: &Facts| {
@@ -203,7 +204,7 @@ fn select(state: &mut GetState, rows: &Rows) {
     }
 }
 
-/// When it was, and a table for each kind of thing that was there.
+/// Writes the position, then one table per kind of item.
 fn write(out: &mut impl Write, cluster: &str, place: &Place, rows: Rows) -> io::Result<()> {
     writeln!(out, "cluster {cluster} after {place}")?;
     for (kind, rows) in rows.into_iter().filter(|(_, rows)| !rows.is_empty()) {
@@ -212,14 +213,14 @@ fn write(out: &mut impl Write, cluster: &str, place: &Place, rows: Rows) -> io::
     out.flush()
 }
 
-/// A table of things of one kind. What none of them says has no column.
+/// Formats items of one kind as a table, omitting empty columns.
 pub(super) fn listing(rows: Vec<Facts>, cluster: &str) -> String {
     let rows: Vec<_> = rows.into_iter().map(|row| row.shortened(cluster)).collect();
     let text = |row: &Facts, name: &str| row.get(name).map(Fact::to_string).unwrap_or_default();
-    // all of a kind have the same facts in the same order
+    // All items of a kind have the same facts in the same order.
     let names = rows.iter().take(1).flat_map(|row| row.0.iter().map(|(name, _)| &**name));
-    let says = |name: &&str| rows.iter().any(|row| !text(row, name).is_empty());
-    let columns: Vec<&str> = names.filter(says).collect();
+    let has_value = |name: &&str| rows.iter().any(|row| !text(row, name).is_empty());
+    let columns: Vec<&str> = names.filter(has_value).collect();
     let headings = columns.iter().map(|name| name.to_uppercase()).collect();
     let cells = |row| columns.iter().map(|name| table::or_dash(&text(row, name))).collect();
     let lines: Vec<_> = std::iter::once(headings).chain(rows.iter().map(cells)).collect();

@@ -21,14 +21,14 @@ pub(super) struct Timeline {
     to: Moment,
 
     /// Output file; the name must end in .svg
-    #[arg(long, value_name = "FILE", value_parser = picture)]
+    #[arg(long, value_name = "FILE", value_parser = svg_path)]
     out: PathBuf,
 
     #[command(flatten)]
     pub(super) source: Source,
 }
 
-fn picture(text: &str) -> Result<PathBuf, &'static str> {
+fn svg_path(text: &str) -> Result<PathBuf, &'static str> {
     let path = PathBuf::from(text);
     let is_svg = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("svg"));
     if is_svg { Ok(path) } else { Err("the file name must end in .svg") }

@@ -18,25 +18,25 @@ pub(super) struct Verify {
 
 impl Verify {
     pub(super) fn print(&self) -> anyhow::Result<()> {
-        let sound = replay::verify(&self.source.open_whole()?)?;
+        let report = replay::verify(&self.source.open_whole()?)?;
         let text = if self.json {
-            serde_json::to_string(&sound)?
+            serde_json::to_string(&report)?
         } else {
             let gap = |(first, last)| format!("\n  no file holds entries {first} to {last}");
-            let gaps = sound.gaps.iter().copied().map(gap).collect::<Vec<_>>().concat();
+            let gaps = report.gaps.iter().copied().map(gap).collect::<Vec<_>>().concat();
             format!(
                 "sound: entries {} to {}, {} events{gaps}\n  \
                  known to be committed  up to {}\n  \
                  snapshots compared     {}\n  \
                  hash of the chain      {}\n  \
                  digest of the state    {}",
-                sound.first,
-                sound.last,
-                sound.events,
-                sound.committed,
-                sound.snapshots_compared,
-                sound.hash,
-                sound.digest
+                report.first,
+                report.last,
+                report.events,
+                report.committed,
+                report.snapshots_compared,
+                report.hash,
+                report.digest
             )
         };
         Ok(writeln!(io::stdout(), "{text}")?)

@@ -11,7 +11,7 @@ use super::source::Source;
 use crate::say::say;
 use crate::table;
 
-/// How many agents can be added at once.
+/// Maximum count of one `--add-agent`.
 const ADDED_MAX: usize = 10_000;
 
 const EXAMPLES: &str = "\
@@ -78,10 +78,10 @@ fn of_role(text: &str) -> Result<(String, Amounts), String> {
 }
 
 fn agents(text: &str) -> Result<(usize, Amounts), String> {
-    let (count, has) = text.split_once('*').unwrap_or(("1", text));
+    let (count, resources) = text.split_once('*').unwrap_or(("1", text));
     let count = count.trim().parse().ok().filter(|count| (1..=ADDED_MAX).contains(count));
     let count = count.ok_or_else(|| format!("the count must be from 1 to {ADDED_MAX}"))?;
-    Ok((count, quantities(has).map_err(|error| error.to_string())?))
+    Ok((count, quantities(resources).map_err(|error| error.to_string())?))
 }
 
 impl WhatIf {
@@ -92,12 +92,14 @@ impl WhatIf {
             guarantees: self.guarantee.clone(),
             limits: self.limit.clone(),
             without_agents: self.without_agent.clone(),
-            more_agents: added.flat_map(|(count, has)| vec![has.clone(); *count]).collect(),
+            more_agents: added
+                .flat_map(|(count, resources)| vec![resources.clone(); *count])
+                .collect(),
         };
         let forecast = self.forecast(journal, &changes)?;
-        let (asked, begin) = (journal.range(self.from, self.to)?, forecast.entries.0);
+        let (range, begin) = (journal.range(self.from, self.to)?, forecast.entries.0);
         for (first, last) in
-            journal.gaps().filter(|(_, last)| asked.contains(last) && *last < begin)
+            journal.gaps().filter(|(_, last)| range.contains(last) && *last < begin)
         {
             say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
@@ -135,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_role_gets_names_the_role() {
+    fn quota_override_requires_a_valid_role() {
         let (role, amounts) = of_role("eng=cpus:8").expect("a quota");
         assert_eq!((role.as_str(), amounts.len()), ("eng", 1));
         assert!(of_role("eng=").is_ok_and(|(_, amounts)| amounts.is_empty()));

@@ -37,8 +37,8 @@ pub(super) struct Why {
 
 impl Why {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
-        let life = replay::why(journal, &self.task, self.framework.as_deref(), self.at)?;
-        Ok(table::print_report(&life, self.json)?)
+        let history = replay::why(journal, &self.task, self.framework.as_deref(), self.at)?;
+        Ok(table::print_report(&history, self.json)?)
     }
 
     pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {

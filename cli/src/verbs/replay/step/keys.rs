@@ -7,7 +7,7 @@ const fn key(c: char) -> KeyCode {
     KeyCode::Char(c)
 }
 
-/// Keys, what they do, and how that is said.
+/// Each binding's keys, action and help text.
 pub(super) const KEYS: &[(&[KeyCode], Action, &str)] = &[
     (&[KeyCode::Down, key('j')], Action::Go(Way::On, Stride::Event), "next event"),
     (&[KeyCode::Up, key('k')], Action::Go(Way::Back, Stride::Event), "previous event"),
@@ -36,7 +36,7 @@ pub(super) const KEYS: &[(&[KeyCode], Action, &str)] = &[
     (&[key('q')], Action::Quit, "quit"),
 ];
 
-/// What a key does, if anything; while something is asked, letters are its answer.
+/// Returns a key's action, if any. While a prompt is open, letters are its input.
 pub(super) fn action(pressed: KeyEvent, is_asking: bool) -> Option<Action> {
     if pressed.modifiers.contains(KeyModifiers::CONTROL) {
         return (pressed.code == key('c')).then_some(Action::Quit);
@@ -52,7 +52,7 @@ pub(super) fn action(pressed: KeyEvent, is_asking: bool) -> Option<Action> {
     }
 }
 
-/// A line for each action: its keys, and what it does.
+/// Returns one help line per binding.
 pub(super) fn help() -> Vec<String> {
     let name = |code: &KeyCode| match code {
         KeyCode::Char(' ') => "Space".to_owned(),
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_does_one_thing() {
+    fn every_key_has_one_action() {
         for (codes, expected, text) in KEYS {
             for code in *codes {
                 assert_eq!(action(KeyEvent::from(*code), false), Some(*expected), "{text}");
@@ -83,7 +83,7 @@ mod tests {
         }
     }
     #[test]
-    fn letters_answer_what_is_asked() {
+    fn letters_are_input_while_a_prompt_is_open() {
         let check = |code: KeyCode, expected| {
             assert_eq!(action(KeyEvent::from(code), true), expected, "{code}");
         };

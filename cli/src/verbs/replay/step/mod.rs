@@ -14,8 +14,8 @@ use replay::{Debugger, Moment};
 
 use super::source::Source;
 
-/// How long a search goes on before the screen shows how far it is.
-const TURN: Duration = Duration::from_millis(100);
+/// How long a search runs between redraws.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(super) struct Step {
@@ -44,7 +44,7 @@ impl Step {
     }
 }
 
-/// Goes on until it is over; `at` is where it stands.
+/// Runs until the user quits, keeping `at` at the current position.
 fn run(
     terminal: &mut DefaultTerminal,
     mut debugger: Debugger,
@@ -53,7 +53,7 @@ fn run(
     while !debugger.is_over() {
         *at = Moment::Index(debugger.index()?);
         let began = Instant::now();
-        while debugger.is_searching() && began.elapsed() < TURN {
+        while debugger.is_searching() && began.elapsed() < REDRAW_INTERVAL {
             debugger.search_on()?;
         }
         let view = debugger.view(screen::events_height(terminal.size()?.into()))?;

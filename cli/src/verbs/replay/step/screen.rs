@@ -12,20 +12,20 @@ use super::keys;
 use crate::plain::plain;
 use crate::verbs::replay::state::listing;
 
-/// Columns that watched values get when there are any.
+/// The width of the watch pane.
 const WATCHES: u16 = 44;
 
-/// What is said while there is nothing else to say.
+/// The default status line.
 const KEYS: &str =
     "↓↑ event  →← entry  : go to  t task  / search  w watch  Tab next pane  ? all keys  q quit";
 
-/// From above: title, events, what is below them, foot.
+/// Splits the screen into title, events, lower pane and status line.
 fn parts(area: Rect) -> [Rect; 4] {
     let [one, half] = [Constraint::Length(1), Constraint::Fill(1)];
     Layout::vertical([one, half, half, one]).areas(area)
 }
 
-/// How many events fit on a screen.
+/// Returns the number of events that fit on the screen.
 pub(super) fn events_height(area: Rect) -> usize {
     parts(area)[1].height.into()
 }
@@ -48,7 +48,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
     draw_below(frame, view, below);
 }
 
-/// What is listed, and beside it what is watched, if anything is.
+/// Draws the list and, if there are watches, the watch pane beside it.
 fn draw_below(frame: &mut Frame<'_>, view: &View, area: Rect) {
     let (width, gap) = if view.watches.is_empty() { (0, 0) } else { (WATCHES, 1) };
     let sides = [Constraint::Fill(1), Constraint::Length(width)];
@@ -57,7 +57,7 @@ fn draw_below(frame: &mut Frame<'_>, view: &View, area: Rect) {
     rows.drain(..view.scrolled.min(rows.len().saturating_sub(1)));
     let listed = framed(&name, lines(&rows));
     let wrap = Wrap { trim: false };
-    // a table would be torn
+    // Wrapping would break a table's columns.
     let is_table = matches!(view.listed, Listed::Things(..));
     frame.render_widget(if is_table { listed } else { listed.wrap(wrap) }, left);
     let values: Vec<Line<'_>> = view.watches.iter().flat_map(value).collect();
@@ -67,9 +67,9 @@ fn draw_below(frame: &mut Frame<'_>, view: &View, area: Rect) {
 fn listed_lines(listed: &Listed) -> (String, Vec<String>) {
     match listed {
         Listed::Changes(changes) => ("state changes".to_owned(), changes.clone()),
-        Listed::Things(kind, things, cluster) => {
-            let name = format!("{} after the event: {}", kind.plural(), things.len());
-            let table = listing(things.clone(), cluster);
+        Listed::Things(kind, items, cluster) => {
+            let name = format!("{} after the event: {}", kind.plural(), items.len());
+            let table = listing(items.clone(), cluster);
             (name, table.lines().map(str::to_owned).collect())
         }
     }
@@ -83,7 +83,7 @@ fn framed<'a>(name: &'a str, text: Text<'a>) -> Paragraph<'a> {
     Paragraph::new(text).block(Block::new().borders(Borders::TOP).title(name))
 }
 
-/// A name, and below it its value; in bold with what it was if the event changed it.
+/// Formats a watch's name and value. A changed value is bold and includes the previous one.
 fn value(watched: &Watched) -> [Line<'_>; 2] {
     let value = match &watched.before {
         Some(before) => {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_above_what_they_changed() {
+    fn events_are_drawn_above_their_changes() {
         let line = |name: &str, width: usize| format!("{name}{}", "─".repeat(width - name.len()));
         let expected = [
             "entry 7 of 9",
