@@ -29,6 +29,7 @@ mod offered;
 pub mod past;
 pub mod placements;
 pub mod renderer;
+pub mod resolve;
 pub mod snapshot;
 pub mod subjects;
 pub mod suggest;

@@ -9,6 +9,8 @@ use crate::item::Kind;
 
 /// Maximum number of suggestions.
 const SUGGESTIONS_MAX: usize = 3;
+/// Maximum number of ids listed for an ambiguous name.
+const SHARED_IDS_MAX: usize = 10;
 /// Minimum similarity, between 0 and 1. `S7` and `S0` score two thirds.
 const SIMILARITY_MIN: f64 = 0.66;
 
@@ -45,6 +47,9 @@ impl Unknown {
         (field, name): (Field, &str),
         place: String,
     ) -> Self {
+        let kind = if field == Field::Task { Kind::Task } else { Kind::Framework };
+        let names = rows.get(&kind).into_iter().flatten().filter_map(|row| row.get("name"));
+        let names = names.flat_map(Fact::texts).map(String::as_str);
         let rows: Vec<_> =
             rows.values().flatten().map(|row| row.clone().shortened(cluster)).collect();
         let mut similar = near_ids(name, rows.iter().flat_map(|row| field.named(row)), cluster);
@@ -56,7 +61,22 @@ impl Unknown {
             let named = near(name, hosts.keys().map(String::as_str));
             similar = named.iter().map(|host| format!("{} ({host})", hosts[host])).collect();
         }
+        if matches!(field, Field::Framework | Field::Task) && similar.is_empty() {
+            similar = near(name, names);
+        }
         Self { what: field.name(), name: name.into(), place, near: similar }
+    }
+
+    /// Builds the error for a name that several objects share, where one id is required. `what` is such as `task id`.
+    pub fn shared_name(
+        what: &'static str,
+        name: &str,
+        ids: impl IntoIterator<Item = String>,
+    ) -> Self {
+        let mut near: Vec<_> = ids.into_iter().collect();
+        let place = format!("(as a name it is ambiguous, with {} matches)", near.len());
+        near.truncate(SHARED_IDS_MAX);
+        Self { what, name: name.into(), place, near }
     }
 }
 

@@ -1,10 +1,10 @@
 //! The `state`, `diff` and `log` endpoints, whose items are those of `mesolith replay`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use history::{Change, Facts, Field, Kind, Line, Moment, moment_text};
+use history::{Change, Facts, Field, IndexKey, Kind, Line, Moment, moment_text, resolve};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -159,6 +159,13 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     let (journal, committed) = store.journal(to)?;
     let range = journal.range(from.unwrap_or(Moment::Index(journal.first())), to)?;
     let (first, last) = (journal.first().max(*range.start()), committed.min(*range.end()));
+    let newest = store.frame(Moment::Now, 0)?;
+    let filter = resolve::replace_names(&filter, |field, value| {
+        // The index recognizes a task id faster than a search of the state.
+        let is_task_id = field == Field::Task
+            && journal.about(IndexKey::Task(&value.into())).is_ok_and(|it| !it.is_empty());
+        if is_task_id { BTreeSet::new() } else { resolve::ids_named(&newest.state, field, value) }
+    });
     let position = request.get("cursor").map(cursor).transpose()?;
     let (start, skip) = position.unwrap_or((if descending { last } else { first }, 0));
     let span = if request.get("task").is_some() { u64::MAX } else { SCAN_MAX };
@@ -180,7 +187,7 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     for line in &mut items {
         line.committed = true;
     }
-    let names = store.frame(Moment::Now, 0)?.names(items.iter().flat_map(|it| texts(&it.facts)));
+    let names = newest.names(items.iter().flat_map(|it| texts(&it.facts)));
     let events: Vec<_> = history::decision_names().collect();
     encode(&Page {
         header: json!({"first": first, "last": last, "next": next, "events": events, "names": names}),

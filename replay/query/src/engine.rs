@@ -119,6 +119,7 @@ impl Engine {
             "state" => return self.listings.state(&self.store, request),
             "diff" => return self.listings.diff(&self.store, request),
             "log" => return audit::log(&self.store, request),
+            "resolve" => return crate::resolve::answer(&self.store, request),
             "entry" => {
                 let index = request
                     .required("index")?

@@ -11,6 +11,7 @@ mod engine;
 mod frame;
 mod offer_reasons;
 mod request;
+mod resolve;
 mod show;
 mod store;
 mod tables;

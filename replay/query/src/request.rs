@@ -103,7 +103,7 @@ impl Request {
 
     /// Returns whether the response is exempt from view filtering.
     fn is_audit(&self) -> bool {
-        ["state", "get-state", "diff", "log", "entry", "why", "why-not"]
+        ["state", "get-state", "diff", "log", "resolve", "entry", "why", "why-not"]
             .contains(&self.endpoint.as_str())
     }
 

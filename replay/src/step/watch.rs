@@ -1,6 +1,8 @@
 //! Watch expressions of the debugger.
 
 use history::describer;
+use history::filter::Field;
+use history::resolve::ids_named;
 use history::suggest::{Unknown, near_ids};
 use history::timeline::shares;
 use statemachine::{AgentId, FrameworkId, Role, State, TaskKey};
@@ -42,16 +44,20 @@ impl Watch {
                 near,
             })
         };
+        let id_of = |field| {
+            let mut ids = ids_named(state, field, name);
+            ids.pop_first().filter(|_| ids.is_empty()).unwrap_or_else(|| name.to_owned())
+        };
         match kind {
             "agent" => {
-                let id = state.find_agent(name);
+                let id = state.find_agent(&id_of(Field::Agent));
                 let id = id.filter(|id| state.agents.contains_key(id));
                 let names = || state.agents.keys().map(|id| state.agent_text(*id)).collect();
                 id.map(Self::Agent).ok_or_else(|| unknown("agent", names()))
             }
             "framework" => {
                 let ids = &state.framework_ids;
-                let id = state.find_framework(name);
+                let id = state.find_framework(&id_of(Field::Framework));
                 let names = || ids.keys().map(ToString::to_string).collect();
                 let id = id.ok_or_else(|| unknown("framework", names()))?;
                 Ok(Self::Framework(id, name.to_owned()))
@@ -122,6 +128,7 @@ mod tests {
         };
         check("agent S0", "cpus:4;mem:512", "cpus:3;mem:480");
         check("agent c-S0", "cpus:4;mem:512", "cpus:3;mem:480");
+        check("agent node", "cpus:4;mem:512", "cpus:3;mem:480");
         check("task t1", "-", "TASK_STAGING");
         check("role eng", "-", "25.0%");
         check("framework 0000", "0 tasks, 0 offers", "1 tasks, 0 offers");

@@ -1,11 +1,14 @@
 //! `why-not` names the quota or filter that withholds offers, and the entry that set it.
 
+use std::sync::Arc;
+
 use history::testing::Tape;
+use statemachine::framework::{Revive, Teardown};
 use statemachine::offer::Decline;
 use statemachine::operation::{Operate, Request};
 use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::testing::{World, reserved, resources};
-use statemachine::{AgentId, FrameworkId, Settings};
+use statemachine::{AgentId, Context, FrameworkId, Settings};
 
 use crate::{Journal, Moment, WhyNot, why_not};
 use query::amounts;
@@ -79,4 +82,91 @@ fn names_the_operator_call_behind_a_filter() {
     let expected = "an offer filter applies for another 5.000 s: \
                     an operator call by ops at entry # rescinded the offer";
     check(tape, 0, expected);
+}
+
+/// Returns the verdict and message for the only agent, without stating any needs.
+fn verdict_without_needs(tape: &Tape) -> (String, String) {
+    let context =
+        Context { now: tape.world.now, seed: 0, principal: None, settings: Arc::default() };
+    let query = WhyNot { framework: "0000".into(), ..WhyNot::default() };
+    let question = query.question(&tape.world.state, "now").expect("a known framework");
+    let agent = crate::explain(&tape.world.state, &context, &question).roles[0].agents[0].clone();
+    (agent.verdict, agent.message)
+}
+
+fn decline_all(tape: &mut Tape, framework: FrameworkId) {
+    let offers = tape.world.offers(framework);
+    assert!(!offers.is_empty(), "the framework holds no offer");
+    tape.step("Decline", |world| world.must(Decline { framework, offers, refuse_seconds: None }));
+}
+
+/// Launches a task with one CPU under a limit, and clears the filter that the launch leaves.
+fn limited_cluster(text: &str) -> (Tape, FrameworkId) {
+    let (mut tape, framework) = cluster();
+    set_quota(&mut tape, "ops", "batch", limit(text));
+    tape.step("Accept", |world| world.launch(framework, "t", "cpus:1;mem:32"));
+    tape.step("Revive", |world| world.must(Revive { framework, roles: Vec::new() }));
+    (tape, framework)
+}
+
+#[test]
+fn names_an_exhausted_limit_before_during_and_after_a_useless_offer() {
+    let (mut tape, framework) = limited_cluster("cpus:1;mem:32768");
+    let message = "role 'batch' consumes 1 of its limit of 1 cpus, so offers contain no cpus";
+    let expected = ("LIMIT".to_owned(), message.to_owned());
+    assert_eq!(verdict_without_needs(&tape), expected);
+    tape.step("Allocate", World::allocate);
+    assert_eq!(verdict_without_needs(&tape), expected);
+    decline_all(&mut tape, framework);
+    assert_eq!(verdict_without_needs(&tape), expected);
+}
+
+#[test]
+fn names_a_limit_that_shrank_a_declined_offer() {
+    let (mut tape, framework) = limited_cluster("cpus:1.5;mem:32768");
+    assert_eq!(verdict_without_needs(&tape).0, "NEXT");
+    tape.step("Allocate", World::allocate);
+    decline_all(&mut tape, framework);
+    let (verdict, message) = verdict_without_needs(&tape);
+    let cap = "; offers are capped because role 'batch' consumes 1 of its limit of 1.5 cpus";
+    assert!(verdict == "REFUSED" && message.ends_with(cap), "{verdict}: {message}");
+}
+
+#[test]
+fn limit_on_an_optional_resource_is_not_blamed() {
+    let (mut tape, framework) = limited_cluster("gpus:0");
+    assert_eq!(verdict_without_needs(&tape).0, "NEXT");
+    tape.step("Allocate", World::allocate);
+    decline_all(&mut tape, framework);
+    let (verdict, message) = verdict_without_needs(&tape);
+    assert!(verdict == "REFUSED" && !message.contains("limit"), "{verdict}: {message}");
+}
+
+#[test]
+fn names_a_guarantee_that_withholds_all_cpus() {
+    let (mut tape, _) = cluster();
+    let guarantees = amounts(&resources("cpus:4"));
+    set_quota(&mut tape, "ops", "web", Quota { guarantees, ..Quota::default() });
+    let (verdict, message) = verdict_without_needs(&tape);
+    let cause = "role 'web' consumes 0 of its guarantee of 4 cpus, so offers contain no cpus";
+    assert!(verdict == "GUARANTEES" && message.ends_with(cause), "{verdict}: {message}");
+}
+
+#[test]
+fn framework_is_found_by_a_unique_name() {
+    let (mut tape, _) = cluster();
+    let find = |tape: &Tape, name: &str| {
+        let query = WhyNot { framework: name.into(), ..WhyNot::default() };
+        let question = query.question(&tape.world.state, "now");
+        question.map(|it| it.framework).map_err(|error| error.to_string())
+    };
+    let first = tape.named_framework("analytics", &["a"]);
+    assert_eq!(find(&tape, "analytics"), Ok(first));
+    let typo = "unknown framework 'analytcs' now; did you mean analytics?";
+    assert_eq!(find(&tape, "analytcs"), Err(typo.into()));
+    let second = tape.named_framework("analytics", &["a"]);
+    let error = find(&tape, "analytics").expect_err("two frameworks");
+    assert!(error.contains("ambiguous") && error.ends_with("c-0001 or c-0002?"), "{error}");
+    tape.step("Teardown", |world| world.must(Teardown { framework: first }));
+    assert_eq!(find(&tape, "analytics"), Ok(second));
 }

@@ -227,3 +227,12 @@ fn agent_count_changes_wait_times() {
     let fewer = forecast(&Changes { without_agents, ..Changes::default() });
     assert!(fewer.would_have.waits.launched < fewer.happened.waits.launched, "{fewer}");
 }
+
+#[test]
+fn hostname_removes_all_agents_of_the_host() {
+    let without = |names: &[&str]| {
+        let without_agents = names.iter().map(ToString::to_string).collect();
+        forecast(&Changes { without_agents, ..Changes::default() })
+    };
+    assert_eq!(without(&["node"]), without(&["S0", "S1"]));
+}

@@ -1,6 +1,6 @@
 //! Rejects unknown agents and roles, so that a typo is not mistaken for a change with no effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use history::any_of;
 use history::explanation::agent_named;
@@ -12,7 +12,7 @@ use statemachine::{AgentId, Event, Role};
 use super::Changes;
 use super::record::Workload;
 
-/// Resolves agent ids, including agents that register during the period.
+/// Resolves agent ids and hostnames, including agents that register during the period.
 pub(super) fn agents(
     start: &Past,
     record: &Workload,
@@ -23,17 +23,23 @@ pub(super) fn agents(
         statemachine::apply(&mut named, *at, event, &mut Vec::new());
     }
     let state = &named;
-    let registered = record.events.iter().filter_map(|(_, event)| {
-        if let Event::AgentRegistered(it) = event { Some(it.id) } else { None }
+    let descriptions = record.events.iter().filter_map(|(_, event)| {
+        if let Event::AgentRegistered(it) = event { Some((it.id, &it.description)) } else { None }
     });
-    let known: BTreeSet<AgentId> = state.agents.keys().copied().chain(registered).collect();
-    let find = |text: &String| {
-        agent_named(state, text).filter(|id| known.contains(id)).ok_or_else(|| {
-            let all: Vec<_> = known.iter().map(|id| state.agent_text(*id)).collect();
-            unknown("agent", text, start, all.iter().map(String::as_str))
-        })
-    };
-    requested.iter().map(find).collect()
+    let descriptions = descriptions.chain(state.agents.values().map(|it| (it.id, &it.description)));
+    let hosts: BTreeMap<_, _> = descriptions.map(|(id, it)| (id, &it.hostname)).collect();
+    let mut found = BTreeSet::new();
+    for text in requested {
+        let id = agent_named(state, text).filter(|id| hosts.contains_key(id));
+        let on_host = hosts.iter().filter(|it| id.is_none() && it.1.eq_ignore_ascii_case(text));
+        let ids: Vec<_> = on_host.map(|it| *it.0).chain(id).collect();
+        if ids.is_empty() {
+            let all: Vec<_> = hosts.keys().map(|id| state.agent_text(*id)).collect();
+            return Err(unknown("agent", text, start, all.iter().map(String::as_str)));
+        }
+        found.extend(ids);
+    }
+    Ok(found.into_iter().collect())
 }
 
 /// Checks that each changed role, or one of its descendants, is in use.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use history::{Field, Filter, Journal, JournalError, Line, LineRenderer, Place, log};
+use history::{Field, Filter, Journal, JournalError, Line, LineRenderer, Place, log, resolve};
 use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
@@ -54,7 +54,9 @@ pub(crate) async fn handle(
     parts: &Parts,
 ) -> Result<Response<Body>, ApiError> {
     caller::permissions(master, parts).check_all().map_err(ApiError::Forbidden)?;
-    let subscription = read(parts.uri.query().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    let mut subscription =
+        read(parts.uri.query().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    subscription.filter = resolve_names(master, &subscription.filter);
     let permit = permit(master)?;
     if let Some(from) = subscription.from {
         check_start_index(master, from).await?;
@@ -63,6 +65,16 @@ pub(crate) async fn handle(
     let listener = Listener { master: master.clone(), sender, subscription, _permit: permit };
     tokio::spawn(listener.run());
     Ok(response(receiver, "application/x-ndjson"))
+}
+
+/// Replaces hostnames and framework names with the ids that have them now. Resolving a task name would decode every
+/// task, which is too slow for this thread.
+fn resolve_names(master: &Master, filter: &Filter) -> Filter {
+    let committed = master.committed.load();
+    resolve::replace_names(filter, |field, name| match field {
+        Field::Agent | Field::Framework => resolve::ids_named(&committed.state, field, name),
+        _ => BTreeSet::new(),
+    })
 }
 
 /// Reserves a slot for one event subscriber.

@@ -78,7 +78,9 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
             return message.clone();
         }
         let message = match verdict {
-            Verdict::Refused(until) => return summary + &self.filter(role, agent, *until),
+            Verdict::Refused(until) => {
+                return summary + &self.filter(role, agent, *until) + &self.caps(role, agent);
+            }
             Verdict::Unfit(Obstacle::TooLittle) => return summary + &self.shortfall(role, agent),
             Verdict::Bound(Bound::Limit) => self.list(&self.binding_limits(role), "limit"),
             Verdict::Bound(Bound::Guarantees) => {
@@ -97,6 +99,35 @@ impl<'a, F: FnMut(&Setting) -> Option<Origin>> Causes<'a, F> {
         };
         self.cached.insert(key, message.clone());
         message
+    }
+
+    /// Returns which of CPUs and memory, which every task needs, have an exhausted limit or an unmet guarantee.
+    pub(super) fn exhausted(&self) -> Vec<Name> {
+        let limits = self.usages(Bound::Limit).into_iter().filter(|it| it.consumed >= it.quota);
+        let guarantees = self.usages(Bound::Guarantees);
+        let unmet = guarantees.into_iter().filter(|it| it.consumed < it.quota);
+        let names: Vec<_> = limits.chain(unmet).map(|it| it.name).collect();
+        [Name::Cpus, Name::Mem].into_iter().filter(|name| names.contains(&name)).collect()
+    }
+
+    /// Names the limits that make the role's offers smaller than the agent's free resources. A framework may have
+    /// declined for that reason.
+    fn caps(&mut self, role: &Role, agent: AgentId) -> String {
+        let Some(agent) = self.state.agents.get(&agent) else { return String::new() };
+        let mut limits = self.usages(Bound::Limit);
+        limits.retain(|limit| role.is_within(limit.role));
+        if limits.is_empty() || !self.question.needs.is_empty() {
+            return String::new();
+        }
+        let free = agent.total.without(&agent.used).without(&agent.offered);
+        limits.retain(|limit| {
+            let counted = free.iter().filter(|it| it.role().is_none() && !it.revocable);
+            amount_of(counted, limit.name).0 > (limit.quota.0 - limit.consumed.0).max(0)
+        });
+        if limits.is_empty() {
+            return String::new();
+        }
+        format!("; offers are capped because {}", self.list(&limits, "limit"))
     }
 
     /// Returns the question's needs and the offer minimums, each as a list of alternatives.

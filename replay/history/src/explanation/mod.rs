@@ -1,6 +1,7 @@
 //! Explains the allocator's decisions for one framework, on a live or a replayed state.
 
 mod causes;
+mod withheld;
 
 use std::sync::Arc;
 
@@ -13,8 +14,10 @@ use statemachine::{AgentId, Context, Role, State, Time};
 
 use self::causes::Causes;
 pub use self::causes::{Origin, Setting};
+use self::withheld::Withheld;
 use crate::filter::Field;
 use crate::moment::text;
+use crate::resolve::{self, framework_name};
 use crate::suggest::{Unknown, near, near_ids};
 
 /// Why an [`OfferQuery`] is invalid.
@@ -36,7 +39,7 @@ pub enum AskError {
 /// A "why no offer?" query, with v1 ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OfferQuery {
-    /// The framework's id.
+    /// The framework's id or name.
     pub framework: String,
     /// One of the framework's roles, or `None` for all.
     pub role: Option<String>,
@@ -47,6 +50,41 @@ pub struct OfferQuery {
 }
 
 impl OfferQuery {
+    /// Finds the framework by id or else by name. A registered framework takes precedence over a removed one.
+    fn framework<'a>(
+        &self,
+        state: &'a State,
+        unknown: impl FnOnce(&mut dyn Iterator<Item = &str>) -> Unknown,
+    ) -> Result<&'a Framework, AskError> {
+        let is_id = resolve::is_id(state, Field::Framework, &self.framework);
+        let is_match = |it: &Framework| {
+            if is_id {
+                Field::Framework.is_asked(&self.framework, &it.wire_id)
+            } else {
+                framework_name(it) == self.framework
+            }
+        };
+        let registered = || state.frameworks.values().map(|it| &**it);
+        let found: Vec<_> = registered().filter(|it| is_match(it)).collect();
+        if !is_id && found.len() > 1 {
+            let ids = found.iter().map(|it| it.wire_id.to_string());
+            return Err(Unknown::shared_name("framework id", &self.framework, ids).into());
+        }
+        found.first().copied().ok_or_else(|| {
+            if let Some(it) =
+                state.completed_frameworks.iter().rev().find(|it| is_match(&it.framework))
+            {
+                return AskError::Over {
+                    framework: it.framework.wire_id.clone(),
+                    since: it.ended_at,
+                };
+            }
+            let known = registered().flat_map(|it| [it.wire_id.to_string(), framework_name(it)]);
+            let known: Vec<_> = known.collect();
+            unknown(&mut known.iter().map(String::as_str)).into()
+        })
+    }
+
     /// Resolves the query's ids in `state`. `place` describes the state in errors, as in `at index 7`.
     ///
     /// # Errors
@@ -58,19 +96,8 @@ impl OfferQuery {
             place: place.into(),
             near: near_ids(name, known, &state.cluster.id),
         };
-        let is_asked =
-            |it: &&Arc<Framework>| Field::Framework.is_asked(&self.framework, &it.wire_id);
-        let framework = state.frameworks.values().find(is_asked).ok_or_else(|| {
-            let mut completed = state.completed_frameworks.iter().rev();
-            if let Some(completed) = completed.find(|it| is_asked(&&it.framework)) {
-                return AskError::Over {
-                    framework: completed.framework.wire_id.clone(),
-                    since: completed.ended_at,
-                };
-            }
-            let mut known = state.frameworks.values().map(|it| &*it.wire_id);
-            unknown("framework", &self.framework, &mut known).into()
-        })?;
+        let framework =
+            self.framework(state, |known| unknown("framework", &self.framework, known))?;
         let roles = &framework.description.roles;
         if let Some(role) = self.role.as_ref().filter(|role| !roles.contains(&role.as_str().into()))
         {
@@ -120,14 +147,22 @@ pub fn explain_with_origins(
 ) -> Explanation {
     let mut causes = Causes::new(state, context, question, find_origin);
     let framework = state.frameworks.get(&question.framework);
-    let mut agent = |role: &Role, id: AgentId, verdict: &Verdict| AgentExplanation {
-        agent_id: state.agent_text(id),
-        hostname: state
-            .agents
-            .get(&id)
-            .map_or_else(String::new, |it| it.description.hostname.to_string()),
-        verdict: verdict.name().into(),
-        message: causes.message(role, id, verdict),
+    let withheld = Withheld::probe(state, context, question, &causes.exhausted());
+    let mut agent = |role: &Role, id: AgentId, verdict: &Verdict| {
+        let (verdict, message) = match withheld.instead_of(verdict, role, id) {
+            Some((bound, missing)) => {
+                let cause = causes.message(role, id, &bound);
+                (bound.name(), format!("{cause}, so offers contain no {missing}"))
+            }
+            None => (verdict.name(), causes.message(role, id, verdict)),
+        };
+        let hostname = state.agents.get(&id).map(|it| it.description.hostname.to_string());
+        AgentExplanation {
+            agent_id: state.agent_text(id),
+            hostname: hostname.unwrap_or_default(),
+            verdict: verdict.into(),
+            message,
+        }
     };
     // The allocator does not track gone agents.
     let gone = question.agent.and_then(|id| Some((id, state.gone_agents.get(&id)?)));

@@ -13,8 +13,9 @@ use ::journal::{
     SnapshotSource,
 };
 use bytes::Bytes;
+use protocol::v1::FrameworkInfo;
 use statemachine::testing::World;
-use statemachine::{Batch, Event, Principal, Record, State, TaskState};
+use statemachine::{Batch, Event, FrameworkId, Principal, Record, State, TaskState};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
@@ -185,6 +186,16 @@ impl Tape {
         self.world.now = self.world.now.after_ms(Self::STEP_MS);
         step(&mut self.world);
         self.cut(cause, Some(principal_name.into()));
+    }
+
+    /// Subscribes a framework with a name.
+    pub fn named_framework(&mut self, name: &str, roles: &[&str]) -> FrameworkId {
+        let info = FrameworkInfo { name: name.into(), ..FrameworkInfo::default() };
+        self.step("Subscribe", |world| {
+            let mut subscribe = world.subscription(None, roles);
+            subscribe.description.payload = protocol::pb::to_vec(&info).into();
+            world.subscribe(subscribe)
+        })
     }
 
     fn cut(&mut self, cause: &str, principal: Option<Principal>) {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use statemachine::framework::Framework;
 use statemachine::resources::Name;
 use statemachine::task::Task;
-use statemachine::{AgentId, Status, TaskKey, TaskState};
+use statemachine::{AgentId, Reason, Status, TaskKey, TaskState};
 
 use super::{Cell, Column, SearchText, decode, filtered_page, frameworks, render, search};
 use crate::frame::Frame;
@@ -60,6 +60,34 @@ fn latest(task: &Task) -> Option<&Status> {
     task.statuses.last().map(|it| &**it)
 }
 
+/// Returns the latest health check result. Not every update repeats it.
+fn health(task: &Task) -> Option<bool> {
+    task.statuses.iter().rev().find_map(|it| it.healthy)
+}
+
+/// Returns the cause of the latest failed health check, unless the task has passed one since.
+fn health_failure(task: &Task) -> Option<&str> {
+    let results = task.statuses.iter().rev().filter(|it| it.healthy.is_some());
+    let mut failures = results.take_while(|it| it.healthy == Some(false));
+    failures
+        .find(|it| it.reason == Some(Reason::TASK_HEALTH_CHECK_STATUS_UPDATED))?
+        .message
+        .as_deref()
+}
+
+/// Formats the allocated ports as `31000,31002-31005`.
+fn ports(task: &Task) -> String {
+    let mut parts = Vec::new();
+    for resource in task.resources.iter().filter(|it| it.name.as_str() == "ports") {
+        if let statemachine::resources::Value::Ranges(ranges) = &resource.value {
+            parts.extend(ranges.iter().map(|(begin, end)| {
+                if begin == end { begin.to_string() } else { format!("{begin}-{end}") }
+            }));
+        }
+    }
+    parts.join(",")
+}
+
 fn executor(task: &Task) -> &str {
     task.executor.as_deref().unwrap_or(&task.key.task)
 }
@@ -75,7 +103,7 @@ fn searched<'a>() -> [Column<'a, &'a Task>; 6] {
     ]
 }
 
-fn others<'a>() -> [Column<'a, &'a Task>; 13] {
+fn others<'a>() -> [Column<'a, &'a Task>; 15] {
     [
         ("phase", |_, it| phase(it.state).into()),
         ("framework_id", |frame, it| frame.framework_id(it.key.framework)),
@@ -87,12 +115,9 @@ fn others<'a>() -> [Column<'a, &'a Task>; 13] {
         ("launched", |_, it| it.launched_at.into()),
         ("updated", |_, it| latest(it).map_or(it.launched_at, |it| it.at).into()),
         ("kill_requested", |_, it| it.kill.as_ref().map(|it| it.at).into()),
-        ("health", |_, it| {
-            latest(it)
-                .and_then(|it| it.healthy)
-                .map(|ok| if ok { "healthy" } else { "unhealthy" })
-                .into()
-        }),
+        ("health", |_, it| health(it).map(|ok| if ok { "healthy" } else { "unhealthy" }).into()),
+        ("health_message", |_, it| health_failure(it).map_or(Cell::Null, Cell::masked)),
+        ("ports", |_, it| ports(it).into()),
         ("reason", |_, it| latest(it).and_then(|it| describer::reason(it.reason?)).into()),
         ("message", |_, it| {
             latest(it).and_then(|it| it.message.as_deref()).map_or(Cell::Null, Cell::masked)

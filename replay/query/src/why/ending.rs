@@ -23,6 +23,8 @@ pub(super) struct Ending {
     lost: Option<(u64, u64)>,
     is_complete: bool,
     is_command_task: bool,
+    /// The latest failed health check, unless one has passed since.
+    health_failure: Option<Arc<Status>>,
 }
 
 /// Explains why the agent's message shows a higher limit than the task requested.
@@ -45,6 +47,11 @@ impl Ending {
 
     pub(super) fn note(&mut self, at: Time, status: &Arc<Status>) {
         self.last = Some((at, status.clone()));
+        if status.reason == Some(Reason::TASK_HEALTH_CHECK_STATUS_UPDATED)
+            && !status.state.is_terminal()
+        {
+            self.health_failure = (status.healthy == Some(false)).then(|| status.clone());
+        }
         self.lost = None;
         // A terminal update that the master generates needs no acknowledgement.
         self.is_complete = status.state.is_terminal() && status.update.is_none();
@@ -126,12 +133,22 @@ impl Ending {
             let kill_request =
                 self.kill_request().map(|requester| format!("; a kill is pending: {requester}"));
             let kill_request = kill_request.unwrap_or_default();
+            let health = self
+                .health_failure
+                .as_ref()
+                .map(|it| format!("; it is unhealthy{}", message_suffix(it)));
+            let health = health.unwrap_or_default();
             return format!(
-                "{name} at the newest entry, {age} after it was accepted{kill_request}"
+                "{name} at the newest entry, {age} after it was accepted{health}{kill_request}"
             );
         }
         let runtime = since(*at, self.accepted);
-        format!("{name} after {runtime}, because {}{}", self.cause(last), message_suffix(last))
+        let message = message_suffix(last);
+        // An executor need not repeat the health check's message in its terminal update.
+        let check = self.health_failure.as_deref().map(message_suffix).unwrap_or_default();
+        let is_new = !message.contains(check.trim_start_matches(": "));
+        let check = if is_new { format!("; last health check{check}") } else { String::new() };
+        format!("{name} after {runtime}, because {}{message}{check}", self.cause(last))
     }
 
     fn has_ended(&self) -> bool {
@@ -164,7 +181,7 @@ impl Ending {
                 let known = known.or_else(|| group_failure.map(|(_, what)| what.clone()));
                 known.unwrap_or_else(|| unhealthy.unwrap_or(unknown).to_owned())
             }
-            TaskState::Gone => "its agent is gone".into(),
+            TaskState::Gone => reason.unwrap_or("it is no longer running on its agent").into(),
             TaskState::GoneByOperator => "an operator marked its agent gone".into(),
             TaskState::Failed => reason.unwrap_or("its command failed").into(),
             TaskState::Error => reason.unwrap_or("it is invalid").into(),
@@ -239,6 +256,39 @@ mod tests {
             let mut ending = Ending::default();
             ending.note(at, &Arc::new(Status { healthy, ..killed.clone() }));
             assert_eq!(ending.words(at), expected);
+        }
+    }
+
+    #[test]
+    fn failed_health_check_is_quoted_once_before_and_after_the_kill() {
+        const CAUSE: &str = "connection refused on port 80";
+        let at = Time(1000);
+        let unhealthy = |state, reason, message: &str| {
+            Arc::new(Status {
+                healthy: Some(false),
+                ..Status::by_master(state, reason, message, at)
+            })
+        };
+        for last_message in ["Terminated", &format!("Terminated; {CAUSE}")] {
+            let mut ending = Ending::default();
+            let reason = Reason::TASK_HEALTH_CHECK_STATUS_UPDATED;
+            ending.note(at, &unhealthy(TaskState::Running, reason, CAUSE));
+            assert!(ending.words(at).ends_with(&format!("; it is unhealthy: {CAUSE}")));
+            ending.note(at, &unhealthy(TaskState::Killed, Reason::RECONCILIATION, last_message));
+            let text = ending.words(at);
+            assert!(text.contains("because its health checks failed: Terminated"), "{text}");
+            assert_eq!(text.matches(CAUSE).count(), 1, "{text}");
+        }
+    }
+
+    #[test]
+    fn preempted_task_is_not_blamed_on_its_agent() {
+        let reason = Reason(protocol::v1::task_status::Reason::ContainerPreempted as i32);
+        for state in [TaskState::Gone, TaskState::Lost] {
+            let mut ending = Ending::default();
+            ending.note(Time(1), &Arc::new(Status::by_master(state, reason, "", Time(1))));
+            let text = ending.words(Time(1));
+            assert!(text.ends_with("because its revocable resources were preempted"), "{text}");
         }
     }
 }

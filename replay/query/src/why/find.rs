@@ -7,6 +7,9 @@ use history::any_of;
 use history::filter::Field;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
+use history::names::Names;
+use history::placements;
+use history::resolve::{framework_name, ids_named};
 use history::subjects::IndexKey;
 use history::suggest::{Unknown, near};
 use statemachine::resources::Resources;
@@ -132,24 +135,25 @@ pub(crate) fn last(
         Moment::Time(time) => launch.at <= time,
         Moment::Now => true,
     });
-    let mut names = BTreeMap::new();
+    let (mut names, mut selected) = (BTreeMap::new(), BTreeSet::new());
     for launch in &found {
         if let Entry::Vacant(name) = names.entry(launch.framework) {
             let state = journal.past(Moment::Index(launch.index))?.state;
-            name.insert(wire_id(&state, launch.framework));
+            let id = name.insert(wire_id(&state, launch.framework));
+            if is_selected(&state, launch.framework, id, framework) {
+                selected.insert(launch.framework);
+            }
         }
     }
-    let is_asked =
-        |name: &String| framework.is_none_or(|asked| Field::Framework.is_asked(asked, name));
     if let Some(asked) = framework
         && !names.is_empty()
-        && !names.values().any(is_asked)
+        && selected.is_empty()
     {
         let near = names.into_values().collect();
         let place = format!("for task '{task}'");
         return Err(Unknown { what: "framework", name: asked.into(), place, near }.into());
     }
-    names.retain(|_, name| is_asked(name));
+    names.retain(|id, _| selected.contains(id));
     found.retain(|launch| names.contains_key(&launch.framework));
     let frameworks: Vec<_> = names.into_values().collect();
     match (found.pop(), <[String; 1]>::try_from(frameworks)) {
@@ -159,6 +163,43 @@ pub(crate) fn last(
             Ok(Found { launch, framework, launches: found.len() + 1 })
         }
     }
+}
+
+/// Returns whether a framework has the `requested` id or name, or none was requested.
+pub(super) fn is_selected(
+    state: &State,
+    id: FrameworkId,
+    wire_id: &str,
+    requested: Option<&str>,
+) -> bool {
+    let completed = state.completed_frameworks.iter().map(|it| &it.framework);
+    let mut frameworks = state.frameworks.get(&id).into_iter().chain(completed);
+    requested.is_none_or(|requested| {
+        Field::Framework.is_asked(requested, wire_id)
+            || frameworks.any(|it| it.id == id && framework_name(it) == requested)
+    })
+}
+
+/// Resolves a task name to the id of the only task that has it at a moment. Active tasks take precedence.
+pub(crate) fn id_of_name(
+    journal: &Journal,
+    name: &str,
+    framework: Option<&str>,
+    at: Moment,
+) -> Result<Option<String>, WhyError> {
+    let state = journal.past(at)?.state;
+    let (named, names) = (ids_named(&state, Field::Task, name), Names::of(&state));
+    let matches = placements::tasks(&state).filter(|task| {
+        let id = task.key.framework;
+        named.contains(&*task.key.task) && is_selected(&state, id, &names.framework(id), framework)
+    });
+    let (completed, active): (Vec<_>, Vec<_>) = matches.partition(|it| it.state.is_terminal());
+    let matches = if active.is_empty() { completed } else { active };
+    let mut ids: BTreeSet<_> = matches.iter().map(|it| it.key.task.to_string()).collect();
+    if ids.len() > 1 {
+        return Err(Unknown::shared_name("task id", name, ids).into());
+    }
+    Ok(ids.pop_first())
 }
 
 fn wire_id(state: &State, id: FrameworkId) -> String {

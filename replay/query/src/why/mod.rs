@@ -135,7 +135,7 @@ impl From<JournalError> for WhyError {
     }
 }
 
-/// Reconstructs the history of the last task with this id at a moment, optionally within one framework.
+/// Reconstructs the history of the last task with this id or name at a moment, optionally within one framework.
 ///
 /// # Errors
 /// Fails if the task is unknown or ambiguous, or the journal cannot be read.
@@ -147,8 +147,11 @@ pub fn why(
 ) -> Result<TaskHistory, WhyError> {
     let found = match find::last(journal, task, framework, at) {
         Err(WhyError::Unknown(unknown)) => {
-            return recall::reconstruct(journal, task, framework, at)?
-                .ok_or(WhyError::Unknown(unknown));
+            if let Some(history) = recall::reconstruct(journal, task, framework, at)? {
+                return Ok(history);
+            }
+            let id = find::id_of_name(journal, task, framework, at)?.ok_or(unknown)?;
+            return why(journal, &id, framework, at);
         }
         found => found?,
     };

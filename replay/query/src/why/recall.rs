@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use history::filter::Field;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::names::Names;
@@ -13,7 +12,7 @@ use journal::ReadError;
 use statemachine::task::Task;
 use statemachine::{Event, State, TaskKey, Time};
 
-use super::find::{Found, Launch};
+use super::find::{Found, Launch, is_selected};
 use super::follow::Follower;
 use super::{TaskHistory, WhyError};
 
@@ -125,8 +124,8 @@ fn newest<'a>(
 ) -> Result<Option<&'a Task>, WhyError> {
     let mut known = tasks(state, task);
     known.retain(|task| {
-        let id = names.framework(task.key.framework);
-        framework.is_none_or(|asked| Field::Framework.is_asked(asked, &id))
+        let id = task.key.framework;
+        is_selected(state, id, &names.framework(id), framework)
     });
     let Some(last) = known.iter().max_by_key(|task| task.launched) else { return Ok(None) };
     if known.iter().any(|task| task.key != last.key) {

@@ -68,7 +68,11 @@ impl WhyNot {
     ) -> Result<Self, WhyError> {
         let found = match find::last(journal, task, framework, Moment::Now) {
             Err(WhyError::Unknown(unknown)) => {
-                recall::last(journal, task, framework)?.ok_or(WhyError::Unknown(unknown))?
+                let Some(found) = recall::last(journal, task, framework)? else {
+                    let id = find::id_of_name(journal, task, framework, Moment::Now)?;
+                    return Self::of_task(journal, &id.ok_or(unknown)?, framework);
+                };
+                found
             }
             found => found?,
         };
