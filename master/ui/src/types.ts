@@ -54,6 +54,8 @@ export interface Task extends OnAgent, OfFramework, Allocation {
   updated: number;
   kill_requested: number | null;
   health: string | null;
+  health_message: string | null;
+  ports: string;
   reason: string | null;
   message: string | null;
 }

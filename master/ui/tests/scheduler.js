@@ -77,7 +77,7 @@ export class Scheduler {
     }
     for (const { id, agent_id, resources } of offers?.offers ?? []) {
       const fits = (need) =>
-        resources.some((it) => it.name === need.name && (it.role ?? "*") === "*" && it.scalar.value >= need.scalar.value);
+        resources.some((it) => it.name === need.name && (it.role ?? "*") === "*" && (!need.scalar || it.scalar.value >= need.scalar.value));
       const task = this.queue.find((it) => !this.sent.has(it) && it.resources.every(fits));
       this.sent.add(task);
       const answer = { offer_ids: [id], filters: { refuse_seconds: task ? 0 : this.refuseSeconds } };

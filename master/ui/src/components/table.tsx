@@ -77,7 +77,7 @@ export function Rows<T>({ columns, rows, sort, empty }: { columns: Column<T>[]; 
     </th>
   ));
   return (
-    <div class="scroll">
+    <div class="scroll" tabIndex={0}>
       <table>
         <thead>
           <tr>{headings}</tr>

@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { refresh, useApi } from "../api";
 import { Badge, Load, Time } from "../components/basics";
 import { Choice, type Column, paging, Rows, Search, Table } from "../components/table";
-import { named, type Names, title } from "../format";
+import { named, type Names, sentence, title } from "../format";
 import { link, type Params, route, update } from "../router";
 import type { Fields, Page } from "../types";
 
@@ -63,6 +63,21 @@ const lineColumns = (names: Names): Column<Line>[] => [
   ["fields", "Details", (it) => fields(it, names, it.index), "wide"],
 ];
 
+/** Explains an empty result that is due to a filter value that nothing has. */
+function UnknownNames({ filter }: { filter: Params }): VNode {
+  const { data, loading } = useApi<{ unknown: { message: string }[] }>("resolve", filter, false);
+  return (
+    <>
+      {!loading &&
+        data?.unknown.map(({ message }) => (
+          <p key={message} class="notice warn" role="status">
+            {sentence(message)}
+          </p>
+        ))}
+    </>
+  );
+}
+
 export function Events({ filter = {} }: { filter?: Params }): VNode {
   const { query } = route();
   const { event, cursor, routine } = query;
@@ -81,10 +96,7 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
             <option key={it}>{it}</option>
           ))}
         </select>
-        {FILTERS.map(
-          (name) =>
-            !filter[name] && <Search key={name} name={name} label={title(name) + (["principal", "role"].includes(name) ? "" : " ID")} />,
-        )}
+        {FILTERS.map((name) => !filter[name] && <Search key={name} name={name} label={title(name)} />)}
         <label class="check" title="Offers and acknowledgements">
           <input type="checkbox" checked={!!routine} onChange={() => update({ routine: routine ? null : 1, cursor: null })} />
           Routine events
@@ -96,6 +108,7 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
       <Load result={result}>
         {({ items, next, first, names }) => (
           <>
+            {!items.length && Object.values(typed).some(Boolean) && <UnknownNames filter={typed} />}
             <Rows
               columns={lineColumns(names)}
               rows={items}

@@ -98,7 +98,7 @@ const COLUMNS: Column<Role>[] = [
   ["guarantees", "Guarantees", (it) => it.guarantees && <Chips text={it.guarantees} />],
   ["limits", "Limits", (it) => it.limits && <Chips text={it.limits} />],
   ["frameworks", "Frameworks", (it) => it.frameworks, "numeric"],
-  ["", "", actions],
+  ["", "Actions", actions, "numeric"],
 ];
 
 export function Roles(): VNode {

@@ -16,7 +16,6 @@ import {
   FRAMEWORK,
   frameworkLink,
   ROLE,
-  STATE,
 } from "../components/table";
 import { duration, megabytes, named, number, sentence, shortIds, title } from "../format";
 import { here, link, type Params, route } from "../router";
@@ -51,21 +50,30 @@ export const TASK: Column<Task> = [
     </a>
   ),
 ];
+
+/** A running task that fails its health check must not look like one that works. */
+function displayState({ state, health }: Task): string {
+  return state === "TASK_RUNNING" && health === "unhealthy" ? health : state;
+}
+
 const COLUMNS: Column<Task>[] = [
   TASK,
+  ["state", "State", (it) => <Badge state={displayState(it)} />],
   ["task_id", "ID", (it) => <code class="muted">{it.task_id}</code>],
-  STATE,
   FRAMEWORK,
   ROLE,
   AGENT,
+  ["ports", "Ports", (it) => it.ports],
   ...ALLOCATION,
   ["launched", "Launched", (it) => <Time value={it.launched} />],
 ];
 
 export function Tasks({ filter }: { filter?: Params }): VNode {
+  const { phase } = route().query;
+  const selection = phase === "unhealthy" ? { phase: "active", health: phase } : { phase };
   return (
-    <ClusterTable endpoint="tasks" filter={{ ...filter, phase: route().query.phase }} columns={COLUMNS} sort="-launched" empty="No tasks.">
-      <Choice name="phase" values={["active", "failed", "finished", "killed", "unreachable"]} />
+    <ClusterTable endpoint="tasks" filter={{ ...filter, ...selection }} columns={COLUMNS} sort="-launched" empty="No tasks.">
+      <Choice name="phase" values={["active", "unhealthy", "failed", "finished", "killed", "unreachable"]} />
     </ClusterTable>
   );
 }
@@ -151,7 +159,8 @@ function Statuses({ statuses }: Detail): VNode {
             <Time value={it.time} />
             <div>
               <Badge state={it.state} /> <span class="muted">from {it.source.toLowerCase()}</span>
-              <p>{it.message ?? title(it.reason ?? "")}</p>
+              {it.reason && <p class="muted">{title(it.reason)}</p>}
+              <p>{it.message}</p>
             </div>
           </li>
         ))}
@@ -171,14 +180,14 @@ function TaskView(detail: Detail): VNode {
     <div class="stack">
       {task.state === "TASK_RUNNING" && !at && !readOnly && <Usage owner={owner} task={task} />}
       <div class="split">
-        <Why key={at ? "past" : task.state} task={task} />
+        <Why key={at ? "past" : displayState(task)} task={task} />
         <Statuses {...detail} />
       </div>
     </div>
   );
   return (
     <div class="stack">
-      <Header parent="tasks" name={task.name || task.task_id} state={task.state}>
+      <Header parent="tasks" name={task.name || task.task_id} state={displayState(task)}>
         {["active", "unreachable"].includes(task.phase) && (
           <Action danger label="Kill task" subject={task.task_id} run={() => post("kill", id)}>
             <p>The task is terminated after its grace period. Its framework may launch a replacement.</p>
@@ -190,6 +199,12 @@ function TaskView(detail: Detail): VNode {
           <b>{title(task.reason ?? task.state)}.</b> {task.message}
         </p>
       )}
+      {task.health === "unhealthy" && (
+        <p class="notice bad">
+          <b>{task.phase === "active" ? "The task is failing its health check." : "The task failed its last health check."}</b>{" "}
+          {task.health_message}
+        </p>
+      )}
       <Properties
         items={{
           ID: <code>{task.task_id}</code>,
@@ -197,6 +212,7 @@ function TaskView(detail: Detail): VNode {
           Agent: agentLink(task),
           Role: task.role,
           Resources: <Chips text={task.resources} />,
+          Ports: task.ports,
           Launched: <Time value={task.launched} />,
           Health: task.health && <Badge state={task.health} />,
           "Kill requested": task.kill_requested && <Time value={task.kill_requested} />,
@@ -216,7 +232,9 @@ function TaskView(detail: Detail): VNode {
             "info",
             "Metadata",
             <div class="card">
-              <pre class="log">{JSON.stringify(info, null, 2)}</pre>
+              <pre class="log" tabIndex={0}>
+                {JSON.stringify(info, null, 2)}
+              </pre>
             </div>,
           ],
         ]}
