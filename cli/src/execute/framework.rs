@@ -70,7 +70,7 @@ impl FrameworkFlags {
     }
 
     /// Describes the framework that launches `job`.
-    pub(super) fn info(&self, name: &str, job: &Job) -> FrameworkInfo {
+    pub(super) fn info(&self, name: Option<&str>, job: &Job) -> FrameworkInfo {
         use capability::Type;
         let implied = [
             (Type::MultiRole, true),
@@ -87,7 +87,10 @@ impl FrameworkFlags {
             // Chosen here, so that a retried SUBSCRIBE cannot create a second framework.
             id: Some(uuid::Uuid::new_v4().to_string().into()),
             user: self.user(),
-            name: format!("mesolith execute {name}"),
+            name: name.map_or_else(
+                || "mesolith execute".into(),
+                |name| format!("mesolith execute {name}"),
+            ),
             principal: self.principal.clone(),
             failover_timeout: Some(FAILOVER_TIMEOUT.as_secs_f64()),
             checkpoint: self.checkpoint.or(Some(true)),

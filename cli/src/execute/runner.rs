@@ -77,7 +77,7 @@ pub(crate) async fn run(
     let mut runner = Box::new(Runner {
         work,
         leader,
-        info: flags.info(work.name(), &job),
+        info: flags.info(work.name.as_deref(), &job),
         reporter: WaitReporter::new(job.quantities()),
         job,
         phase: Phase::Waiting,

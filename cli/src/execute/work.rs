@@ -68,7 +68,7 @@ pub(crate) struct Work {
 
     /// Task name, also the prefix of the task id [default: execute]
     #[arg(long, value_parser = name)]
-    name: Option<String>,
+    pub(super) name: Option<String>,
 
     #[command(flatten)]
     pub(super) framework: FrameworkFlags,
@@ -81,7 +81,7 @@ pub(crate) struct Work {
 }
 
 impl Work {
-    pub(super) fn name(&self) -> &str {
+    fn name(&self) -> &str {
         self.name.as_deref().unwrap_or("execute")
     }
 

@@ -88,6 +88,7 @@ impl FromArgMatches for Daemon {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
+    #[command(visible_alias = "ls")]
     List(AgentList),
     Show(AgentShow),
     /// Stop offering an agent's resources and kill its tasks gracefully

@@ -10,7 +10,7 @@ use protocol::v1::master::call::Type;
 use protocol::v1::{Attribute, Resource, Task};
 use serde::Serialize;
 
-use super::task_list::TaskRow;
+use super::task_row::{Names, TaskRow};
 use super::{Masters, agent_list, block_on, details, holdings};
 use crate::client::Leader;
 use crate::table;
@@ -64,6 +64,7 @@ impl AgentShow {
             .find(|it| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id))
             .context("no such agent is registered")?;
         let (info, tasks) = (&agent.agent_info, active_tasks(&leader, &agent_id).await?);
+        let names = Names::fetch(&leader).await?;
         let mut reserved = BTreeMap::<_, Vec<_>>::new();
         for resource in &agent.total_resources {
             if let Some(reservation) = holdings::reservation(resource) {
@@ -89,7 +90,7 @@ impl AgentShow {
                 .map(|(role, all)| (role, holdings::shown(all)))
                 .collect(),
             volumes: disks.filter_map(|disk| Some(disk.persistence?.id)).collect(),
-            tasks: tasks.iter().map(|task| TaskRow::new(task, Some(&info.hostname))).collect(),
+            tasks: tasks.iter().map(|task| TaskRow::new(task, &names)).collect(),
         })
     }
 }

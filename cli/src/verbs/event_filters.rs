@@ -12,15 +12,15 @@ pub(super) const HEADING: &str =
 #[derive(Debug, Args)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct EventFilters {
-    /// Only events of this framework
+    /// Only events of this framework, by id or name
     #[arg(long, value_name = "ID")]
     framework: Vec<String>,
 
-    /// Only events of this task
+    /// Only events of this task, by id or name
     #[arg(long, value_name = "ID")]
     task: Vec<String>,
 
-    /// Only events of this agent; an id suffix such as S0 is enough
+    /// Only events of this agent, by id, id suffix such as S0, or hostname
     #[arg(long, value_name = "ID")]
     agent: Vec<String>,
 

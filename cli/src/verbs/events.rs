@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use replay::Line;
+use replay::{Filter, Line};
 use serde::Deserialize;
 
 use super::event_filters::{self, EventFilters};
 use super::{Masters, block_on};
-use crate::client::{AuditStreamError, Leader};
+use crate::client::{AuditStreamError, Leader, sendable};
 use crate::plain::escape_json;
 
 /// Delay before reconnecting.
@@ -25,7 +25,7 @@ lost connection resumes on another master without gaps or duplicates.
 Examples:
   mesolith events                                    # all retained events
   mesolith events --follow --event TaskUpdated,AgentUnreachable
-  mesolith events --agent S0 --cause DrainAgent
+  mesolith events --agent node-1 --cause DrainAgent
   mesolith events --from 1200 --follow --json | jq -r .event";
 
 /// Print or follow the cluster's events, from any journal index
@@ -90,9 +90,10 @@ impl Events {
     async fn print(&self, leader: &Leader) -> anyhow::Result<()> {
         let first = self.from.or((!self.follow).then_some(0));
         let mut progress = Progress { from: first, shown: 0 };
+        let filter = leader.resolve_filter(self.filters.filter(&self.event), self.follow).await?;
         let mut has_connected = false;
         loop {
-            match self.listen(leader, &mut progress, &mut has_connected).await {
+            match self.listen(leader, &filter, &mut progress, &mut has_connected).await {
                 Ok(End::Done) => return Ok(()),
                 Ok(End::Lost) => {}
                 Err(error) => match error.downcast_ref() {
@@ -113,11 +114,13 @@ impl Events {
     async fn listen(
         &self,
         leader: &Leader,
+        filter: &Filter,
         progress: &mut Progress,
         has_connected: &mut bool,
     ) -> anyhow::Result<End> {
-        let mut audit_stream =
-            leader.audit_stream(progress.from, &self.filters.filter(&self.event)).await?;
+        let sent = sendable(filter);
+        let is_filtered = sent == *filter;
+        let mut audit_stream = leader.audit_stream(progress.from, &sent).await?;
         *has_connected = true;
         let (mut duplicates, mut has_advanced) = (progress.shown, false);
         loop {
@@ -141,7 +144,9 @@ impl Events {
                 duplicates -= 1;
                 continue;
             }
-            if !self.show(&line)? {
+            let is_match = is_filtered
+                || filter.takes(&serde_json::from_str(&line).context("cannot decode an event")?);
+            if is_match && !self.show(&line)? {
                 return Ok(End::Done);
             }
             progress.show(head.index);

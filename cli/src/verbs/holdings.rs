@@ -77,6 +77,18 @@ pub(super) fn reserved_for(
     Ok(found)
 }
 
+/// Returns the persistence id, if the resource is a volume.
+pub(super) fn volume_id(resource: &Resource) -> Option<&String> {
+    Some(&resource.disk.as_ref()?.persistence.as_ref()?.id)
+}
+
+/// Returns the root of a resource's PATH or MOUNT disk, or `None` for the agent's root disk.
+pub(super) fn disk_root(resource: &Resource) -> Option<&str> {
+    let source = resource.disk.as_ref()?.source.as_ref()?;
+    let path = source.path.as_ref().and_then(|path| path.root.as_deref());
+    path.or_else(|| source.mount.as_ref()?.root.as_deref())
+}
+
 /// Returns the value of a scalar.
 pub(super) fn amount(resource: &Resource) -> f64 {
     resource.scalar.as_ref().map_or(0.0, |scalar| scalar.value)

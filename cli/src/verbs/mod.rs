@@ -34,10 +34,14 @@ mod task_find;
 mod task_kill;
 mod task_list;
 mod task_log;
+mod task_row;
 mod task_show;
+mod task_updates;
 mod volume;
+mod volume_list;
 
 use std::ffi::OsString;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -108,6 +112,8 @@ pub(crate) enum Verb {
     Migrate(migrate::Migrate),
     Completions(completions::Completions),
     Man(man::Man),
+    /// Print the version
+    Version,
     /// Print the reference of all commands and flags as Markdown
     #[command(hide = true)]
     Reference,
@@ -115,9 +121,11 @@ pub(crate) enum Verb {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Task {
+    #[command(visible_alias = "ls")]
     List(task_list::TaskList),
     Show(task_show::TaskShow),
     Kill(task_kill::TaskKill),
+    #[command(visible_alias = "logs")]
     Log(task_log::TaskLog),
     Exec(task_exec::TaskExec),
     Attach(task_attach::TaskAttach),
@@ -125,6 +133,7 @@ pub(crate) enum Task {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Framework {
+    #[command(visible_alias = "ls")]
     List(framework_list::FrameworkList),
     Explain(framework_explain::FrameworkExplain),
     Teardown(framework_teardown::FrameworkTeardown),
@@ -170,7 +179,7 @@ impl Arguments {
 /// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let command = flags::accept_booleans(Arguments::command());
-    let words = replay::supply_dir(words, &command);
+    let words = replay::supply_dir(words, &command, std::env::var_os("MESOLITH_MASTER"));
     let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
     let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
         Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
@@ -215,6 +224,10 @@ impl Verb {
             Self::Completions(verb) => verb.run(),
             Self::Man(verb) => verb.run(),
             Self::Migrate(verb) => verb.run(),
+            Self::Version => {
+                write!(io::stdout(), "{}", Arguments::command().render_version())?;
+                Ok(ExitCode::SUCCESS)
+            }
             Self::Reference => reference::run(),
         }
     }
@@ -409,6 +422,13 @@ mod tests {
             "mesolith task exec -i -u nobody -e A=b t cat --master x",
             "mesolith task attach t --no-stdin",
             "mesolith maintenance show",
+            "mesolith task logs t",
+            "mesolith task ls --wide",
+            "mesolith framework ls",
+            "mesolith agent ls",
+            "mesolith role ls",
+            "mesolith volume ls",
+            "mesolith version",
         ] {
             parse(line).expect(line);
         }

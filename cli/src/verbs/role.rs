@@ -48,6 +48,7 @@ pub(crate) struct Role {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// List roles
+    #[command(visible_alias = "ls")]
     List,
     /// Set a role's weight, guarantees or limits; omitted settings are unchanged
     Set(Set),

@@ -30,6 +30,11 @@ struct StateSummary {
     cluster: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct TablePage {
+    total: u64,
+}
+
 #[derive(Serialize)]
 struct Report {
     cluster: Option<String>,
@@ -39,6 +44,8 @@ struct Report {
     agents: Counts,
     frameworks: Counts,
     tasks: Counts,
+    /// How many running tasks fail their health check; unset if the master does not report it.
+    unhealthy_tasks: Option<u64>,
     completed_tasks: Counts,
     resources: Vec<Usage>,
 }
@@ -86,6 +93,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
         let lost = status.members.iter().filter(|it| it.unreachable_ms > Some(0)).count() as u64;
         Counts::from([("reachable", status.members.len() as u64 - lost), ("unreachable", lost)])
     });
+    let unhealthy_tasks = count_unhealthy_tasks(&Leader::among(only)).await;
     Ok(Report {
         cluster,
         leader,
@@ -93,6 +101,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
         agents: counts("slaves", &["active", "inactive", "unreachable"]),
         frameworks: counts("frameworks", &["active", "inactive"]),
         tasks: counts("tasks", &["staging", "starting", "running", "killing", "unreachable"]),
+        unhealthy_tasks,
         completed_tasks: counts(
             "tasks",
             &[
@@ -114,6 +123,19 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     })
 }
 
+/// No metric counts unhealthy tasks, so this queries the task table.
+async fn count_unhealthy_tasks(leader: &Leader) -> Option<u64> {
+    let newest = u64::MAX.to_string();
+    let parameters = [
+        ("state", "TASK_RUNNING"),
+        ("health", "unhealthy"),
+        ("limit", "1"),
+        ("min_index", &newest),
+    ];
+    let parameters = parameters.map(|(name, value)| (name, value.to_owned()));
+    Some(leader.query::<TablePage>("tasks", &parameters).await.ok()?.total)
+}
+
 fn list(counts: &Counts) -> String {
     let present = counts.iter().filter(|(_, count)| **count > 0);
     let parts: Vec<_> = present.map(|(state, count)| format!("{count} {state}")).collect();
@@ -122,6 +144,8 @@ fn list(counts: &Counts) -> String {
 
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unhealthy = self.unhealthy_tasks.filter(|count| *count > 0);
+        let unhealthy = unhealthy.map(|count| format!(" ({count} unhealthy)")).unwrap_or_default();
         details::fields(
             out,
             &[
@@ -130,7 +154,7 @@ impl fmt::Display for Report {
                 ("Masters", &self.masters.as_ref().map(list).unwrap_or_default()),
                 ("Agents", &list(&self.agents)),
                 ("Frameworks", &list(&self.frameworks)),
-                ("Tasks", &list(&self.tasks)),
+                ("Tasks", &(list(&self.tasks) + &unhealthy)),
                 ("Completed", &list(&self.completed_tasks)),
             ],
         )?;

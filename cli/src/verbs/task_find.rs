@@ -1,5 +1,7 @@
 //! Resolves a task id or prefix to the task and its agent's address.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, bail};
 use clap::Args;
 use protocol::v1::master::call::Type;
@@ -8,6 +10,9 @@ use replay::Unknown;
 
 use super::Masters;
 use crate::client::{Address, Leader};
+
+/// Maximum number of ids listed for an ambiguous name.
+const LISTED_MAX: usize = 10;
 
 /// The arguments that select one task.
 #[derive(Debug, Args)]
@@ -60,9 +65,19 @@ fn choose(requested: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool
     let (completed, active): (Vec<_>, Vec<_>) = all.iter().filter(is_match).partition(|it| it.1);
     let matches = if active.is_empty() { completed } else { active };
     let is_exact = all.iter().any(|(task, _)| id(task) == requested);
-    let name = match matches[..] {
-        [(only, _)] if !is_exact && !requested.is_empty() => id(only),
-        _ => requested.to_owned(),
+    let ids: BTreeSet<_> = matches.iter().map(|(task, _)| id(task)).collect();
+    let name = match ids.first().filter(|_| !is_exact && !requested.is_empty()) {
+        Some(only) if ids.len() == 1 => only.clone(),
+        Some(_) => {
+            let listed: Vec<_> = ids.iter().take(LISTED_MAX).map(String::as_str).collect();
+            let more = if ids.len() > LISTED_MAX { ", …" } else { "" };
+            bail!(
+                "'{requested}' is ambiguous: it matches {} tasks; use one of {}{more}",
+                ids.len(),
+                listed.join(", ")
+            );
+        }
+        None => requested.to_owned(),
     };
     let near = || replay::near(requested, all.iter().map(|(task, _)| task.task_id.value.as_str()));
     if !all.iter().any(|(task, _)| id(task) == name) {
@@ -124,8 +139,10 @@ mod tests {
         check("web", &["web/G"], &["web/F"], Ok(("web", false)));
         check("ol", &["web/F"], &["old/F"], Ok(("old", true)));
         check("old", &["older/F"], &["old/F"], Ok(("old", true)));
-        let unknown = "unknown task 'web' in this cluster; did you mean web-1 or web-2?";
-        check("web", &["web-1/F", "web-2/F"], &[], Err(unknown));
+        let ambiguous = "'web' is ambiguous: it matches 2 tasks; use one of web-1, web-2";
+        check("web", &["web-1/F", "web-2/F"], &[], Err(ambiguous));
+        let unknown = "unknown task 'wev' in this cluster; did you mean web-1 or web-2?";
+        check("wev", &["web-1/F", "web-2/F"], &[], Err(unknown));
         check("x", &["web/F"], &[], Err("unknown task 'x' in this cluster"));
         check("", &["web/F"], &[], Err("unknown task '' in this cluster"));
         let several = "the task id is ambiguous: pass --framework with one of F, G";

@@ -6,16 +6,18 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use protocol::v1::master::Call;
 use protocol::v1::master::call::{CreateVolumes, DestroyVolumes, GrowVolume, ShrinkVolume, Type};
-use protocol::v1::resource::disk_info::{Persistence, Source};
+use protocol::v1::resource::disk_info::Persistence;
 use protocol::v1::resource::{DiskInfo, ReservationInfo, SharedInfo};
 use protocol::v1::value::Scalar;
 use protocol::v1::{self, Resource};
-use serde::Serialize;
 
+use super::holdings::{disk_root, volume_id};
 use super::outcome::Waiting;
+use super::volume_list::{VolumeRow, add_users, rows};
 use super::{Masters, block_on, holdings, resolve_agents};
 use crate::client::{self, Leader};
-use crate::table::{self, Row, or_dash};
+use crate::say::say;
+use crate::table;
 
 const EXAMPLES: &str = "\
 A persistent volume is created from reserved disk space. Its data outlives the tasks that use it.
@@ -45,6 +47,7 @@ pub(crate) struct Volume {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// List volumes
+    #[command(visible_alias = "ls")]
     List {
         /// Only this agent
         #[arg(value_name = "AGENT")]
@@ -118,40 +121,14 @@ fn megabytes(text: &str) -> Result<f64, String> {
     }
 }
 
-#[derive(Debug, PartialEq, Serialize)]
-struct VolumeRow {
-    agent_id: String,
-    role: String,
-    volume_id: String,
-    /// In MB.
-    size: f64,
-    path: String,
-    /// The root of its PATH or MOUNT disk; empty for the agent's root disk.
-    disk: String,
-    shared: bool,
-}
-
-impl Row for VolumeRow {
-    const HEADINGS: &'static [&'static str] =
-        &["AGENT", "ROLE", "VOLUME", "MB", "PATH", "DISK", "SHARED"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![
-            self.agent_id.clone(),
-            or_dash(&self.role),
-            self.volume_id.clone(),
-            self.size.to_string(),
-            or_dash(&self.path),
-            or_dash(&self.disk),
-            if self.shared { "yes" } else { "no" }.into(),
-        ]
-    }
-}
-
 impl Volume {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let leader = resolve_agents(self.masters.leader(), self.verb.agent_id())?;
-        let rows = block_on(self.verb.apply(&leader)).context("volume command failed")?;
+        let mut rows = block_on(self.verb.apply(&leader)).context("volume command failed")?;
+        // A change has already been applied, so a failure to add details must not look like its failure.
+        if let Err(error) = block_on(add_users(&leader, &mut rows)) {
+            say(&format!("warning: cannot list the volumes' hosts and tasks: {error:#}"));
+        }
         table::print(&rows, self.json).context("cannot print volumes")?;
         Ok(ExitCode::SUCCESS)
     }
@@ -212,7 +189,7 @@ impl Verb {
             Self::Grow { by, .. } => {
                 let volume = target.find(held)?;
                 let role = holdings::reservation(&volume).map(|it| it.role().to_owned());
-                let addition = space(held, &role.unwrap_or_default(), *by, root(&volume))?;
+                let addition = space(held, &role.unwrap_or_default(), *by, disk_root(&volume))?;
                 let agent_id = Some(agent_id);
                 call.grow_volume = Some(GrowVolume { agent_id, volume, addition });
                 Type::GrowVolume
@@ -237,7 +214,7 @@ impl Target {
     fn find(&self, held: &[Resource]) -> anyhow::Result<Resource> {
         let is_match = |resource: &&Resource| {
             let role = holdings::reservation(resource).map(ReservationInfo::role);
-            id(resource) == Some(&self.volume_id)
+            volume_id(resource) == Some(&self.volume_id)
                 && self.role.as_ref().is_none_or(|wanted| role == Some(wanted))
         };
         let mut found = held.iter().filter(is_match);
@@ -256,8 +233,8 @@ impl Target {
 fn space(held: &[Resource], role: &str, size: f64, disk: Option<&str>) -> anyhow::Result<Resource> {
     let is_match = |resource: &&Resource| {
         resource.name == "disk"
-            && id(resource).is_none()
-            && root(resource) == disk
+            && volume_id(resource).is_none()
+            && disk_root(resource) == disk
             && holdings::reservation(resource).is_some_and(|it| it.role() == role)
             && holdings::amount(resource) >= size
     };
@@ -282,40 +259,11 @@ fn volume(space: Resource, id: &str, path: &str, shared: bool) -> Resource {
     Resource { disk: Some(disk), shared, ..space }
 }
 
-/// Returns the persistence id, if the resource is a volume.
-fn id(resource: &Resource) -> Option<&String> {
-    Some(&resource.disk.as_ref()?.persistence.as_ref()?.id)
-}
-
-/// Returns the root of a resource's PATH or MOUNT disk, or `None` for the agent's root disk.
-fn root(resource: &Resource) -> Option<&str> {
-    let source: &Source = resource.disk.as_ref()?.source.as_ref()?;
-    let path = source.path.as_ref().and_then(|path| path.root.as_deref());
-    path.or_else(|| source.mount.as_ref()?.root.as_deref())
-}
-
-fn rows(agent_id: &str, held: &[Resource]) -> Vec<VolumeRow> {
-    let row = |resource: &Resource| {
-        let mount = resource.disk.as_ref()?.volume.as_ref();
-        Some(VolumeRow {
-            agent_id: agent_id.to_owned(),
-            role: holdings::reservation(resource)
-                .map(|it| it.role().to_owned())
-                .unwrap_or_default(),
-            volume_id: id(resource)?.clone(),
-            size: holdings::amount(resource),
-            path: mount.map(|it| it.container_path.clone()).unwrap_or_default(),
-            disk: root(resource).unwrap_or_default().to_owned(),
-            shared: resource.shared.is_some(),
-        })
-    };
-    held.iter().filter_map(row).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::holdings::tests::reserved;
     use super::*;
+    use crate::table::Row;
 
     fn target(role: Option<&str>) -> Target {
         let role = role.map(str::to_owned);
@@ -351,7 +299,7 @@ mod tests {
             space(&held(), role, size, disk).expect_err("none");
         }
         let shown: Vec<_> = rows("S0", &held()).iter().map(|row| row.cells().join(" ")).collect();
-        assert_eq!(shown, ["S0 a v 64 data - no", "S0 b v 64 data - no"]);
+        assert_eq!(shown, ["S0 a v 64 data - no - -", "S0 b v 64 data - no - -"]);
     }
 
     #[test]

@@ -13,7 +13,9 @@ use replay::{Bookmark, Field, Filter, Follow, Journal, Moment, Newer};
 use super::printer::{Form, Printer};
 use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
+use crate::client::{can_appear, sendable};
 use crate::say::{chain, say};
+use crate::verbs::block_on;
 use crate::verbs::event_filters::{self, EventFilters};
 
 /// Minimum interval between polls.
@@ -90,9 +92,11 @@ impl Log {
 
     pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
         anyhow::ensure!(!self.follow, "--follow requires DIR; use `mesolith events --follow`");
-        let filter = self.filters.filter(&self.event);
+        let filter =
+            block_on(remote.leader().resolve_filter(self.filters.filter(&self.event), false))?;
+        let sent = sendable(&filter);
         let mut parameters: Vec<_> =
-            filter.asked().map(|(field, name)| (field.name(), name.to_owned())).collect();
+            sent.asked().map(|(field, name)| (field.name(), name.to_owned())).collect();
         parameters.extend(self.from.map(|it| ("from", moment(it))));
         parameters.extend(self.to.map(|it| ("to", moment(it))));
         parameters.extend(self.last.map(|_| ("order", "desc".to_owned())));
@@ -101,8 +105,9 @@ impl Log {
         let (mut printer, mut newest, mut next) =
             (Printer::new(self.form())?, Vec::new(), Some(String::new()));
         while let Some(cursor) = next.filter(|_| newest.len() < wanted) {
-            let page: Page =
+            let mut page: Page =
                 remote.get("log", &[&parameters[..], &[("cursor", cursor)]].concat())?;
+            page.items.retain(|line| sent == filter || filter.takes(line));
             if self.last.is_some() {
                 newest.extend(page.items);
             } else {
@@ -150,7 +155,7 @@ impl Log {
             0..=0
         };
         let range = (*next).max(*range.start())..=*range.end();
-        let (start, filter) = (*range.start(), self.filters.filter(&self.event));
+        let (start, filter) = (*range.start(), self.resolve_filter(journal)?);
         warn_about_pruning(journal, start, &filter);
         for (first, last) in journal.gaps().filter(|gap| range.contains(&gap.1)) {
             say(&format!("no file holds entries {first} to {last}"));
@@ -173,16 +178,23 @@ impl Log {
         if self.follow {
             return Ok(bookmark);
         }
-        if printer.is_unused()
-            && let Some(unknown) = replay::unknown(journal, &filter)?
-        {
-            return Err(unknown.into());
-        }
         // Skip the notice if `warn_about_pruning` has printed it.
         if printer.is_unused() && journal.first() > 1 && start >= journal.first() {
             say(&format!("entries before {} have been pruned", journal.first()));
         }
         Ok(bookmark)
+    }
+
+    /// Replaces names with ids, and fails on a value that matches nothing and cannot appear later.
+    fn resolve_filter(&self, journal: &Journal) -> anyhow::Result<Filter> {
+        let resolved = history::resolve::in_history(journal, &self.filters.filter(&self.event))?;
+        for unknown in resolved.unknown {
+            if !(self.follow && can_appear(unknown.what)) {
+                return Err(unknown.into());
+            }
+            say(&format!("warning: {unknown}"));
+        }
+        Ok(resolved.filter)
     }
 
     /// Prints new entries until stdout is closed.

@@ -1,6 +1,7 @@
 //! `--master`: reads the history through a master's API instead of from a directory.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use replay::Moment;
@@ -13,6 +14,7 @@ use crate::verbs::block_on;
 
 /// Items per request.
 pub(super) const PAGE: usize = 10_000;
+const REMOTE_VERBS: [&str; 6] = ["log", "show", "state", "diff", "why", "why-not"];
 
 #[derive(Debug, Args)]
 pub(super) struct Remote {
@@ -20,7 +22,8 @@ pub(super) struct Remote {
     #[command(flatten)]
     _security: RemoteSecurity,
 
-    /// Query a running master and omit DIR (log, show, state, diff, why and why-not)
+    /// Query a running master and omit DIR (log, show, state, diff, why and why-not) [default without DIR:
+    /// `MESOLITH_MASTER`]
     #[arg(
         long = "master",
         global = true,
@@ -67,18 +70,37 @@ pub(super) struct Listing<T> {
     pub(super) items: Vec<T>,
 }
 
-/// Fills in DIR if `--master` replaces it: clap cannot omit the first of several positional arguments.
-pub(in crate::verbs) fn supply_dir(mut words: Vec<OsString>, command: &Command) -> Vec<OsString> {
+/// Fills in DIR if `--master` replaces it: clap cannot omit the first of several positional arguments. Without
+/// DIR and `--master`, the master is `default_master`.
+pub(in crate::verbs) fn supply_dir(
+    mut words: Vec<OsString>,
+    command: &Command,
+    default_master: Option<OsString>,
+) -> Vec<OsString> {
     let subcommand = |of: &Command, from: usize| {
         (from..words.len()).find(|at| of.find_subcommand(&words[*at]).is_some())
     };
     let replay = subcommand(command, 1).filter(|at| words[*at] == "replay");
     let verb = replay.and_then(|at| subcommand(command.find_subcommand("replay")?, at + 1));
-    let mut flags = words.iter().filter_map(|it| it.to_str()).take_while(|it| *it != "--");
-    if let Some(verb) = verb.filter(|_| flags.any(|it| it.split('=').next() == Some("--master"))) {
+    let Some(verb) = verb else { return words };
+    let is_master_flag =
+        |word: &OsString| word.to_string_lossy().split('=').next() == Some("--master");
+    if words.iter().take_while(|it| *it != "--").any(is_master_flag) {
         words.insert(verb + 1, "-".into());
+        return words;
     }
-    words
+    // `why DIR` and `diff DIR POINT` would also parse with DIR taken as a task or a point.
+    let is_dir = |word: &OsString| {
+        (words[verb] == "diff" || word.to_string_lossy().contains('/')) && Path::new(word).is_dir()
+    };
+    let can_be_remote =
+        REMOTE_VERBS.iter().any(|it| words[verb] == *it) && !words[verb + 1..].iter().any(is_dir);
+    let Some(master) = default_master.filter(|it| can_be_remote && !it.is_empty()) else {
+        return words;
+    };
+    let mut remote = words.clone();
+    remote.splice(verb..=verb, [words[verb].clone(), "-".into(), "--master".into(), master]);
+    if command.clone().try_get_matches_from(&remote).is_ok() { remote } else { words }
 }
 
 pub(super) fn moment(moment: Moment) -> String {
@@ -94,12 +116,16 @@ impl Remote {
         !self.masters.is_empty()
     }
 
+    pub(super) fn leader(&self) -> Leader {
+        Leader::new(self.masters.clone())
+    }
+
     pub(super) fn get<T: DeserializeOwned>(
         &self,
         endpoint: &str,
         parameters: &[(&str, String)],
     ) -> anyhow::Result<T> {
-        block_on(Leader::new(self.masters.clone()).query(endpoint, parameters))
+        block_on(self.leader().query(endpoint, parameters))
     }
 
     /// Fetches all pages of the state at `to`, or of its changes since `from`.
@@ -127,5 +153,32 @@ impl Remote {
             all.items.extend(page(from, Moment::Index(all.after.index), offset)?.items);
         }
         Ok(all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn default_master_applies_only_without_dir() {
+        let command = crate::verbs::Arguments::command();
+        for (line, expected) in [
+            ("why web", "why - --master m:1 web"),
+            ("log --task web", "log - --master m:1 --task web"),
+            ("diff 10 now", "diff - --master m:1 10 now"),
+            ("why web --master x", "why - web --master x"),
+            ("why /no/such web", "why /no/such web"),
+            ("log relative", "log relative"),
+            ("why /", "why /"),
+            ("diff . 10", "diff . 10"),
+            ("verify", "verify"),
+        ] {
+            let words = ["mesolith", "replay"].into_iter().chain(line.split(' ')).map(Into::into);
+            let words = supply_dir(words.collect(), &command, Some("m:1".into()));
+            assert_eq!(words[2..].join(" ".as_ref()), expected);
+        }
     }
 }

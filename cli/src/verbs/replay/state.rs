@@ -1,9 +1,10 @@
 //! `mesolith replay state`: prints the cluster state at any point.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
 
 use clap::Args;
+use history::resolve::replace_names;
 use protocol::v1::master::Response;
 use protocol::v1::master::response::{GetState, Type};
 use replay::{Fact, Facts, Field, Filter, Journal, Kind, Moment, Past, PastError, Unknown};
@@ -26,15 +27,15 @@ pub(super) struct State {
     #[arg(long, value_name = "INDEX|TIME", default_value = "now")]
     at: Moment,
 
-    /// Only this framework and its tasks, executors and offers
+    /// Only this framework, by id or name, and its tasks, executors and offers
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
-    /// Only this task
+    /// Only this task, by id or name
     #[arg(long, value_name = "ID")]
     task: Option<String>,
 
-    /// Only this agent and the items on it; an id suffix such as S0 is enough
+    /// Only this agent, by id, id suffix such as S0, or hostname, and the items on it
     #[arg(long, value_name = "ID")]
     agent: Option<String>,
 
@@ -94,7 +95,7 @@ impl State {
         place: &Place,
         get_state: impl FnOnce() -> anyhow::Result<GetState>,
     ) -> anyhow::Result<()> {
-        let filter = self.filter();
+        let filter = replace_names(&self.filter(), |field, name| ids_named(&rows, field, name));
         if self.json && filter.is_empty() {
             return Ok(table::print_object(&to_response(get_state()?))?);
         }
@@ -148,6 +149,24 @@ impl State {
         };
         asked.into_iter().fold(Filter::default(), with)
     }
+}
+
+/// Returns the ids of the items that have this name or hostname, or none if the name is itself an id.
+fn ids_named(rows: &Rows, field: Field, name: &str) -> BTreeSet<String> {
+    let (kind, key) = match field {
+        Field::Framework => (Kind::Framework, "name"),
+        Field::Task => (Kind::Task, "name"),
+        Field::Agent => (Kind::Agent, "hostname"),
+        _ => return BTreeSet::new(),
+    };
+    let items = || rows.get(&kind).into_iter().flatten();
+    if items().flat_map(|row| field.named(row)).any(|id| field.is_asked(name, id)) {
+        return BTreeSet::new();
+    }
+    let is_name =
+        |it: &String| it == name || (kind == Kind::Agent && it.eq_ignore_ascii_case(name));
+    let named = items().filter(|row| row.get(key).is_some_and(|it| it.texts().iter().any(is_name)));
+    named.flat_map(|row| field.named(row)).map(str::to_owned).collect()
 }
 
 /// Returns the error for the first filter value that matches nothing.

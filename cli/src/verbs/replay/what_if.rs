@@ -52,7 +52,7 @@ pub(super) struct WhatIf {
     #[arg(long, value_name = "ROLE=QUANTITIES", value_parser = of_role)]
     limit: Vec<(String, Amounts)>,
 
-    /// Remove an agent and reschedule its tasks (repeatable)
+    /// Remove an agent, by id or hostname, and reschedule its tasks (repeatable)
     #[arg(long, value_name = "ID")]
     without_agent: Vec<String>,
 

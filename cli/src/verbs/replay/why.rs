@@ -10,6 +10,7 @@ use crate::table;
 const EXAMPLES: &str = "\
 Examples:
   mesolith replay why DIR web-1
+  mesolith replay why web-1   # with --master or MESOLITH_MASTER
   mesolith replay why DIR web-1 --framework 3f0c…-0002 --at 2026-11-20T14:02:03Z
   mesolith replay why DIR web-1 --json | jq -r .ending";
 
@@ -19,10 +20,10 @@ pub(super) struct Why {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// Task id
+    /// Task id, or a unique task name
     task: String,
 
-    /// Framework id, if several frameworks used this task id
+    /// Framework id or name, if several frameworks used this task id
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 

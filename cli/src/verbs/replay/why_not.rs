@@ -25,7 +25,7 @@ pub(super) struct Question {
     #[command(flatten)]
     pub(super) source: Source,
 
-    /// Framework id [default: the framework of --task]
+    /// Framework id or name [default: the framework of --task]
     #[arg(long, value_name = "ID", required_unless_present = "task")]
     framework: Option<String>,
 
