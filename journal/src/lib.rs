@@ -21,6 +21,7 @@ mod tests;
 
 pub use compat::*;
 pub use raft::closed_entries::serve_closed_entries;
+pub use raft::cluster_clock::ClusterClock;
 pub use raft::leader_contact::LeaderContact;
 pub use raft::leadership::Leadership;
 pub use raft::membership::ChangeError;

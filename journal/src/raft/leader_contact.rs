@@ -41,6 +41,12 @@ impl LeaderContact {
         self.lock().leader.is_some_and(|(_, _, at)| runtime::elapsed(at) < VALID_FOR)
     }
 
+    /// Returns the latest leader if its term is after `term`. openraft does not report that leader until its vote is on
+    /// disk, which takes arbitrarily long if the disk hangs.
+    pub(crate) fn leader_after(&self, term: u64) -> Option<u64> {
+        self.lock().leader.filter(|(latest, _, _)| *latest > term).map(|(_, node, _)| node)
+    }
+
     /// Returns the members as of the last Raft instance.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
         self.lock().members.clone()

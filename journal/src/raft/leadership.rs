@@ -62,6 +62,9 @@ pub(crate) async fn watch(
         if let Err(reason) = &now.running_state {
             return ExitReason::Failed(Report(reason).to_string());
         }
+        if let Some(reason) = core.superseded.borrow().clone() {
+            return ExitReason::Failed(reason);
+        }
         if now.state == ServerState::Leader && core.gate.is_closed(now.current_term) {
             return ExitReason::TermOver;
         }
@@ -71,7 +74,9 @@ pub(crate) async fn watch(
             role.log(now.id);
         }
         let observed = async {
-            if now.state == ServerState::Leader {
+            if let Some(leader) = unpersisted_leader(core, &now) {
+                (Leadership::Follower { leader }, "another member was elected")
+            } else if now.state == ServerState::Leader {
                 as_leader(core, run, &now, publisher).await
             } else {
                 as_follower(core, run, &now).await
@@ -129,6 +134,16 @@ impl LeadershipPublisher {
             _ => tracing::info!(reason, "no leader is known"),
         }
     }
+}
+
+/// Returns this leader's successor, if openraft has not finished recording the new term.
+fn unpersisted_leader(
+    core: &JournalContext,
+    now: &RaftMetrics<TypeConfig>,
+) -> Option<(u64, String)> {
+    let node =
+        core.heard.leader_after(now.current_term).filter(|_| now.state == ServerState::Leader)?;
+    Some((node, now.membership_config.membership().get_node(&node)?.address.clone()))
 }
 
 async fn as_leader(

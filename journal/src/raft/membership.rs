@@ -45,6 +45,7 @@ fn name(leader: Option<&(u64, String)>) -> String {
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a transfer of leadership may take.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+const TRANSFER_POLL: Duration = Duration::from_millis(5);
 
 /// How long a read may wait for a majority.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -154,14 +155,19 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
     tracing::info!(term, to = node, "transferring leadership on request");
     let requested = raft.trigger().transfer_leader(node).await;
     requested.map_err(|error| ChangeError::Stopped(error.to_string()))?;
-    let wait = raft.wait(Some(TRANSFER_TIMEOUT));
-    let moved = wait.metrics(|metrics| metrics.current_leader == Some(node), "transfer").await;
-    if moved.is_err() {
-        core.gate.close(term);
+    let has_moved = || {
+        let leader = raft.metrics().borrow_watched().current_leader;
+        leader == Some(node) || core.heard.leader_after(term) == Some(node)
+    };
+    let deadline = runtime::now() + TRANSFER_TIMEOUT;
+    while !has_moved() {
+        if runtime::now() >= deadline {
+            core.gate.close(term);
+            return Err(ChangeError::TooLate("leadership was not transferred", TRANSFER_TIMEOUT));
+        }
+        runtime::sleep(TRANSFER_POLL).await;
     }
-    moved
-        .map(drop)
-        .map_err(|_| ChangeError::TooLate("leadership was not transferred", TRANSFER_TIMEOUT))
+    Ok(())
 }
 
 async fn add_learner(raft: &Raft, node: u64, member: Member) -> Change {

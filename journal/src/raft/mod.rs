@@ -2,7 +2,9 @@
 
 pub(crate) mod applier;
 pub(crate) mod closed_entries;
+pub(crate) mod cluster_clock;
 pub(crate) mod election;
+pub(crate) mod fingerprint;
 pub(crate) mod leader_contact;
 pub(crate) mod leadership;
 pub(crate) mod membership;

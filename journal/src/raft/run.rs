@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::raft::Raft;
 use crate::raft::applier::Applier;
+use crate::raft::cluster_clock::ClusterClock;
 use crate::raft::election::Elections;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::network::{Connection, Divergence, Network, Server};
@@ -44,6 +45,9 @@ pub(crate) struct JournalContext {
     /// The latest term in which this node began a leadership transfer. Voters do not honor the read lease then.
     pub(crate) transfer_term: AtomicU64,
     pub(crate) heard: LeaderContact,
+    pub(crate) clock: ClusterClock,
+    /// Why this quorum must not run again, once that is known.
+    pub(crate) superseded: watch::Sender<Option<String>>,
 }
 
 /// One run of openraft, from start to shutdown or failure.
@@ -185,6 +189,7 @@ impl JournalContext {
             heard: self.heard.clone(),
             elections: Elections::new(&self.config),
             auto_prune: self.network.auto_prune.clone(),
+            recovery_term: self.network.recovery_term.clone(),
         };
         Ok(RaftInstance { raft, replica, server })
     }

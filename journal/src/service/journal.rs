@@ -14,16 +14,18 @@ use futures::{StreamExt, stream};
 use tokio::sync::watch;
 
 use crate::raft::applier::Applier;
+use crate::raft::cluster_clock::ClusterClock;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::leadership::{Leadership, LeadershipPublisher, holds_read_lease, is_acknowledged};
 use crate::raft::membership::{self, ChangeError};
-use crate::raft::network::{Network, PeerHealth, PeerResponse, SnapshotResult, to_bytes};
+use crate::raft::network::{Network, PeerHealth, PeerResponse, SnapshotResult, is_check, to_bytes};
 use crate::raft::propose::{Completion, Outcome, Proposals};
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::raft::status::{MemberStatus, Status};
 use crate::runtime;
 use crate::service::backup::{self, BackupScope, BackupSource};
 use crate::service::maintenance;
+use crate::service::peer_check;
 use crate::service::readiness::ReadinessCheck;
 use crate::service::retention;
 use crate::service::scrub;
@@ -32,6 +34,7 @@ use crate::storage::identity::{self, Identity};
 use crate::storage::snapshot::Snapshots;
 use crate::storage::space::{AUTO_PRUNE, mark_auto_prune};
 use crate::storage::store::{Disk, RealDisk, Tail, WeakLog};
+use crate::storage::{clock_anchor, lineage};
 use crate::types::config::Config;
 use crate::types::error::OpenError;
 use crate::types::fault::Fault;
@@ -44,7 +47,7 @@ use crate::types::transport::{Frames, Transport};
 /// An open journal. Clones share it; [`shutdown`](Self::shutdown) ends it for all.
 #[derive(Clone)]
 pub struct Journal {
-    core: Arc<JournalContext>,
+    pub(super) core: Arc<JournalContext>,
     current: watch::Receiver<Option<RaftInstance>>,
     leadership: watch::Receiver<Leadership>,
     lease: Lease,
@@ -90,6 +93,7 @@ impl Journal {
     ) -> Result<Self, OpenError> {
         let raft_config = Arc::new(config.to_raft()?);
         backup::reject_backup(&config.dir)?;
+        lineage::reject_superseded(&config.dir)?;
         let identity = Identity::load_or_create(&config.dir)?;
         let lock = lock(&config.dir)?;
         if identity.node != 0 && identity.node != config.node {
@@ -109,7 +113,10 @@ impl Journal {
                 peers: PeerHealth::default(),
                 log: WeakLog::default(),
                 auto_prune: Arc::new(config.dir.join(AUTO_PRUNE).exists().into()),
+                recovery_term: Arc::new(lineage::recovery_term(&config.dir).into()),
             },
+            clock: ClusterClock::new(clock_anchor::load(&config.dir)),
+            superseded: watch::Sender::new(None),
             config,
             raft_config,
             disk,
@@ -206,6 +213,11 @@ impl Journal {
     /// Watches the index that the state machine has applied.
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.core.applied.subscribe()
+    }
+
+    /// Returns the time according to the majority of the members.
+    pub fn clock(&self) -> ClusterClock {
+        self.core.clock.clone()
     }
 
     /// Returns this member's identity.
@@ -352,6 +364,9 @@ impl Journal {
     /// Handles a peer's [`Peer::ask`](crate::Peer::ask).
     pub async fn handle_ask(&self, request: Bytes) -> Bytes {
         to_bytes(&match self.run() {
+            Ok(run) if is_check(&self.identity(), &request) => {
+                peer_check::response(&self.core, &run)
+            }
             Ok(run) => run.server.ask(&request).await,
             Err(error) => {
                 self.core.heard.record_request(&self.identity(), &request);
@@ -431,7 +446,7 @@ impl Journal {
         }
     }
 
-    fn run(&self) -> Result<RaftInstance, ChangeError> {
+    pub(super) fn run(&self) -> Result<RaftInstance, ChangeError> {
         let stopped = || match &*self.leadership.borrow() {
             Leadership::Stopped(reason) => ChangeError::Stopped(reason.clone()),
             _ => ChangeError::Stopped("restart in progress".into()),

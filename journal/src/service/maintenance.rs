@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 use crate::raft::election;
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
+use crate::service::peer_check::check_peers;
 use crate::service::retention::{Pruner, prunes_on_low_space, shortfall};
 use crate::service::scrub::scrub;
+use crate::storage::lineage;
 use crate::storage::space::{DiskSpace, allocate_reserve, mark_auto_prune};
 use crate::types::error::Report;
 
@@ -29,16 +31,18 @@ pub(crate) async fn run_tasks(core: Arc<JournalContext>, run: RaftInstance) {
             tokio::join!(maintain(&file_core, &file_run), scrub(&file_core, &file_run));
         }),
     );
-    tokio::join!(election::drive(&core, &run), files);
+    tokio::join!(election::drive(&core, &run), check_peers(&core, &run), files);
 }
 
 async fn maintain(core: &JournalContext, run: &RaftInstance) {
     let mut snapshot_at = run.replica.store.appended_bytes();
+    let mut recovery_term = lineage::recovery_term(core.dir());
     let (mut pruner, mut warned_at) = (Pruner::default(), None);
     loop {
         // Every step runs even if another fails: pruning frees the space that the others lack.
         let steps = [
             ("check disk space", check_space(core, run, &mut warned_at)),
+            ("save the recovery term", save_recovery_term(core, &mut recovery_term)),
             ("close a segment", close_segments(core, run).await),
             ("take a snapshot", snapshot_if_due(core, run, &mut snapshot_at).await),
             ("apply retention", pruner.prune(core, run).await),
@@ -80,6 +84,16 @@ fn check_space(
     }
     if core.network.auto_prune.load(Ordering::Relaxed) {
         mark_auto_prune(core.dir())?;
+    }
+    Ok(())
+}
+
+/// Saves the recovery term if a leader has sent a later one than `saved`.
+fn save_recovery_term(core: &JournalContext, saved: &mut u64) -> io::Result<()> {
+    let term = core.network.recovery_term.load(Ordering::Relaxed);
+    if term > *saved {
+        lineage::save_recovery_term(core.dir(), term)?;
+        *saved = term;
     }
     Ok(())
 }

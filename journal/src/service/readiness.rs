@@ -43,6 +43,11 @@ async fn check(core: &JournalContext, run: &RaftInstance, leadership: Leadership
     if DiskSpace::of(core.dir()).is_ok_and(DiskSpace::is_full) {
         return Err("the journal's disk is full".into());
     }
+    let pending = run.replica.store.write_pending_for();
+    if pending > core.config.quorum_timeout() {
+        let seconds = pending.as_secs();
+        return Err(format!("the journal's disk has not completed a write for {seconds} s"));
+    }
     let leader = match leadership {
         Leadership::Leader { .. } => return run.server.can_commit().await,
         Leadership::Follower { leader: (node, _) } => core.connect(run, node),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use openraft::storage::RaftLogStorage;
 
@@ -38,7 +38,9 @@ impl Pruner {
         let store = &run.replica.store;
         let segments = store.history().segments();
         let segments: Vec<&Segment> = segments.iter().map(AsRef::as_ref).collect();
-        let expired = self.select(core, &segments)?.filter(|index| *index >= store.first());
+        // Nothing expires by age until a majority has agreed on the time.
+        let now = core.clock.agreed().unwrap_or(UNIX_EPOCH);
+        let expired = self.select(core, &segments, now)?.filter(|index| *index >= store.first());
         if let Some(index) = expired {
             if core.config.archive_dir.is_some() {
                 // Repair now: peers may be about to prune the same entries.
@@ -66,10 +68,15 @@ impl Pruner {
     }
 
     /// Returns the index up to which history is to be pruned.
-    fn select(&mut self, core: &JournalContext, segments: &[&Segment]) -> io::Result<Option<u64>> {
+    fn select(
+        &mut self,
+        core: &JournalContext,
+        segments: &[&Segment],
+        now: SystemTime,
+    ) -> io::Result<Option<u64>> {
         let Some(snapshot) = core.snapshots.newest() else { return Ok(None) };
         let snapshot = snapshot.header.mark.index;
-        let now = runtime::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
         let by_policy = last_expired(&core.config.retention, segments, snapshot, now);
         let needed_bytes = shortfall(core)?;
         if needed_bytes == 0 {
@@ -104,7 +111,8 @@ impl Pruner {
         }
         let paths = history::paths(core.dir()).map_err(io::Error::other)?;
         let segments: Vec<_> = paths.iter().filter_map(|path| Segment::open(path).ok()).collect();
-        let expired = self.select(core, &segments.iter().collect::<Vec<_>>())?;
+        let now = core.clock.agreed().unwrap_or_else(runtime::wall_clock);
+        let expired = self.select(core, &segments.iter().collect::<Vec<_>>(), now)?;
         // Otherwise the reserve is kept for a restart with a retention flag.
         if expired.is_some() {
             release_reserve(core.dir())?;

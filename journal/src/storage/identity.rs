@@ -36,6 +36,9 @@ struct IdentityFile {
 
 pub(crate) const FILE: &str = "identity";
 
+/// The remedy for a corrupt identity.
+const REMEDY: &str = "Restore the file from a copy of this member's directory, or start this master with --join \
+    and an empty --work-dir and run `mesolith quorum replace`";
 /// The format of a directory whose entries may be unreadable to a version that only accepts [`FORMAT`].
 const FENCED_FORMAT: u32 = 3;
 /// The format of a directory whose entries and snapshots may have parts that earlier versions would skip.
@@ -85,7 +88,7 @@ impl Identity {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(OpenError::io(&path)(error)),
         };
-        let damaged = |what: String| OpenError::damaged(&path, what);
+        let damaged = |what: String| OpenError::damaged(&path, format!("{what}. {REMEDY}"));
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
@@ -170,8 +173,18 @@ pub(crate) fn read(identity: &RwLock<Identity>) -> Identity {
     identity.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
+/// Appends a checksum to the content of a one-line file.
+pub(super) fn with_checksum(text: &str) -> String {
+    format!("{text} {}\n", &blake3::hash(text.as_bytes()).to_hex()[..16])
+}
+
+/// Returns the content of a one-line file if its checksum matches.
+pub(super) fn without_checksum(line: &str) -> Option<&str> {
+    line.rsplit_once(' ').map(|(text, _)| text).filter(|text| with_checksum(text) == line)
+}
+
 /// Replaces a file atomically and durably.
-fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = private().truncate(true).open(&temporary)?;
     file.write_all(bytes)?;
@@ -237,7 +250,7 @@ mod tests {
     #[test]
     fn foreign_and_corrupt_directories_are_rejected() {
         check_rejected(|dir| fs::write(dir.join("diary"), "dear").expect("written"), "no journal");
-        check_rejected(|dir| fs::write(dir.join(FILE), "dear").expect("written"), "corrupt");
+        check_rejected(|dir| fs::write(dir.join(FILE), "dear").expect("written"), "quorum replace");
         check_rejected(
             |dir| {
                 let mut identity = Identity::load_or_create(dir).expect("created");

@@ -4,7 +4,8 @@ use std::fs::OpenOptions;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use redb::backends::FileBackend;
 use redb::{Database, DatabaseError, StorageBackend};
@@ -16,13 +17,14 @@ use crate::Disk;
 #[derive(Clone, Debug)]
 pub struct FailingDisk {
     left: Arc<AtomicU64>,
+    is_frozen: Arc<AtomicBool>,
     kind: io::ErrorKind,
 }
 
 impl FailingDisk {
     /// Creates a disk that fails with `kind` after [`fail_after`](Self::fail_after) is called.
     pub fn new(kind: io::ErrorKind) -> Self {
-        Self { left: Arc::new(AtomicU64::new(u64::MAX)), kind }
+        Self { left: Arc::new(AtomicU64::new(u64::MAX)), is_frozen: Arc::default(), kind }
     }
 
     /// Fails after `count` more writes and syncs.
@@ -30,13 +32,27 @@ impl FailingDisk {
         self.left.store(count, Ordering::SeqCst);
     }
 
-    /// Stops failing.
+    /// Blocks all writes and syncs, like a frozen filesystem.
+    pub fn freeze(&self) {
+        self.is_frozen.store(true, Ordering::SeqCst);
+    }
+
+    /// Stops failing and blocking.
     pub fn heal(&self) {
+        self.is_frozen.store(false, Ordering::SeqCst);
         self.left.store(u64::MAX, Ordering::SeqCst);
     }
 
     /// Counts one operation. Returns how many were left, which is 0 once the disk has failed.
     fn spend(&self) -> u64 {
+        // A test that has panicked must not hang in the destructor that joins the writer.
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while self.is_frozen.load(Ordering::SeqCst) {
+            if Instant::now() > deadline {
+                self.heal();
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
         let spend = |left: u64| (left != u64::MAX).then(|| left.saturating_sub(1));
         match self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, spend) {
             Ok(left) => left,

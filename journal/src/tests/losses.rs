@@ -371,3 +371,17 @@ async fn a_corrupt_segment_is_rebuilt_from_the_tail() {
     quorum.stop(1).await;
     check_intact(&dir, 10);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrupt_write_marker_is_rewritten_at_startup() {
+    let mut quorum = Quorum::form(1, |_| {}).await;
+    quorum.commit(0..10).await;
+    for length in [3, 16, 4096] {
+        quorum.stop(1).await;
+        fs::write(quorum.dir(1).join("written"), vec![7; length]).expect("written");
+        Reader::open(quorum.dir(1)).expect("opened").verify().expect_err("corrupt");
+        quorum.start(1).await.expect("started");
+        quorum.stop(1).await;
+        check_intact(quorum.dir(1), 10);
+    }
+}

@@ -14,4 +14,5 @@ mod malformed;
 mod members;
 mod repair;
 mod suite;
+mod superseded;
 mod timing;

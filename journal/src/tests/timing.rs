@@ -62,3 +62,26 @@ async fn a_follower_is_not_ready_while_its_leader_lacks_a_majority() {
     tokio::time::sleep(Duration::from_millis(150)).await;
     assert!(follower.ready().await.expect_err("not ready").contains("no majority"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_hangs_is_not_ready_and_can_transfer_leadership() {
+    let quorum = Quorum::form(3, |_| {}).await;
+    quorum.commit([0]).await;
+    let (frozen, _) = quorum.leader().await;
+    let (node, next) = (&quorum.nodes[&frozen], frozen % 3 + 1);
+    node.disk.freeze();
+    quorum.commit([1]).await;
+    let cause = loop {
+        match node.journal.ready().await {
+            Ok(()) => tokio::time::sleep(Duration::from_millis(50)).await,
+            Err(cause) => break cause,
+        }
+    };
+    assert!(cause.contains("disk has not completed a write"), "{cause}");
+    node.journal.transfer(next).await.expect("transferred");
+    let follows = || matches!(*node.journal.leadership().borrow(), Leadership::Follower { .. });
+    eventually("the old leader to follow", || follows().then_some(())).await;
+    quorum.commit([2]).await;
+    node.disk.heal();
+    quorum.agree(0..3).await;
+}

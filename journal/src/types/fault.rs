@@ -40,6 +40,10 @@ impl Fault {
         self.report(Reason::Raft(format!("fatal Raft error: {error}")));
     }
 
+    pub(crate) fn report_superseded(&self, reason: &str) {
+        self.report(Reason::Raft(reason.to_owned()));
+    }
+
     pub(crate) fn get(&self) -> Option<Reason> {
         self.lock().clone()
     }

@@ -1,6 +1,7 @@
 //! Entries, errors, configuration and the traits that users of the journal implement.
 
 pub(crate) mod chain;
+pub(crate) mod clock;
 pub(crate) mod config;
 pub(crate) mod entry;
 pub(crate) mod error;

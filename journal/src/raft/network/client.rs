@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ pub(crate) struct Network {
     pub(crate) log: WeakLog,
     /// Whether the cluster prunes on low disk space by default.
     pub(crate) auto_prune: Arc<AtomicBool>,
+    /// The term of the latest recovery, or 0.
+    pub(crate) recovery_term: Arc<AtomicU64>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -66,6 +68,7 @@ impl Network {
             node,
             incarnation: member.incarnation.as_str().into(),
             auto_prune: self.auto_prune.clone(),
+            recovery_term: self.recovery_term.clone(),
         };
         Connection { peer, address, log: self.log.clone(), peers: self.peers.clone() }
     }
@@ -85,6 +88,7 @@ struct Address {
     node: u64,
     incarnation: Arc<str>,
     auto_prune: Arc<AtomicBool>,
+    recovery_term: Arc<AtomicU64>,
 }
 
 impl Address {
@@ -95,6 +99,7 @@ impl Address {
             incarnation: self.incarnation.to_string(),
             hash: hash.map(|hash| hash.0.to_vec()),
             auto_prune: self.auto_prune.load(Ordering::Relaxed),
+            recovery_term: self.recovery_term.load(Ordering::Relaxed),
             body,
         })
     }
@@ -125,6 +130,13 @@ impl Connection {
             self.peers.record_round_trip(node, runtime::elapsed(sent));
         }
         decode(&reply?)
+    }
+
+    /// Sends a [`PeerRequest::Check`]. Its result is not recorded as the peer's health: a member that takes no part in
+    /// Raft responds too.
+    pub(crate) async fn check(&self) -> Result<PeerResponse, TransportError> {
+        let request = self.address.seal(encode(&PeerRequest::Check)?.into(), None)?;
+        decode(&self.peer.ask(request).await?)
     }
 
     async fn call(&self, ask: PeerRequest, option: &RPCOption) -> Rpc<PeerResponse> {
@@ -319,7 +331,14 @@ mod tests {
         let identity = Arc::new(RwLock::new(identity));
         let log = WeakLog::default();
         let (transport, peers) = (Arc::new(down.clone()), PeerHealth::default());
-        let network = Network { transport, identity, peers, log, auto_prune: Arc::default() };
+        let network = Network {
+            transport,
+            identity,
+            peers,
+            log,
+            auto_prune: Arc::default(),
+            recovery_term: Arc::default(),
+        };
         let mut connection = network.connect(2, &Member::default());
         // openraft delays the first request until the backoff ends.
         let requests = stream::pending::<AppendEntriesRequest<TypeConfig>>();

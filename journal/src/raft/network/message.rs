@@ -28,6 +28,9 @@ pub(crate) struct Envelope {
     /// Whether the cluster prunes on low disk space by default. Members that join inherit it from their leader.
     #[serde(default)]
     pub(crate) auto_prune: bool,
+    /// The term of the cluster's latest recovery, or 0. Members inherit it from their leader.
+    #[serde(default)]
+    pub(crate) recovery_term: u64,
     #[serde(with = "serde_bytes")]
     pub(crate) body: Vec<u8>,
 }
@@ -46,6 +49,8 @@ pub(crate) enum PeerRequest {
     },
     /// Checks whether the leader can commit.
     Ready,
+    /// Requests the clock and membership of the master at the recipient's address, whichever node that is.
+    Check,
 }
 
 /// Responses to [`PeerRequest`].
@@ -56,6 +61,12 @@ pub(crate) enum PeerResponse {
     Transfer(TransferLeaderResponse<TypeConfig>),
     Entries(Vec<(u64, serde_bytes::ByteBuf)>),
     Ready(Result<(), String>),
+    Check {
+        node: u64,
+        /// The system clock, as Unix time.
+        time_us: u64,
+        fingerprint: Option<String>,
+    },
     /// The request was rejected, for the given reason.
     Refused(String),
 }
@@ -94,6 +105,13 @@ fn malformed(error: &dyn std::fmt::Display) -> TransportError {
     TransportError(format!("{MALFORMED}: {error}"))
 }
 
+/// Returns whether `request` is a [`PeerRequest::Check`] from a master of this member's cluster.
+pub(crate) fn is_check(identity: &Identity, request: &[u8]) -> bool {
+    let Ok(envelope) = decode::<Envelope>(request) else { return false };
+    envelope.cluster_id == identity.cluster_id
+        && encode(&PeerRequest::Check).is_ok_and(|check| check == envelope.body)
+}
+
 impl Envelope {
     /// Returns the message if it is addressed to the member with this identity.
     pub(crate) fn open(self, identity: &Identity) -> Result<Self, TransportError> {
@@ -128,7 +146,15 @@ pub(crate) fn seal_append(
     body: Vec<u8>,
 ) -> Result<Bytes, TransportError> {
     let (cluster_id, incarnation) = (to.cluster_id.clone(), to.incarnation.clone());
-    encode(&Envelope { cluster_id, node: to.node, incarnation, hash, auto_prune: false, body })
+    encode(&Envelope {
+        cluster_id,
+        node: to.node,
+        incarnation,
+        hash,
+        auto_prune: false,
+        recovery_term: 0,
+        body,
+    })
 }
 
 /// The membership that a leader's first message assigns to a master that has not joined a quorum.
@@ -166,6 +192,7 @@ mod tests {
             incarnation,
             hash: None,
             auto_prune: false,
+            recovery_term: 0,
             body: b"body".to_vec(),
         }
     }

@@ -10,7 +10,7 @@ mod server;
 pub(crate) use client::{Connection, Network};
 pub(crate) use health::PeerHealth;
 pub use message::{Invitation, MAX_FRAME_BYTES, invitation};
-pub(crate) use message::{MALFORMED, PeerRequest, PeerResponse, SnapshotResult};
+pub(crate) use message::{MALFORMED, PeerRequest, PeerResponse, SnapshotResult, is_check};
 #[cfg(test)]
 pub(crate) use message::{SnapshotStart, decode, encode, seal, seal_append};
 pub(crate) use server::{Divergence, Server, opened, to_bytes};

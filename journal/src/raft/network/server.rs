@@ -1,6 +1,6 @@
 //! Validates requests from peers and passes them to openraft.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, RwLock};
 
 use bytes::Bytes;
@@ -41,6 +41,7 @@ pub(crate) struct Server {
     pub(crate) heard: LeaderContact,
     pub(crate) elections: Elections,
     pub(crate) auto_prune: Arc<AtomicBool>,
+    pub(crate) recovery_term: Arc<AtomicU64>,
 }
 
 /// Why the entries of a leader with a different history were rejected. Logged once per Raft instance.
@@ -91,6 +92,7 @@ impl Server {
                 response.map(PeerResponse::Transfer).map_err(|error| rejection(&error))
             }
             PeerRequest::Ready => Ok(PeerResponse::Ready(self.can_commit().await)),
+            PeerRequest::Check => Err(rejection(&"unexpected encoding of a check")),
             PeerRequest::Entries { start, end } => self.entries(start, end).await,
         }
     }
@@ -117,14 +119,15 @@ impl Server {
         let (mut reject, identity) = (Some(reject), self.identity.clone());
         let (mut follow, split) = (self.replica.store.downgrade().follow(), self.split.clone());
         let heard = self.heard.clone();
-        let inherited = self.auto_prune.clone();
+        let (auto_prune, recovery_term) = (self.auto_prune.clone(), self.recovery_term.clone());
         let elections = self.elections.clone();
         let opened = requests
             .map(move |request| -> Option<AppendEntriesRequest<TypeConfig>> {
                 let opened = request.and_then(|request| open(&identity, &request));
-                let opened = opened.and_then(|DecodedMessage { message, hash, auto_prune }| {
-                    inherited.fetch_or(auto_prune, Ordering::Relaxed);
-                    validate_append(message, hash, &mut follow, &split)
+                let opened = opened.and_then(|decoded| {
+                    auto_prune.fetch_or(decoded.auto_prune, Ordering::Relaxed);
+                    recovery_term.fetch_max(decoded.recovery_term, Ordering::Relaxed);
+                    validate_append(decoded.message, decoded.hash, &mut follow, &split)
                 });
                 opened
                     .inspect(|append| heard.note(&append.vote))
@@ -185,6 +188,7 @@ impl Server {
 struct DecodedMessage<T> {
     message: T,
     auto_prune: bool,
+    recovery_term: u64,
     hash: Option<Hash>,
 }
 
@@ -195,7 +199,12 @@ fn open<T: DeserializeOwned>(
 ) -> Result<DecodedMessage<T>, TransportError> {
     let envelope = decode::<Envelope>(request)?.open(&read(identity))?;
     let hash = envelope.hash.and_then(|hash| hash.try_into().ok()).map(Hash);
-    Ok(DecodedMessage { message: decode(&envelope.body)?, hash, auto_prune: envelope.auto_prune })
+    Ok(DecodedMessage {
+        message: decode(&envelope.body)?,
+        hash,
+        auto_prune: envelope.auto_prune,
+        recovery_term: envelope.recovery_term,
+    })
 }
 
 /// Decodes `request` if it is addressed to the member with this identity.

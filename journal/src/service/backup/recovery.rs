@@ -16,8 +16,8 @@ use crate::reader::Reader;
 use crate::runtime;
 use crate::service::journal::lock;
 use crate::storage::identity::{Identity, random_hex};
-use crate::storage::snapshot;
 use crate::storage::store::{RealDisk, Tail};
+use crate::storage::{lineage, snapshot};
 use crate::types::entry::Entry;
 use crate::types::error::OpenError;
 use crate::types::format::{ENTRIES, META, encode_log_id, key};
@@ -102,7 +102,9 @@ pub fn recover(dir: &Path, address: &str) -> Result<Recovery, BackupError> {
         Ok(transaction.commit()?)
     };
     write().map_err(OpenError::redb(tail.path()))?;
+    lineage::save_recovery_term(dir, term).map_err(OpenError::io(dir))?;
     identity.save(dir)?;
+    lineage::clear_superseded(dir).map_err(OpenError::io(dir))?;
     Ok(Recovery { identity, last_index: last.index, term })
 }
 

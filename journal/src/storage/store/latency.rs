@@ -44,6 +44,11 @@ impl CommitLatency {
         result
     }
 
+    /// Returns how long the commit in progress has been running.
+    pub(super) fn pending_for(&self) -> Duration {
+        self.lock().running_since.map_or(Duration::ZERO, runtime::elapsed)
+    }
+
     /// Returns the recent commit latency, including that of a commit in progress.
     pub(super) fn estimate(&self) -> Duration {
         let samples = self.lock();

@@ -137,6 +137,11 @@ impl LogStore {
         self.0.queue.latency.estimate()
     }
 
+    /// Returns how long the write in progress has been waiting for the disk.
+    pub(crate) fn write_pending_for(&self) -> Duration {
+        self.0.queue.latency.pending_for()
+    }
+
     /// Waits until everything queued so far is on disk.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         self.queue_and_wait(Operation::Barrier).await

@@ -23,7 +23,7 @@ pub(crate) fn check_member(
 /// Checks that the tail in `dir` includes the member's last write. A copy taken from a running master may not.
 pub(super) fn check_newest(dir: &Path, tail: &Tail, state: &TailState) -> Result<(), OpenError> {
     let last_write = match read_marker_file(dir) {
-        // The next write replaces the corrupt marker.
+        // The writer replaces a corrupt marker.
         Err(OpenError::Damaged { .. }) => None,
         last_write => last_write?,
     };

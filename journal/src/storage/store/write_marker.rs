@@ -30,6 +30,11 @@ impl WriteMarker {
         let open = |path: &Path, create| OpenOptions::new().write(true).create(create).open(path);
         let (tail, marker_file) =
             (open(path, false)?, open(&path.with_file_name(MARKER_FILE), true)?);
+        // An empty marker is valid, and the next write fills it in.
+        if path.parent().is_some_and(|dir| read_marker_file(dir).is_err()) {
+            tracing::warn!(file = MARKER_FILE, "the write marker is corrupt; rewriting it");
+            marker_file.set_len(0)?;
+        }
         Ok(Self { tail, marker_file, number: state.write })
     }
 

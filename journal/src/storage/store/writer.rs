@@ -98,10 +98,11 @@ impl Writer {
     /// Writes one transaction. A commit mark that cannot be written is dropped, because retrying it would block the
     /// queue forever. The commit index is learned again after the tail is reopened.
     fn write(&mut self, group: Vec<Operation>, committed: Option<LogId>) {
+        let queue = Arc::clone(&self.queue);
         let result = match self.fault.tail() {
             // After an error the file's state is unknown, so nothing is written until it is reopened.
             Some(reason) => Err(io::Error::other(reason)),
-            None => self.commit(&group, committed).map_err(|error| {
+            None => queue.latency.measure(|| self.commit(&group, committed)).map_err(|error| {
                 let error = into_io(error);
                 self.fault.report_tail(&error);
                 error
@@ -133,7 +134,7 @@ impl Writer {
             }
             meta.insert(key::WRITE, self.written.next().to_le_bytes().as_slice())?;
         }
-        self.queue.latency.measure(|| transaction.commit())?;
+        transaction.commit()?;
         // A commit mark alone may be lost: it is learned again.
         if !group.is_empty() {
             self.written.note();
