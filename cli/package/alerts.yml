@@ -30,6 +30,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The journal of {{ $labels.instance }} has stopped; check its disk"
+      - alert: MesolithClockSkew
+        expr: abs(mesolith_journal_clock_skew_seconds) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the cluster's time by {{ $value }} s"
+      - alert: MesolithJournalTimeAhead
+        expr: max by (job) (mesolith_journal_time_ahead_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The journal's time is {{ $value }} s ahead, so timeouts take twice as long"
       - alert: MesolithSlowCommits
         expr: histogram_quantile(0.99, rate(mesolith_journal_commit_duration_seconds_bucket[5m])) > 0.5
         for: 10m

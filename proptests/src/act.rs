@@ -10,6 +10,8 @@ use crate::world::World;
 
 /// How long a crashing scheduler stays down.
 const DOWN_MS: u64 = 1_500;
+/// A clock step that lasts no longer than this has no effect, even on a single master.
+const IGNORED_STEP_MS: u64 = 290_000;
 
 /// Runs one step of the plan and schedules the next. After the last step, all faults heal.
 pub fn step(world: &mut World, number: usize) {
@@ -54,6 +56,7 @@ fn act(world: &mut World, action: Action) {
         | Action::SlowFsync { .. }
         | Action::HoldFeatureLevel { .. }
         | Action::FlipBits { .. } => to_master(world, action),
+        Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {
             world.quorum.back_up(&world.env);
@@ -120,7 +123,10 @@ fn to_master(world: &mut World, action: Action) {
             let mut faults = world.env.executor.faults(id);
             faults.paused_until = faults.paused_until.max(until);
         }
-        Action::SetClock { ahead_ms, .. } => world.env.executor.faults(id).ahead_ms = ahead_ms,
+        Action::SetClock { ahead_ms, .. } => {
+            world.env.executor.faults(id).ahead_ms = ahead_ms;
+            world.env.oracle.time.allow_ahead(ahead_ms);
+        }
         Action::FillDisk { for_ms, .. } if master.up => {
             master.fill_disk(for_ms);
         }
@@ -144,6 +150,25 @@ fn to_master(world: &mut World, action: Action) {
         }
         _ => {}
     }
+}
+
+/// Makes one clock wrong, at a moment when the masters can detect that.
+fn step_clock(world: &mut World, pick: u8, offset_s: i32, for_ms: u64) {
+    let (env, voters) = (&mut world.env, &world.quorum.voters);
+    let Some(&id) = voters.get(usize::from(pick) % voters.len().max(1)) else { return };
+    let is_leader = world.quorum.leader().is_some_and(|leader| leader.id == id);
+    let is_detectable = env.oracle.committed() > 0 && (voters.len() >= 3 || is_leader);
+    if !is_detectable || env.masters.iter().any(|id| env.executor.faults(*id).step_ms != 0) {
+        return;
+    }
+    let step_ms = i64::from(offset_s) * 1000;
+    // A single master accepts a lasting step. The invariants assume that the journal is never behind.
+    let for_ms = if step_ms < 0 { for_ms.min(IGNORED_STEP_MS) } else { for_ms };
+    if voters.len() == 1 && for_ms > IGNORED_STEP_MS {
+        env.oracle.time.allow_ahead(step_ms.unsigned_abs());
+    }
+    env.executor.faults(id).step_ms = step_ms;
+    env.after(for_ms, SimEvent::CorrectClock(id));
 }
 
 /// Applies a fault to the leader or to all masters.

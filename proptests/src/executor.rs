@@ -26,6 +26,8 @@ pub struct HostFaults {
     pub paused_until: u64,
     /// Offset of the system clock.
     pub ahead_ms: u64,
+    /// A further, temporary offset of the system clock.
+    pub step_ms: i64,
     /// Disk operations take up to a second until then.
     pub slow_until: u64,
     /// Added to every disk operation.
@@ -136,8 +138,9 @@ impl Simulator for Executor {
     }
 
     fn wall_clock(&self) -> SystemTime {
-        let ahead_ms = self.faults(self.current.get()).ahead_ms;
-        UNIX_EPOCH + Duration::from_millis(EPOCH_MS + self.now_ms.get() + ahead_ms)
+        let HostFaults { ahead_ms, step_ms, .. } = *self.faults(self.current.get());
+        let time_ms = (EPOCH_MS + self.now_ms.get() + ahead_ms).saturating_add_signed(step_ms);
+        UNIX_EPOCH + Duration::from_millis(time_ms)
     }
 
     fn random(&self) -> u64 {

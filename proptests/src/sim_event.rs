@@ -44,6 +44,8 @@ pub enum SimEvent {
     Flap(Endpoint, u64),
     /// A process checks its timers.
     Tick(Endpoint, Generation),
+    /// The step of a master's clock ends.
+    CorrectClock(Node),
     /// The backup replaces all masters.
     Restore,
     /// A master restarts without a limit on the feature level.

@@ -145,6 +145,7 @@ impl World {
                 self.quorum.masters[usize::from(master)]
                     .set_max_level(FeatureLevel::LATEST, &mut self.env);
             }
+            SimEvent::CorrectClock(master) => self.env.executor.faults(master).step_ms = 0,
             SimEvent::Restore => act::restore(self),
         }
     }
@@ -174,6 +175,10 @@ impl World {
             Endpoint::Master(id) => {
                 let master = &mut self.quorum.masters[usize::from(id)];
                 if !master.up && env.masters.contains(&id) {
+                    // The simulation has no `clock` file, so only a majority can outvote a restarted master.
+                    if self.quorum.voters.len() < 3 {
+                        env.executor.faults(id).step_ms = 0;
+                    }
                     master.start(env);
                 }
             }
@@ -292,7 +297,7 @@ impl World {
             master.fill_disk(0);
             master.set_max_level(FeatureLevel::LATEST, &mut self.env);
             let mut faults = self.env.executor.faults(master.id);
-            faults.slow_until = 0;
+            (faults.slow_until, faults.step_ms) = (0, 0);
             if faults.paused_until > now {
                 // It resumes now with its postponed events, and is not yet stable.
                 let is_for_master = |it: &SimEvent| master_of(it) == Some(master.id);

@@ -21,6 +21,7 @@ pub mod explanation;
 pub mod files;
 pub mod held;
 pub mod id;
+pub mod recovery_term;
 pub mod redact;
 pub mod reloadable;
 pub mod resource;

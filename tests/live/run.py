@@ -10,6 +10,7 @@ from unittest import SkipTest
 
 from scenarios import (
     access,
+    clocks,
     commands,
     configuration,
     crashes,
@@ -47,6 +48,7 @@ from scenarios import (
     sessions,
     spark,
     stored_data,
+    superseded,
     tasks,
     tutorial,
     upgrade,
@@ -80,6 +82,8 @@ SCENARIOS = {
     "failover": failover.run,
     "latency": quorum.latency,
     "recovery": quorum.recovery,
+    "superseded": superseded.run,
+    "clocks": clocks.run,
     "disk": quorum.disk,
     "backup-access": quorum.backup_access,
     "discovery": discovery.run,

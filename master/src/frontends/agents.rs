@@ -10,6 +10,7 @@ use protocol::agents::{
     ExecutorExited, ExecutorMessage, FrameworkStopped, FromAgent, Hello, NotLeader, Ping, Refused,
     ToAgent, Update, from_agent, to_agent,
 };
+use protocol::recovery_term::RecoveryTerm;
 use protocol::{rpc, v1};
 use statemachine::{
     AgentId, Command, EventNumber, Principal, Session, TaskState, agent, framework, operation, task,
@@ -44,6 +45,7 @@ impl Agents for AgentsService {
         let peer = request.extensions().get::<Peer>().copied();
         let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
             && self.0.streams.agents() < HEARTBEAT_AGENTS_MAX;
+        let recovery = RecoveryTerm::of(request.metadata());
         let mut incoming = request.into_inner();
         let first = tokio::time::timeout(self.0.config.agent_ping_timeout, incoming.message());
         let first = first.await.map_err(|_| {
@@ -72,6 +74,11 @@ impl Agents for AgentsService {
                 &"authentication failed; check the agent's --credential",
             )));
         };
+        let cluster_id = self.0.journal.identity().cluster_id;
+        if let Some(recovery) = recovery.filter(|it| it.supersedes(&cluster_id, term)) {
+            let reason = superseded(&recovery, term);
+            return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
+        }
         match register_agent(&self.0, term, hello, address, principal).await {
             Ok(opened) => {
                 let session = opened.session;
@@ -84,6 +91,9 @@ impl Agents for AgentsService {
                 let mut response = Response::<ToAgents>::new(Box::pin(drain(opened)));
                 if has_heartbeats {
                     response.metadata_mut().insert(rpc::HEARTBEAT_HEADER, 1.into());
+                }
+                if let term @ 1.. = self.0.journal.recovery_term() {
+                    RecoveryTerm::new(&cluster_id, term).insert_into(response.metadata_mut());
                 }
                 Ok(response)
             }
@@ -159,6 +169,14 @@ fn reject(
 ) -> to_agent::Message {
     master.rejected_agents.log(address, &hello.agent_id, &reason.to_string());
     to_agent::Message::Refused(Refused { reason: reason.to_string(), ..Refused::default() })
+}
+
+fn superseded(recovery: &RecoveryTerm, term: u64) -> String {
+    format!(
+        "this master's quorum (term {term}) was superseded: the agent has registered with a quorum that was \
+         recovered in term {}. Stop the old masters",
+        recovery.term()
+    )
 }
 
 fn caller(principal: Option<Principal>) -> Caller {

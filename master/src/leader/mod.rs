@@ -5,6 +5,7 @@
 
 mod allocation;
 mod allocator_module;
+mod clock;
 mod core;
 mod deferred;
 mod inbox;

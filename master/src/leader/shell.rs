@@ -14,12 +14,12 @@ use tokio::task::JoinSet;
 
 use super::allocation::Delegation;
 use super::allocator_module::AllocatorModule;
+use super::clock::Clock;
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES, Work};
 use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
 use super::pacing::Pacer;
 use crate::config::Whitelist;
-use crate::config::clock::Clock;
 use crate::quorum::features::FeatureGate;
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
@@ -114,7 +114,11 @@ impl Shell {
             return Ok(());
         }
         let state = self.committed.state();
-        let clock = Clock::start(state.cluster.now);
+        let clock = tokio::select! {
+            biased;
+            _ = leadership.changed() => return Ok(()),
+            clock = Clock::start(self.journal.clock(), state.cluster.now) => clock,
+        };
         tracing::info!(term, events = %state.cluster.events, "this master leads");
         let lead = self.first_command(term);
         let (features, journal) = (self.features.clone(), self.journal.clone());
@@ -162,6 +166,7 @@ impl Shell {
                 }
                 () = &mut tick, if !leader.core.is_full() => {
                     tick.set(runtime::sleep(TICK));
+                    if !leader.clock.adjust() { return Ok(()) }
                     leader.core.follow_whitelist(self.whitelist.as_ref());
                     let due = deferred.take_due(leader.core.state(), leader.clock.now());
                     if !due.is_empty() || leader.core.is_due(leader.clock.now()) {

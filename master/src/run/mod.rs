@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use journal::{Identity, Journal};
+use journal::{Identity, Journal, OpenError};
 use protocol::rpc::ConnectOptions;
 use protocol_server::daemon::{CancellationToken, run_until};
 use protocol_server::security::{Security, Sources};
@@ -249,8 +249,12 @@ async fn join_and_serve(
     let tasks =
         start((config, options, access, modules), journal.clone(), (committed, counters), services);
     bootstrap::form((config, connect_options), &journal, assignment).await?;
-    Box::pin(tasks).await;
-    Ok(())
+    tokio::select! {
+        () = Box::pin(tasks) => Ok(()),
+        what = journal.superseded() => {
+            Err(RunError::Journal(OpenError::Raft { dir: config.work_dir.clone(), what }))
+        }
+    }
 }
 
 /// Starts the leader and effect tasks. The future completes when they end.

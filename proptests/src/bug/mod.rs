@@ -64,6 +64,8 @@ bugs! {
     ReplicaSkipsEvents: "replicas are equal" | "the applied state";
     /// A leader serves reads however long its majority has been silent.
     StaleReads: "reads are never stale" | "decisions are never stale";
+    /// A leader uses its own clock without comparing it.
+    OwnClockTrusted: "one wrong clock";
     // deadlines
     /// Deadlines are lost at a leader change, on every replica.
     DeadlinesForgotten: "deadlines";

@@ -55,6 +55,10 @@ fn quorum_faults(bug: Bug, pick: u8) -> Option<Vec<(u64, Action)>> {
             (0, Action::HoldFeatureLevel { pick: 2, level: 1, for_ms: 9_000 }),
             (500, Action::Reconcile { pick }),
         ],
+        Bug::OwnClockTrusted => vec![
+            (2_000, Action::StepClock { pick, offset_s: 86_400, for_ms: 1_500 }),
+            (0, Action::HandOver { pick }),
+        ],
         Bug::StaleReads => vec![(6_000, Action::IsolateLeader { for_ms: 4_000 })],
         _ => return None,
     })

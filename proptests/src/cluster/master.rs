@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use journal::{Member, runtime};
 use protocol::agents::from_agent;
-use statemachine::Session;
 use statemachine::cluster::FeatureLevel;
+use statemachine::{Session, Time};
 
 use super::Node;
 use super::disk::{Power, SimulatedDisk};
@@ -231,6 +231,7 @@ impl Master {
                 if env.oracle.committed() > known {
                     let events = env.oracle.newest.join(" ");
                     env.note(format_args!("entry {} is committed: {events}", entry.index));
+                    check_time(after.state.cluster.now, env);
                 }
             }
             Report::Restored(snapshot) => {
@@ -300,5 +301,12 @@ impl Master {
                 }
             }
         }
+    }
+}
+
+fn check_time(at: Time, env: &mut Environment) {
+    match env.oracle.time.committed(at, Time(EPOCH_MS + env.now)) {
+        Ok(Some(line)) => env.note(format_args!("{line}")),
+        result => env.oracle.record(result.map(drop)),
     }
 }

@@ -22,8 +22,11 @@ enum Owner {
 
 /// Returns when a disconnected framework may be removed. One that closed its stream gets its full failover timeout.
 fn failover(transition: &Transition<'_>, gone: &FrameworkDisconnected) -> Time {
-    let framework =
-        transition.before.frameworks.get(&gone.id).filter(|_| transition.cause != "Tick");
+    let framework = transition
+        .before
+        .frameworks
+        .get(&gone.id)
+        .filter(|_| !["Tick", "Lead"].contains(&transition.cause));
     let timeout_ms = framework.map(|framework| framework.description.failover_timeout_ms);
     timeout_ms.map_or(gone.until, |timeout_ms| transition.at.after_ms(timeout_ms))
 }

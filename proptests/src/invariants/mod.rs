@@ -15,6 +15,7 @@ pub mod reads;
 mod removals;
 pub mod streams;
 pub mod suppression;
+pub mod time;
 pub mod updates;
 pub mod volumes;
 
@@ -64,6 +65,8 @@ pub struct Oracle {
     pub suppression: suppression::Suppression,
     /// The entries that reads must reflect.
     pub reads: reads::Reads,
+    /// The error of the journal's time.
+    pub time: time::JournalTime,
     /// Volumes that may be deleted.
     pub volumes: volumes::Volumes,
     removals: removals::Removals,
@@ -75,10 +78,19 @@ pub struct Oracle {
 impl Oracle {
     /// Discards the history after entry `last`, as a restore does. Observations on the agents' hosts remain.
     pub fn rewind(&mut self, last: u64) {
-        let Self { violation, events, launches, streams, mut updates, volumes, agreement, .. } =
-            std::mem::take(self);
+        let Self {
+            violation,
+            events,
+            launches,
+            streams,
+            mut updates,
+            time,
+            volumes,
+            agreement,
+            ..
+        } = std::mem::take(self);
         updates.acknowledged.clear();
-        *self = Self { violation, launches, streams, updates, volumes, ..Self::default() };
+        *self = Self { violation, launches, streams, updates, time, volumes, ..Self::default() };
         for (index, entry) in agreement.entries.range(..=last) {
             let after = self.check(entry, *index as usize);
             self.agreement.extend(entry, after);

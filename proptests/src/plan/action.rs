@@ -31,12 +31,21 @@ pub enum Action {
         /// The duration.
         for_ms: u64,
     },
-    /// A master's clock is stepped.
+    /// A master's clock is ahead for the rest of the run.
     SetClock {
         /// Selects the master.
         pick: u8,
         /// Its offset from the true time from then on.
         ahead_ms: u64,
+    },
+    /// A master's clock is wrong for a while, unless another's already is.
+    StepClock {
+        /// Selects the master.
+        pick: u8,
+        /// The error in seconds; negative for a clock that is behind.
+        offset_s: i32,
+        /// The time until it is corrected.
+        for_ms: u64,
     },
     /// A master's disk is full.
     FillDisk {
@@ -269,6 +278,7 @@ impl Action {
             | Self::RebootAgent { down_ms, .. }
             | Self::CrashScheduler { down_ms, .. } => down_ms,
             Self::PauseMaster { for_ms, .. }
+            | Self::StepClock { for_ms, .. }
             | Self::FillDisk { for_ms, .. }
             | Self::SlowDisk { for_ms, .. }
             | Self::IsolateLeader { for_ms }

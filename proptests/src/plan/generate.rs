@@ -29,6 +29,14 @@ impl Plan {
             };
             steps.insert(0, Step { after_ms: 0, action });
         }
+        if rng.chance(300) {
+            let at = rng.between(1, steps.len() as u64) as usize;
+            let seconds = rng.between(3 * 3_600, 30 * 86_400) as i32;
+            let (pick, offset_s) =
+                (rng.next_u64() as u8, if rng.chance(600) { seconds } else { -seconds });
+            let action = Action::StepClock { pick, offset_s, for_ms: duration_ms(&mut rng) };
+            steps.insert(at, Step { after_ms: 0, action });
+        }
         Self { seed, shape, steps }
     }
 }

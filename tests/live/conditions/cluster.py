@@ -61,13 +61,13 @@ class ConditionedCluster(Cluster):
 
     def _create_members(self) -> None:
         subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", self.path("preload.so"), PRELOAD_SOURCE, "-ldl"], check=True)
-        self.set_fsync_delay(0)
         relay_ports = sorted(self.free_port() for _ in range(self.shape[0]))
         quorum = ",".join(f"127.0.0.1:{port}" for port in relay_ports)
         for number, port in enumerate(relay_ports, 1):
             name = f"master-{number}"
             member = self._member(name, "master", "--masters", quorum, "--advertise-port", str(port), *self.master_flags)
-            member["command"][:0] = ["env", f"LD_PRELOAD={self.path('preload.so')}", f"FAULTS={self.path('faults')}"]
+            member["command"][:0] = ["env", f"LD_PRELOAD={self.path('preload.so')}", f"FAULTS={self.path(name)}.faults"]
+            Path(f"{self.path(name)}.faults").write_bytes(struct.pack("qqq", 0, 0, 0))
             self.masters[name] = member | {"address": f"127.0.0.1:{port}"}
             self.relays.append(self.cleanup.enter_context(closing(Relay(port, member["port"]))))
             if self.disk_bytes:
@@ -153,9 +153,17 @@ class ConditionedCluster(Cluster):
 
     def set_fsync_delay(self, milliseconds: int) -> None:
         """Delays every fsync of every master."""
-        file = os.open(self.path("faults"), os.O_CREAT | os.O_WRONLY)
-        os.write(file, struct.pack("qqq", 0, 0, milliseconds))
-        os.close(file)
+        for name in self.masters:
+            self._set_fault(name, 2, milliseconds)
+
+    def set_clock(self, name: str, ahead_seconds: int) -> None:
+        """Steps one master's system clock to this offset from the true time."""
+        self._set_fault(name, 0, ahead_seconds)
+
+    def _set_fault(self, name: str, position: int, value: int) -> None:
+        with open(f"{self.path(name)}.faults", "r+b") as file:
+            file.seek(8 * position)
+            file.write(struct.pack("q", value))
 
     def fill_disk(self, name: str) -> None:
         assert os.path.ismount(self.path(name)), "fill_disk requires disk_bytes"

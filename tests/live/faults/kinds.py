@@ -12,8 +12,8 @@ from .cluster import CLIENT, FragileCluster
 from .wire import CUT, Impairment
 
 BALLAST = "ballast"
-# Less than the agent timeout: a leader whose clock is further ahead would mark disconnected agents unreachable.
-CLOCK_SECONDS = 300
+# Longer than every timeout.
+CLOCK_SECONDS = 30 * 86_400
 
 
 def single_daemon_fault(names, text, begin, end):

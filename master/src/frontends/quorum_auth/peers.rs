@@ -11,6 +11,7 @@ use std::time::Duration;
 use blake3::Hash;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use journal::Journal;
 use protocol::access::Credential;
 use protocol::quorum::IdentifyRequest;
 use protocol::reloadable::Reloadable;
@@ -23,10 +24,12 @@ use tonic::{Request, Status};
 use crate::auth::Access;
 use crate::quorum::rpc::JoinState;
 
-/// Request header that asks for the two response headers below.
+/// Request header that asks for the response headers below.
 pub(super) const PROBE: &str = "mesolith-peer-probe";
 const TOKEN_HASH: &str = "mesolith-token-hash";
 const MEMBERS: &str = "mesolith-members";
+/// Lets a master of a superseded quorum, whose Raft messages are rejected, find out why.
+const FINGERPRINT: &str = "mesolith-quorum-fingerprint";
 
 const PRINCIPAL: &str = "mesolith-peer";
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -103,7 +106,10 @@ impl PeerVerifier {
     pub(super) fn probe_response(&self) -> Status {
         let mut status = Status::unauthenticated("authentication required");
         let hash = blake3::hash(self.token.as_bytes()).to_string();
-        for (name, value) in [(TOKEN_HASH, hash), (MEMBERS, self.members().join(","))] {
+        let fingerprint = self.journal().and_then(|it| it.fingerprint()).unwrap_or_default();
+        for (name, value) in
+            [(TOKEN_HASH, hash), (MEMBERS, self.members().join(",")), (FINGERPRINT, fingerprint)]
+        {
             if let Ok(value) = value.parse() {
                 status.metadata_mut().insert(name, value);
             }
@@ -153,6 +159,9 @@ impl PeerVerifier {
         let is_open = matches!(response, Ok(Ok(_)));
         let status = response.ok().and_then(Result::err);
         let header = |name: &str| status.as_ref()?.metadata().get(name)?.to_str().ok();
+        if let (Some(journal), Some(fingerprint)) = (self.journal(), header(FINGERPRINT)) {
+            journal.compare_fingerprint(&address, fingerprint);
+        }
         self.verified.send_modify(|peers| {
             if !is_open {
                 peers.unauthenticated.remove(&address);
@@ -170,8 +179,13 @@ impl PeerVerifier {
         header(MEMBERS).unwrap_or_default().split_terminator(',').map(str::to_owned).collect()
     }
 
+    fn journal(&self) -> Option<Journal> {
+        let JoinState::Open(journal) = &*self.join_state.borrow() else { return None };
+        Some(Journal::clone(journal))
+    }
+
     fn members(&self) -> Vec<String> {
-        let JoinState::Open(journal) = &*self.join_state.borrow() else { return Vec::new() };
+        let Some(journal) = self.journal() else { return Vec::new() };
         journal.status().members.into_iter().map(|member| member.address).collect()
     }
 

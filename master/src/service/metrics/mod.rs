@@ -6,7 +6,10 @@ mod frameworks;
 mod host;
 mod roles;
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use protocol_server::metrics::Metrics;
+use statemachine::Time;
 
 use crate::auth::Permissions;
 
@@ -39,6 +42,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     master.counters.add_to(&mut metrics);
     master.budget.add_metrics(&mut metrics);
     add_journal(&mut metrics, master);
+    add_clock(&mut metrics, master, state.cluster.now);
     protocol_server::metrics::host::add(&mut metrics);
     master.access.security.add_metrics(&mut metrics);
     master.modules.add_metrics(&mut metrics);
@@ -63,4 +67,17 @@ fn add_journal(metrics: &mut Metrics, master: &Master) {
     metrics.gauge("registrar/log/ensemble_size", status.members.len() as f64);
     let bytes = host::directory_bytes(&master.config.work_dir);
     metrics.gauge("registrar/registry_size_bytes", bytes as f64);
+}
+
+/// Adds the errors of this master's clock and of the journal's time. Both are 0 until the cluster's time is known.
+fn add_clock(metrics: &mut Metrics, master: &Master, journal: Time) {
+    let journal = UNIX_EPOCH + Duration::from_millis(journal.0);
+    let cluster = master.journal.clock().now(journal);
+    let ahead_secs = |time: SystemTime| match cluster.map(|cluster| time.duration_since(cluster)) {
+        Some(Ok(ahead)) => ahead.as_secs_f64(),
+        Some(Err(behind)) => -behind.duration().as_secs_f64(),
+        None => 0.0,
+    };
+    metrics.gauge("journal/clock_skew_secs", ahead_secs(SystemTime::now()));
+    metrics.gauge("journal/time_ahead_secs", ahead_secs(journal).max(0.0));
 }
