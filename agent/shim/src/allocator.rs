@@ -5,27 +5,27 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::CStr;
 use std::sync::LazyLock;
 
-/// What the process has in its environment from which shims are forked.
+/// The environment variable that marks the fork server and its shims.
 pub(crate) const IS_SHIM: &CStr = c"MESOLITH_IS_SHIM";
 
-/// The system's allocator in shims, and `A` in all other processes.
+/// Uses the system allocator in shims, and `A` in all other processes.
 ///
-/// One that is made for many threads, such as mimalloc, has a page for each size. A shim that has just been forked would
-/// have to copy some thirty of them, which is most of its memory.
+/// A multithreaded allocator such as mimalloc has a page per size class. A newly forked shim would copy about thirty of
+/// them, which would be most of its memory.
 #[derive(Debug)]
 pub struct ExceptInShims<A>(pub A);
 
-/// The same for all of a process's life, from before `main`. It allocates nothing.
+/// Returns whether this process is a shim. The result is constant from before `main`, and it does not allocate.
 #[inline]
 fn is_shim() -> bool {
-    // SAFETY: the name ends with NUL, and what it stands for is not read. At the first allocation there is no other thread
-    // that could change the environment.
+    // SAFETY: the name ends with NUL, and the value is not read. At the first allocation there is no other thread that
+    // could change the environment.
     static IS: LazyLock<bool> =
         LazyLock::new(|| !unsafe { libc::getenv(IS_SHIM.as_ptr()) }.is_null());
     *IS
 }
 
-// SAFETY: all calls of a process go to the same allocator, as they came.
+// SAFETY: all calls of a process are forwarded unchanged to the same allocator.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for ExceptInShims<A> {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {

@@ -18,35 +18,35 @@ use nix::sys::prctl::{set_child_subreaper, set_name};
 use nix::unistd::setsid;
 
 use crate::container::process_tree;
-use crate::container::program::forget_keys;
+use crate::container::program::join_new_keyring;
 use crate::runtime_directory::RuntimeDirectory;
 use crate::supervisor::{Running, Supervisor};
 use crate::{exec_in_container, fork_server};
 
-/// What the shim says on standard output once the container runs or has failed to, unless it says why it failed itself.
-pub const ANSWER: &str = "1";
+/// The shim's response on standard output once the container runs or has failed. If the shim itself fails, it writes
+/// the cause instead.
+pub const STARTED_RESPONSE: &str = "1";
 
-/// Exit status of a shim that did not get its container because somebody else had claimed it.
-const NOT_OURS: i32 = 3;
-/// Exit status of a shim that could not do its work; why stands in the `exit` file if it could be
-/// written.
-const BROKEN: i32 = 4;
-/// Pause between two tries to keep how a container ended on a disk that is full.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
+/// Exit status of a shim whose container was already claimed.
+const ALREADY_CLAIMED: i32 = 3;
+/// Exit status of a shim that failed. The cause is in the `exit` file, if that could be written.
+const SHIM_FAILED: i32 = 4;
+/// Delay between attempts to persist the exit status on a full disk.
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Forks shims for an agent, each of which runs one container. If the `arguments` are a container's runtime directory and
-/// a command, that is run beside the container. Returns the exit status of any of these processes.
+/// Runs the fork server, each of whose children runs one container. If `arguments` are a runtime directory and a
+/// command, executes the command in that container instead. Returns the process's exit status.
 pub fn shim_main(arguments: &[OsString]) -> i32 {
-    // It was run by a number, and would be called that.
+    // It was executed through `/proc/self/fd`, and would be named after the descriptor.
     let _ = set_name(c"mesolith");
     if let [directory, command @ ..] = arguments {
         let directory = RuntimeDirectory(PathBuf::from(directory));
-        return exec_in_container::run(&directory, command).unwrap_or(BROKEN);
+        return exec_in_container::run(&directory, command).unwrap_or(SHIM_FAILED);
     }
     match fork_server::serve() {
         Ok(Some(directory)) => shim(&directory),
         Ok(None) => 0,
-        Err(_) => BROKEN,
+        Err(_) => SHIM_FAILED,
     }
 }
 
@@ -55,63 +55,63 @@ fn shim(directory: &RuntimeDirectory) -> i32 {
     match run(directory) {
         Ok(status) => status,
         Err(error) => {
-            // What nobody watches and nobody can end any more must not run on.
+            // An unsupervised container must not keep running.
             let group = directory.read_spec().ok().and_then(|spec| spec.tree);
-            process_tree::end_all(group.as_ref());
+            process_tree::kill_and_reap_all(group.as_ref());
             let failure = format!("the container's shim failed: {error}");
-            // Nobody is left to hear of a second failure; the agent finds a claim without an exit.
+            // A second failure cannot be reported; the agent then finds a claim without an exit.
             let exit = Exit { failure: Some(failure.clone()), ..Exit::default() };
             let _ = directory.record_exit(&exit);
-            // On a full disk this is all that is heard of it.
-            answer(&failure);
-            BROKEN
+            // On a full disk, this is the only report.
+            respond(&failure);
+            SHIM_FAILED
         }
     }
 }
 
 fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
-    forget_keys();
-    // A session of its own keeps the terminal's Ctrl-C away from it, and what a container can have a process of another shim's
-    // send to its group. It fails only for a process group leader, which has what we want already.
+    join_new_keyring();
+    // A new session shields the shim from the terminal's Ctrl-C, and from signals that a container makes another shim's
+    // process send to its group. It fails only for a process group leader, which is already separate.
     let _ = setsid();
     set_child_subreaper(true)?;
-    // This shows agents to come whether the directory is still there.
+    // Through the working directory, later agents detect whether the runtime directory still exists.
     std::env::set_current_dir(&directory.0)?;
     let spec = directory.read_spec()?;
-    // Open before the claim: whoever sees the claim may send orders.
+    // Opened before the claim, because the agent may send commands as soon as it sees that.
     let control = OpenOptions::new()
         .read(true)
         .write(true)
         .custom_flags(libc::O_NONBLOCK)
         .open(directory.control())?;
-    let myself = Process::find(std::process::id() as i32)
+    let own_process = Process::find(std::process::id() as i32)
         .ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
-    if !directory.claim(&myself, false)? {
-        return Ok(NOT_OURS);
+    if !directory.claim(&own_process, false)? {
+        return Ok(ALREADY_CLAIMED);
     }
     let supervisor = Supervisor::new(spec, control)?;
     let mut running = supervisor.start(directory);
     let exit = match &mut running {
         Ok(running) => {
             directory.record_started(&running.process())?;
-            answer(ANSWER);
+            respond(STARTED_RESPONSE);
             running.supervise()?
         }
         Err(failure) => Exit { failure: Some(failure.to_string()), ..Exit::default() },
     };
     if exit.status.is_some() {
-        // Nobody else will ever know it: a full disk is waited for.
-        when_there_is_room(ROOM_PAUSE, || directory.record_exit(&exit))?;
+        // Only this process knows the status, so it waits for disk space.
+        retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.record_exit(&exit))?;
     } else {
         directory.record_exit(&exit)?;
     }
-    answer(ANSWER);
+    respond(STARTED_RESPONSE);
     let _ = running.map(Running::finish);
     Ok(0)
 }
 
-/// Repeats `write` for as long as it fails for want of room.
-fn when_there_is_room(pause: Duration, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+/// Retries `write` while the disk or quota is full.
+fn retry_while_disk_is_full(pause: Duration, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
     loop {
         match write().map_err(|error| (error.kind(), error)) {
             Ok(()) => return Ok(()),
@@ -123,8 +123,8 @@ fn when_there_is_room(pause: Duration, write: impl Fn() -> io::Result<()>) -> io
     }
 }
 
-/// Wakes the agent; an agent that is gone meanwhile reads the directory instead.
-fn answer(text: &str) {
+/// Wakes the agent. If the agent has exited, the next one reads the runtime directory instead.
+fn respond(text: &str) {
     let _ = io::stdout().write_all(text.as_bytes());
     let _ = io::stdout().flush();
 }
@@ -135,10 +135,10 @@ mod tests {
 
     use super::*;
 
-    /// Tells how often was written, and how the last time went.
+    /// Returns the number of attempts and the last result.
     fn check(outcomes: &[Result<(), io::ErrorKind>]) -> (usize, Result<(), io::ErrorKind>) {
         let left = RefCell::new(outcomes.iter());
-        let last = when_there_is_room(Duration::ZERO, || {
+        let last = retry_while_disk_is_full(Duration::ZERO, || {
             let outcome = left.borrow_mut().next().expect("an outcome for each try");
             outcome.map_err(io::Error::from)
         });
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_waited_for_and_nothing_else_is() {
+    fn only_a_full_disk_is_retried() {
         use io::ErrorKind::{PermissionDenied, QuotaExceeded, StorageFull};
         assert_eq!(check(&[Ok(())]), (1, Ok(())));
         assert_eq!(check(&[Err(StorageFull), Err(QuotaExceeded), Ok(())]), (3, Ok(())));

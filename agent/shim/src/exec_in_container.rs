@@ -12,30 +12,30 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout};
 
 use crate::cgroups::tree::Tree;
-use crate::container::program::forget_keys;
+use crate::container::program::join_new_keyring;
 use crate::container::spec::{Spec, nest_cgroup};
 use crate::container::{join, process_tree, streams};
 use crate::runtime_directory::RuntimeDirectory;
 
-/// What a shell says of a program that a signal ended, without the signal.
+/// The offset that shells add to a signal number in an exit status.
 const SIGNALLED: i32 = 128;
-/// What it says of one that it cannot run.
+/// The shell's exit status for a program that cannot be run.
 const NOT_RUN: i32 = 127;
-/// Goes before the names of the command's variables until that runs.
+/// Prefix of the command's variables until it is executed.
 const PREFIX: &str = "TASK_";
 
-/// A variable of the command as this process is given it. That runs as root outside of the container: neither it nor what
-/// loads it may take the variable for one of its own, such as `LD_PRELOAD`.
-pub fn carried((name, value): (String, String)) -> (String, String) {
+/// Renames a command variable for the helper process. The helper runs as root outside the container, so neither it nor
+/// its loader may interpret variables such as `LD_PRELOAD`.
+pub fn prefixed((name, value): (String, String)) -> (String, String) {
     (format!("{PREFIX}{name}"), value)
 }
 
-/// Runs a program, after which comes its whole argv, with the variables that were [`carried`] here, and without streams. Its
-/// exit status, as a shell would tell it.
+/// Runs a program, given with its complete argv, with the variables from [`prefixed`] and without streams. Returns its
+/// exit status in the shell's convention.
 ///
-/// All that it has started ends with it, and with the standard input: the agent has given it up, or is dead.
+/// Its descendants are killed when it exits, or when standard input closes because the agent has timed out or died.
 pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::Result<i32> {
-    forget_keys();
+    join_new_keyring();
     let mut spec = directory.read_spec()?;
     spec.find_sandbox();
     let missing = || io::Error::new(io::ErrorKind::NotFound, "the container is not running");
@@ -44,23 +44,23 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     let text = |text: &OsString| text.to_string_lossy().into_owned();
     let mut arguments = arguments.iter().map(text);
     let (program, arguments) = (arguments.next(), arguments.collect());
-    let carried = std::env::vars_os().map(|(name, value)| (text(&name), text(&value)));
-    let environment = carried
+    let prefixed = std::env::vars_os().map(|(name, value)| (text(&name), text(&value)));
+    let environment = prefixed
         .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)))
         .collect();
     let spec = Spec { program, arguments, environment, ..spec };
     let agent = io::stdin().as_fd().try_clone_to_owned()?;
-    let null = streams::nothing(&spec).map_err(io::Error::other)?;
+    let null = streams::open_null(&spec).map_err(io::Error::other)?;
     dup2_stdin(&null).and_then(|()| dup2_stdout(&null)).and_then(|()| dup2_stderr(null))?;
     set_child_subreaper(true)?;
-    let spec = count_apart(spec)?;
+    let spec = track_descendants(spec)?;
     let started = join::start_check(&spec, &container);
     let status = started.map(|child| wait(child, &agent));
-    process_tree::end_all(spec.tree.as_ref());
+    process_tree::kill_and_reap_all(spec.tree.as_ref());
     spec.tree.as_ref().map_or(Ok(()), Tree::remove)?;
     let Ok(status) = status else { return Ok(NOT_RUN) };
     let Some(status) = status? else {
-        // what has left its parent is still in the group, and so is this process
+        // Orphaned descendants are still in this process group, as is this process.
         kill(Pid::from_raw(0), Signal::SIGKILL)?;
         return Ok(NOT_RUN);
     };
@@ -70,9 +70,9 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     })
 }
 
-/// What leaves its parent comes to this process, unless the container has process ids of its own: then it goes to the first of
-/// those, and is known by a cgroup. No container can be called that.
-fn count_apart(spec: Spec) -> io::Result<Spec> {
+/// Tracks the command's descendants. Orphans are reparented to this process, except in a PID namespace, where they go
+/// to its init and only a cgroup identifies them. The cgroup's name is not a valid container id.
+fn track_descendants(spec: Spec) -> io::Result<Spec> {
     if spec.has_own_pids {
         nest_cgroup(spec, &format!(".check-{}", std::process::id())).map_err(io::Error::other)
     } else {
@@ -80,10 +80,10 @@ fn count_apart(spec: Spec) -> io::Result<Spec> {
     }
 }
 
-/// Waits for the end of the command, or of the agent's interest in it. How it ended, if it has.
+/// Waits until the command exits or the agent closes its pipe. Returns the status in the first case.
 fn wait(command: Pid, agent: &OwnedFd) -> io::Result<Option<i32>> {
-    let ended = kernel::open_process(command.as_raw())?;
-    let mut either = [&ended, agent].map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN));
+    let exited = kernel::open_process(command.as_raw())?;
+    let mut either = [&exited, agent].map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN));
     while poll(&mut either, PollTimeout::NONE) == Err(nix::Error::EINTR) {}
     Ok(process_tree::reap(Some(command)).status)
 }

@@ -10,7 +10,7 @@ use agent_sys::kernel;
 
 use crate::container::mounts;
 
-/// How it is started. Children of this process can use the path, too.
+/// The path from which the shim is executed. It is valid in child processes too.
 #[derive(Debug)]
 pub struct Executable {
     path: PathBuf,
@@ -18,8 +18,8 @@ pub struct Executable {
 }
 
 impl Executable {
-    /// Has nobody change the file by way of what runs it: not even its mode. An agent that may mount nothing runs it as it is:
-    /// its containers see the machine's files anyway.
+    /// Uses a read-only mount, so that not even the file's mode can be changed through a running shim. An agent that
+    /// cannot mount uses the plain path, since its containers see the host filesystem anyway.
     pub fn new(path: PathBuf) -> Self {
         match mount_read_only(&path) {
             Ok(mount) => Self { path: proc_fd_path(&mount), _mount: Some(mount) },
@@ -32,9 +32,9 @@ impl Executable {
     }
 }
 
-/// Mounts a file read-only, at no place.
+/// Creates a detached read-only bind mount of a file.
 fn mount_read_only(path: &Path) -> io::Result<OwnedFd> {
-    let mount = mounts::again(File::open(path)?, false)?;
+    let mount = mounts::clone_tree(File::open(path)?, false)?;
     kernel::make_mount_read_only(&mount, false)?;
     Ok(mount)
 }

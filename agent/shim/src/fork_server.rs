@@ -24,10 +24,10 @@ use crate::cgroups::systemd;
 use crate::executable::Executable;
 use crate::runtime_directory::RuntimeDirectory;
 
-/// Longest path there is.
+/// `PATH_MAX`.
 const PATH_BYTES_MAX: usize = 4096;
 
-/// An agent's way to have shims forked.
+/// The agent's handle to its fork server.
 #[derive(Debug)]
 pub struct ForkServer {
     executable: Arc<Executable>,
@@ -41,19 +41,19 @@ struct Process {
 }
 
 impl ForkServer {
-    /// Starts its process as `<executable> shim`.
+    /// Starts the server as `<executable> shim`.
     pub fn start(executable: Arc<Executable>) -> io::Result<Self> {
         let process = Mutex::new(Process::start(&executable)?);
         Ok(Self { executable, process })
     }
 
-    /// Has a shim be forked for the container with this runtime directory.
+    /// Forks a shim for the container with this runtime directory.
     pub fn fork(&self, directory: &Path, stdin: &OwnedFd, stdout: &OwnedFd) -> io::Result<()> {
         let mut process = self.process.lock().unwrap_or_else(PoisonError::into_inner);
-        if process.ask(directory, stdin, stdout).is_err() {
-            // Somebody has killed it.
+        if process.request(directory, stdin, stdout).is_err() {
+            // The server was killed.
             *process = Process::start(&self.executable)?;
-            process.ask(directory, stdin, stdout)?;
+            process.request(directory, stdin, stdout)?;
         }
         Ok(())
     }
@@ -61,13 +61,13 @@ impl ForkServer {
 
 impl Process {
     fn start(executable: &Executable) -> io::Result<Self> {
-        let (socket, theirs) =
+        let (socket, server_end) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         let child = Command::new(executable.path())
             .arg("shim")
             .env_clear()
             .env(OsStr::from_bytes(IS_SHIM.to_bytes()), "1")
-            .stdin(theirs)
+            .stdin(server_end)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
@@ -77,7 +77,7 @@ impl Process {
         Ok(Self { child, socket })
     }
 
-    fn ask(&self, directory: &Path, stdin: &OwnedFd, stdout: &OwnedFd) -> io::Result<()> {
+    fn request(&self, directory: &Path, stdin: &OwnedFd, stdout: &OwnedFd) -> io::Result<()> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let mut files = SendAncillaryBuffer::new(&mut space);
         let both = [stdin.as_fd(), stdout.as_fd()];
@@ -90,22 +90,22 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It is dead already, or has nobody left to serve.
+        // It has exited already, or has no client left.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Forks a shim whenever the agent asks for one. Returns in each of them, with the directory of its container, and in this
-/// process with nothing once the agent has ended.
+/// Forks a shim for each request. Returns the container's runtime directory in each shim, and `None` in the server once
+/// the agent has exited.
 pub(crate) fn serve() -> io::Result<Option<RuntimeDirectory>> {
-    // no place that somebody may want to unmount, and no container's
+    // Keeps no mount busy, and is not mistaken for a container's shim.
     std::env::set_current_dir("/")?;
-    kernel::forget_children(true)?;
+    kernel::set_auto_reap(true)?;
     while let Some((directory, files)) = receive()? {
-        // Of a shim that cannot be forked the agent finds the other end of these files closed.
+        // If the fork fails, the agent sees these descriptors close.
         if matches!(kernel::fork_single_threaded(), Ok(None)) {
-            kernel::forget_children(false)?;
+            kernel::set_auto_reap(false)?;
             let [stdin, stdout] = files;
             dup2_stdin(stdin)?;
             dup2_stdout(stdout)?;

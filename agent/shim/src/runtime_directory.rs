@@ -25,20 +25,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::container::spec::{Inode, MountedVolume, Spec};
 
-/// Who decides about a container.
+/// The process that owns a container.
 #[derive(Debug, Serialize, Deserialize)]
 struct Claim {
     #[serde(flatten)]
     process: Process,
-    /// It is an agent, and nothing of the container will ever run.
+    /// Whether it is an agent, in which case the container never runs.
     #[serde(default)]
     gives_up: bool,
 }
 
-/// What a [`Claim`] takes of its file, and the first process after it.
+/// The size of the [`Claim`] record and of the init process's record after it.
 const RECORD_BYTES: usize = 128;
 
-/// Files of one container's runtime directory.
+/// The files of one container's runtime directory.
 #[derive(Debug, Clone)]
 pub struct RuntimeDirectory(pub PathBuf);
 
@@ -55,23 +55,23 @@ impl RuntimeDirectory {
         self.0.join("streams")
     }
 
-    /// Takes the right to decide about this container, for a shim that runs it or an agent that
-    /// gives it up. False when somebody else has it already.
+    /// Claims the container, for a shim that runs it or an agent that abandons it. Returns false if it is already
+    /// claimed.
     pub fn claim(&self, claimant: &Process, gives_up: bool) -> io::Result<bool> {
         let claim = record(&Claim { process: *claimant, gives_up })?;
         let file = self.open_claim()?;
         file.lock()?;
         let found = file.metadata()?;
-        // An agent that has no room for its claim removes the directory instead.
+        // An agent that cannot write its claim to a full disk removes the directory instead.
         let is_free = found.len() == 0 && found.nlink() > 0;
         if is_free {
-            // Readers see all of it or nothing, as with `add`.
+            // Atomic for readers, as in `add`.
             file.write_all_at(claim.as_bytes(), 0)?;
         }
         file.unlock().map(|()| is_free)
     }
 
-    /// Opens the file for the claim, or makes it. Who has just made the directory can do that faster than a shim.
+    /// Opens or creates the claim file. The agent creates it faster, right after the directory, than a shim could.
     pub fn open_claim(&self) -> io::Result<File> {
         OpenOptions::new().write(true).create(true).truncate(false).open(self.claim_file())
     }
@@ -84,13 +84,13 @@ impl RuntimeDirectory {
         self.read_claim().is_ok_and(|claim| claim.is_some())
     }
 
-    /// The shim that runs the container, unless an agent has given it up.
+    /// Returns the container's shim, unless an agent has abandoned the container.
     pub fn claimant(&self) -> io::Result<Option<Process>> {
         Ok(self.read_claim()?.filter(|claim| !claim.gives_up).map(|claim| claim.process))
     }
 
-    /// The same as long as it lives, and can be told.
-    pub fn living_shim(&self) -> Option<Process> {
+    /// Returns the container's shim if it is alive.
+    pub fn live_shim(&self) -> Option<Process> {
         self.claimant().ok()?.filter(Process::is_alive)
     }
 
@@ -99,7 +99,7 @@ impl RuntimeDirectory {
         claim.as_deref().map(first_record).transpose()
     }
 
-    /// What its shim has written since it claimed the container: nothing, or its first process and perhaps its exit.
+    /// Returns the records after the claim: none, or the init process and possibly the exit.
     fn after_claim(&self) -> io::Result<Option<Vec<u8>>> {
         match read_all(&self.claim_file())? {
             Some(mut all) if all.len() > RECORD_BYTES => Ok(Some(all.split_off(RECORD_BYTES))),
@@ -107,13 +107,14 @@ impl RuntimeDirectory {
         }
     }
 
-    /// Adds to the claim. Readers see all of it or nothing: a file is longer only once what was added to its page is there.
+    /// Appends a record to the claim file. It is atomic for readers, because the size grows only after the page is
+    /// written.
     fn add(&self, records_before: usize, bytes: &[u8]) -> io::Result<File> {
         let file = OpenOptions::new().write(true).open(self.claim_file())?;
         file.write_all_at(bytes, (records_before * RECORD_BYTES) as u64).map(|()| file)
     }
 
-    /// For the shim that has claimed the container.
+    /// Records the init process. Only the claiming shim calls this.
     pub fn record_started(&self, process: &Process) -> io::Result<()> {
         self.add(1, record(process)?.as_bytes()).map(drop)
     }
@@ -122,7 +123,7 @@ impl RuntimeDirectory {
         self.after_claim()?.as_deref().map(first_record).transpose()
     }
 
-    /// Writes why an agent ends the container: the next one may have to tell it.
+    /// Records why the agent kills the container, in case the next agent has to report it.
     pub fn record_limitation(&self, limitation: &Limitation) -> io::Result<()> {
         replace(&self.0.join("limitation"), limitation, Durability::Volatile)
     }
@@ -131,8 +132,8 @@ impl RuntimeDirectory {
         read(&self.0.join("limitation"))
     }
 
-    /// Writes how the container ended; on return it survives a power cut. What has run has its room on the disk from the
-    /// beginning: it may itself have filled all the rest.
+    /// Records the container's exit durably. A container that ran uses the claim file's existing block, because it may
+    /// have filled the disk.
     pub fn record_exit(&self, exit: &Exit) -> io::Result<()> {
         if self.claim_file().metadata().is_ok_and(|claim| claim.len() > RECORD_BYTES as u64) {
             return self.add(2, &serde_json::to_vec(exit)?)?.sync_all();
@@ -141,7 +142,7 @@ impl RuntimeDirectory {
     }
 
     pub fn exit(&self) -> io::Result<Option<Exit>> {
-        // Of one that never ran, or ran under an older shim.
+        // Written for a container that never ran, and by older shims.
         if let Some(exit) = read(&self.0.join("exit"))? {
             return Ok(Some(exit));
         }
@@ -154,7 +155,7 @@ impl RuntimeDirectory {
         replace(&self.0.join("volumes"), &volumes, Durability::Volatile)
     }
 
-    /// Those that the container has now; nothing while these are the ones that it started with.
+    /// Returns the container's current volumes, or `None` if they are unchanged since its start.
     pub fn volumes(&self) -> io::Result<Option<Vec<(MountedVolume, Inode)>>> {
         read(&self.0.join("volumes"))
     }
@@ -168,7 +169,7 @@ impl RuntimeDirectory {
     }
 }
 
-/// JSON, and blanks up to where the next one begins.
+/// Formats a record as JSON, padded with spaces.
 fn record(value: &impl Serialize) -> io::Result<String> {
     Ok(format!("{:RECORD_BYTES$}", serde_json::to_string(value)?))
 }
@@ -222,11 +223,11 @@ mod tests {
     }
 
     #[test]
-    fn of_many_who_claim_at_once_one_gets_it() {
+    fn exactly_one_concurrent_claim_succeeds() {
         for round in 0..200 {
             let (_temporary, directory) = directory();
             if round % 2 == 0 {
-                directory.open_claim().expect("made");
+                directory.open_claim().expect("created");
             }
             assert!(!directory.has_claim());
             let (directory, gate) = (&directory, &std::sync::Barrier::new(4));
@@ -255,8 +256,8 @@ mod tests {
         });
         assert_eq!(directory.1.claimant().expect("read"), Some(first));
         assert_eq!(directory.1.started().expect("read"), Some(first));
-        let is_there = directory.1.0.join("exit").exists();
-        assert!(!is_there, "a full disk may have no room for another file");
+        let exists = directory.1.0.join("exit").exists();
+        assert!(!exists, "a full disk may have no space for another file");
     }
 
     fn check_exit(start: impl FnOnce(&RuntimeDirectory)) -> (tempfile::TempDir, RuntimeDirectory) {
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_an_error_and_not_an_absence() {
+    fn a_corrupt_file_is_an_error() {
         let (temporary, directory) = directory();
         fs::write(temporary.path().join("exit"), b"{\"status\":").expect("write");
         assert!(directory.exit().is_err());

@@ -22,8 +22,8 @@ use crate::container::streams::{self, ChildStreams};
 use crate::runtime_directory::RuntimeDirectory;
 use crate::switchboard::Switchboard;
 
-/// Orders are read in pieces of this size; a line that is longer is no order and is dropped.
-const ORDER_LIMIT_BYTES: usize = 4096;
+/// Maximum length of a command. A longer line is invalid and dropped.
+const COMMAND_BYTES_MAX: usize = 4096;
 
 /// A shim that is ready to start its container.
 pub(crate) struct Supervisor {
@@ -32,17 +32,17 @@ pub(crate) struct Supervisor {
     signals: SignalFd,
 }
 
-/// A shim above its running container.
+/// A shim that supervises its running container.
 pub(crate) struct Running {
     supervisor: Supervisor,
     process: Process,
-    /// Tells how the program ended, if the first process is another.
+    /// The pipe on which a separate init process reports the program's exit status.
     status: Option<File>,
     completion_deadline: Option<Instant>,
     killing: Option<Killing>,
     line: Vec<u8>,
     switchboard: Option<Switchboard>,
-    /// The first process of the container that this one lives in, until that has ended.
+    /// The parent container's init process, until it has exited.
     host: Option<OwnedFd>,
 }
 
@@ -52,12 +52,12 @@ struct Killing {
     reason: KillReason,
     first: Instant,
     grace: Duration,
-    /// SIGKILL was sent before.
+    /// Whether SIGKILL has been sent.
     was_killed: bool,
 }
 
 impl Supervisor {
-    /// Takes over the signals that a shim acts on.
+    /// Blocks the signals that the shim handles, and reads them from a signalfd.
     pub(crate) fn new(spec: Spec, control: File) -> io::Result<Self> {
         let mut mask = SigSet::empty();
         for signal in [Signal::SIGCHLD, Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
@@ -71,17 +71,17 @@ impl Supervisor {
     /// Starts the container.
     pub(crate) fn start(mut self, directory: &RuntimeDirectory) -> io::Result<Running> {
         self.spec.find_sandbox();
-        let host = self.spec.host.or(self.spec.ends_with.map(|above| above.first));
+        let host = self.spec.joined_parent.or(self.spec.ends_with.map(|parent| parent.first));
         let host = host.map(|host| host.open()).transpose();
         let host = host.map_err(|_| io::Error::other("the parent container has terminated"))?;
         let (ends, switchboard) = self.connect(directory)?;
         let Started { pid, status } = program::start(&self.spec, host.as_ref(), ends)?;
         let pid = pid.as_raw();
-        // A program that has ended already still is a zombie of ours, so that /proc shows it.
+        // A program that has already exited is still an unreaped child, so `/proc` lists it.
         let process = Process::find(pid)
             .ok_or_else(|| io::Error::other("cannot find the container's process in /proc"))?;
         let limit = self.spec.max_completion_ms.map(Duration::from_millis);
-        // A limit beyond the end of the clock is no limit.
+        // A limit that overflows the clock is unlimited.
         let completion_deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
         Ok(Running {
             supervisor: self,
@@ -95,7 +95,7 @@ impl Supervisor {
         })
     }
 
-    /// Makes the program's standard streams.
+    /// Creates the program's standard streams.
     fn connect(
         &self,
         directory: &RuntimeDirectory,
@@ -103,7 +103,8 @@ impl Supervisor {
         let Some(streams) = self.spec.streams else {
             return Ok((ChildStreams::to_files(&self.spec).map_err(io::Error::other)?, None));
         };
-        let (ends, kept) = streams::open(&self.spec, streams.terminal).map_err(io::Error::other)?;
+        let (ends, shim_ends) =
+            streams::open(&self.spec, streams.terminal).map_err(io::Error::other)?;
         let log = |name, rotation| {
             let owner = self.spec.user.clone();
             Log::open(&self.spec.directory, name, owner, rotation).map_err(io::Error::other)
@@ -114,9 +115,9 @@ impl Supervisor {
         } else {
             (None, [Some(log("stdout", stdout)?), Some(log("stderr", stderr)?)])
         };
-        // From here, since the whole path may be longer than a socket's may be.
+        // A relative path, because the absolute one may exceed the limit for sockets.
         let listener = UnixListener::bind(directory.streams().file_name().unwrap_or_default())?;
-        let mut switchboard = Switchboard::new(kept, listener, owner, logs)?;
+        let mut switchboard = Switchboard::new(shim_ends, listener, owner, logs)?;
         if streams.has_no_input {
             switchboard.end_input();
         }
@@ -129,29 +130,28 @@ impl Running {
         self.process
     }
 
-    /// Waits for the container's first process to end, by itself or by order, ends what it leaves,
-    /// and says how.
+    /// Waits for the container's init process to exit, kills the remaining processes and returns the exit.
     pub(crate) fn supervise(&mut self) -> io::Result<Exit> {
         let main = Pid::from_raw(self.process.pid);
         loop {
             if let Some(status) = process_tree::reap(Some(main)).status {
-                process_tree::end_all(self.supervisor.spec.tree.as_ref());
-                let status = self.status.take().map_or(status, |told| last_word(told, status));
+                process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
+                let status = self.status.take().map_or(status, |pipe| program_status(pipe, status));
                 let killed = self.killing.map(|killing| killing.reason);
                 return Ok(Exit { status: Some(status), killed, ..Exit::default() });
             }
-            self.meet_deadlines();
+            self.enforce_deadlines();
             self.wait()?;
             self.read_signals()?;
-            self.read_orders()?;
-            let is_alone = self.switchboard.as_mut().is_some_and(|it| !it.pass_on());
-            if is_alone || self.host.take_if(|host| has_ended(host)).is_some() {
+            self.read_commands()?;
+            let has_lost_owner = self.switchboard.as_mut().is_some_and(|it| !it.relay());
+            if has_lost_owner || self.host.take_if(|host| has_exited(host)).is_some() {
                 self.kill(KillReason::Ordered, Duration::ZERO);
             }
         }
     }
 
-    /// Lets those who read along have the last of what was written.
+    /// Flushes the remaining output to attached clients.
     pub(crate) fn finish(self) {
         let _ = self.switchboard.map(Switchboard::finish);
     }
@@ -182,31 +182,30 @@ impl Running {
         }
     }
 
-    fn meet_deadlines(&mut self) {
+    fn enforce_deadlines(&mut self) {
         if self.next_deadline().is_none_or(|deadline| Instant::now() < deadline) {
             return;
         }
         if self.killing.is_some() {
-            // Some process may have been forked meanwhile: look again soon, until the first one has
-            // ended.
+            // A process may have been forked meanwhile, so the kill is repeated until init has exited.
             if let Some(killing) = &mut self.killing {
                 killing.grace = killing.first.elapsed() + Duration::from_millis(10);
-                let is_again = std::mem::replace(&mut killing.was_killed, true);
-                process_tree::kill_all(self.supervisor.spec.tree.as_ref().filter(|_| is_again));
+                let is_repeated = std::mem::replace(&mut killing.was_killed, true);
+                process_tree::kill_all(self.supervisor.spec.tree.as_ref().filter(|_| is_repeated));
             }
         } else {
             self.kill(KillReason::MaxCompletionTime, Duration::ZERO);
         }
     }
 
-    /// Begins to kill, or shortens the grace of a kill that has begun (semantics 262).
+    /// Starts a kill, or shortens the grace period of one in progress.
     fn kill(&mut self, reason: KillReason, grace: Duration) {
         if let Some(killing) = &mut self.killing {
             killing.grace = killing.grace.min(grace);
             return;
         }
         self.killing = Some(Killing { reason, first: Instant::now(), grace, was_killed: false });
-        // Without grace there is nothing to ask for: SIGKILL follows at once.
+        // Without a grace period, SIGKILL follows immediately.
         if !grace.is_zero() {
             match self.supervisor.spec.stop_signal {
                 Some(number) => self.signal_program(number),
@@ -217,7 +216,8 @@ impl Running {
 
     fn read_signals(&mut self) -> io::Result<()> {
         while let Some(signal) = self.supervisor.signals.read_signal()? {
-            // Whoever ends the shim ends the container: in order, as a machine does that goes down, or at once.
+            // Terminating the shim terminates the container: gracefully on SIGTERM, as at host shutdown, and
+            // immediately on SIGINT.
             if signal.ssi_signo == Signal::SIGTERM as u32 {
                 self.kill(KillReason::Reboot, Duration::from_millis(self.supervisor.spec.grace_ms));
             } else if signal.ssi_signo == Signal::SIGINT as u32 {
@@ -227,12 +227,12 @@ impl Running {
         Ok(())
     }
 
-    fn read_orders(&mut self) -> io::Result<()> {
+    fn read_commands(&mut self) -> io::Result<()> {
         let mut buffer = [0; 512];
         loop {
             match self.supervisor.control.read(&mut buffer) {
                 Ok(0) => return Ok(()),
-                Ok(count) => self.take_orders(&buffer[..count]),
+                Ok(count) => self.handle_commands(&buffer[..count]),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -240,11 +240,11 @@ impl Running {
         }
     }
 
-    fn take_orders(&mut self, bytes: &[u8]) {
+    fn handle_commands(&mut self, bytes: &[u8]) {
         for byte in bytes {
             if *byte != b'\n' {
                 self.line.push(*byte);
-                self.line.truncate(ORDER_LIMIT_BYTES);
+                self.line.truncate(COMMAND_BYTES_MAX);
                 continue;
             }
             let line = std::mem::take(&mut self.line);
@@ -260,24 +260,24 @@ impl Running {
 
     fn signal_program(&self, number: i32) {
         let first = self.process.pid;
-        // Above the program there may be a first process of ours, which takes no signals.
+        // The program may run below the shim's init process, which ignores signals.
         let below = self.status.as_ref().and_then(|_| process::descendants(first).first().copied());
         let program = Pid::from_raw(below.unwrap_or(first));
-        // An unknown signal and one that comes too late do nothing.
+        // An unknown or late signal is ignored.
         let _ = Signal::try_from(number).map(|signal| kill(program, signal));
     }
 }
 
-/// Whether a process that a descriptor stands for has ended.
-fn has_ended(process: &OwnedFd) -> bool {
+/// Returns whether the process of a pidfd has exited.
+fn has_exited(process: &OwnedFd) -> bool {
     let mut descriptors = [PollFd::new(process.as_fd(), PollFlags::POLLIN)];
     matches!(poll(&mut descriptors, PollTimeout::ZERO), Ok(1))
 }
 
-/// How the program ended, as its first process told; that one's own end if it did not come to tell.
-fn last_word(mut told: File, own: i32) -> i32 {
+/// Returns the program's status as reported by init, or init's own status if it reported none.
+fn program_status(mut pipe: File, own: i32) -> i32 {
     let mut status = [0; 4];
-    match told.read_exact(&mut status) {
+    match pipe.read_exact(&mut status) {
         Ok(()) => i32::from_le_bytes(status),
         Err(_) => own,
     }

@@ -15,7 +15,7 @@ fn directory() -> RuntimeDirectory {
     RuntimeDirectory(PathBuf::from("../tests/golden/container"))
 }
 
-/// Whether all that was said is still said.
+/// Returns whether `new` contains every value of `old`.
 fn keeps(old: &Value, new: &Value) -> bool {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
@@ -29,7 +29,7 @@ fn keeps(old: &Value, new: &Value) -> bool {
 }
 
 #[test]
-fn nothing_is_lost_of_an_old_spec() {
+fn an_old_spec_round_trips_without_loss() {
     let written = std::fs::read(directory().spec()).expect("a golden spec");
     let written: Value = serde_json::from_slice(&written).expect("JSON");
     let read = directory().read_spec().expect("read");
@@ -38,7 +38,7 @@ fn nothing_is_lost_of_an_old_spec() {
 }
 
 #[test]
-fn what_old_shims_wrote_is_read() {
+fn records_of_old_shims_are_read() {
     let process = |pid, start_time_ticks| Some(Process { pid, start_time_ticks });
     assert_eq!(directory().claimant().expect("read"), process(8, 9));
     assert_eq!(directory().started().expect("read"), process(10, 11));
@@ -51,7 +51,7 @@ fn what_old_shims_wrote_is_read() {
 }
 
 #[test]
-fn what_newer_ones_wrote_into_fewer_files_is_read_too() {
+fn merged_record_files_are_read() {
     for name in ["container-in-two-files", "container-in-one-file"] {
         let newer = RuntimeDirectory(directory().0.with_file_name(name));
         assert_eq!(newer.claimant().expect("read"), directory().claimant().expect("read"));
@@ -61,10 +61,10 @@ fn what_newer_ones_wrote_into_fewer_files_is_read_too() {
 }
 
 #[test]
-fn old_shims_are_told_what_they_know() {
-    let told = [ShimCommand::Kill { grace_ms: 5 }, ShimCommand::Signal { number: 15 }];
-    let known = json!([{ "Kill": { "grace_ms": 5 } }, { "Signal": { "number": 15 } }]);
-    assert_eq!(serde_json::to_value(told).expect("JSON"), known);
+fn commands_and_frames_keep_their_encoding() {
+    let commands = [ShimCommand::Kill { grace_ms: 5 }, ShimCommand::Signal { number: 15 }];
+    let expected = json!([{ "Kill": { "grace_ms": 5 } }, { "Signal": { "number": 15 } }]);
+    assert_eq!(serde_json::to_value(commands).expect("JSON"), expected);
     let size = WindowSize { rows: 24, columns: 80 };
     let frames = [
         (Frame::Input("a".into()), &b"\0\x01\0\0\0a"[..]),
@@ -73,9 +73,9 @@ fn old_shims_are_told_what_they_know() {
         (Frame::Resize(size), b"\x03\x04\0\0\0\x18\0\x50\0"),
         (Frame::Watch, b"\x04\0\0\0\0"),
     ];
-    for (frame, known) in frames {
+    for (frame, expected) in frames {
         let mut bytes = bytes::BytesMut::new();
         frame.encode(&mut bytes);
-        assert_eq!(bytes, known, "{frame:?}");
+        assert_eq!(bytes, expected, "{frame:?}");
     }
 }

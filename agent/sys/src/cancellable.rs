@@ -4,7 +4,7 @@ use std::io::{self, Read};
 
 use tokio_util::sync::CancellationToken;
 
-/// An error once it is cancelled.
+/// Fails if the token is cancelled.
 pub fn check(cancelled: &CancellationToken) -> io::Result<()> {
     if cancelled.is_cancelled() {
         return Err(io::Error::other("the operation was cancelled"));
@@ -12,7 +12,7 @@ pub fn check(cancelled: &CancellationToken) -> io::Result<()> {
     Ok(())
 }
 
-/// What is read for as long as somebody waits for it.
+/// A reader that fails once its token is cancelled.
 #[derive(Debug)]
 pub struct Cancellable<'a, R> {
     pub content: R,

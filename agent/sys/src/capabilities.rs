@@ -4,18 +4,18 @@ use caps::errors::CapsError;
 use caps::{CapSet, Capability, CapsHashSet};
 use serde::{Deserialize, Serialize};
 
-/// Sets of Linux capabilities, each a bit by its number.
+/// Linux capability sets, as bit masks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
-    /// Those that its program starts with; all of them in `bounding`.
+    /// The capabilities that the program starts with; a subset of `bounding`.
     pub effective: u64,
-    /// Those that it can ever have.
+    /// The bounding set.
     pub bounding: u64,
 }
 
 impl Capabilities {
-    /// For as long as this process may: nothing that it will fork gets more than `bounding`. Whatever user it
-    /// becomes next, it keeps what it has.
+    /// Restricts the bounding set, and keeps the capabilities across the next user switch. Call it while the process is
+    /// privileged.
     pub fn bound(&self) -> Result<(), CapsError> {
         for capability in caps::runtime::thread_all_supported() {
             if capability.bitmask() & self.bounding == 0 {
@@ -25,10 +25,10 @@ impl Capabilities {
         caps::securebits::set_keepcaps(true)
     }
 
-    /// Has the program that this process becomes start with `effective`, whoever its user is.
+    /// Makes the next `exec` start with `effective`, for any user.
     pub fn take(&self) -> Result<(), CapsError> {
         let effective = members(self.effective);
-        // What is effective must always be permitted, and what is ambient inheritable.
+        // Effective capabilities must be permitted, and ambient ones inheritable.
         for set in [CapSet::Effective, CapSet::Permitted, CapSet::Inheritable, CapSet::Ambient] {
             caps::set(None, set, &effective)?;
         }
@@ -44,12 +44,12 @@ impl Capabilities {
     }
 }
 
-/// The capabilities that some bits stand for.
+/// Converts a bit mask to a set.
 pub fn members(bits: u64) -> CapsHashSet {
     caps::all().into_iter().filter(|capability| capability.bitmask() & bits != 0).collect()
 }
 
-/// The bits that stand for some capabilities.
+/// Converts capabilities to a bit mask.
 pub fn bits<'a>(capabilities: impl IntoIterator<Item = &'a Capability>) -> u64 {
     capabilities.into_iter().fold(0, |bits, capability| bits | capability.bitmask())
 }

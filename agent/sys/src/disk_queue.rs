@@ -12,75 +12,75 @@ use tokio::sync::Semaphore;
 
 use crate::root::Root;
 
-/// What may be waited for at the same time in each queue.
-const AT_A_TIME: usize = 4;
-/// Names that are looked up to see where a path leads; links can make a way of thousands.
+/// Maximum number of concurrent operations per queue.
+const CONCURRENCY: usize = 4;
+/// Maximum number of components to resolve. Symlinks can expand a path to thousands.
 const STEPS_MAX: usize = 128;
 
-/// Those who wait behind one another.
+/// The key of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Queue {
-    /// For what a user has named.
+    /// For paths that this user has named.
     User(String),
-    /// For files that clients read, by what [`disk_on_the_way`] says of them.
+    /// For files that clients read, by their [`disk_on_the_way`].
     Files(PathBuf),
-    /// For what is measured on these disks.
+    /// For usage scans of these disks.
     Usage(Vec<PathBuf>),
 }
 
 impl Queue {
-    pub fn turns(self) -> Arc<Semaphore> {
-        static TURNS: Mutex<BTreeMap<Queue, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
-        let mut all = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
-        // Nobody waits for those that nobody else has.
-        all.retain(|_, turns| Arc::strong_count(turns) > 1);
-        Arc::clone(all.entry(self).or_insert_with(|| Arc::new(Semaphore::new(AT_A_TIME))))
+    pub fn permits(self) -> Arc<Semaphore> {
+        static QUEUES: Mutex<BTreeMap<Queue, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+        let mut all = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
+        // Drops the queues that have no users.
+        all.retain(|_, permits| Arc::strong_count(permits) > 1);
+        Arc::clone(all.entry(self).or_insert_with(|| Arc::new(Semaphore::new(CONCURRENCY))))
     }
 }
 
-/// Waits until there is something to be said of a path that somebody has named: whether it is there, too.
+/// Waits until a `stat` of a user-supplied path returns, whether or not it exists.
 pub async fn reach(user: &str, path: PathBuf) {
-    in_turn(Queue::User(user.to_owned()).turns(), move || path.metadata().is_ok()).await;
+    run_queued(Queue::User(user.to_owned()).permits(), move || path.metadata().is_ok()).await;
 }
 
-/// Does what may have to wait for a disk once it is its turn, and keeps that until it is done, whoever still wants to know.
-/// Nothing if it broke.
-pub async fn in_turn<T: Send + 'static>(
-    turns: Arc<Semaphore>,
+/// Runs blocking `work` under a permit, which is held until it finishes even if the caller is cancelled. Returns `None`
+/// if it panics.
+pub async fn run_queued<T: Send + 'static>(
+    permits: Arc<Semaphore>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    // They are never closed; if they were, all would go at once.
-    let turn = turns.acquire_owned().await.ok();
+    // The semaphores are never closed. If one were, all its work would run at once.
+    let permit = permits.acquire_owned().await.ok();
     let work = move || {
-        let _turn = turn;
+        let _permit = permit;
         work()
     };
     tokio::task::spawn_blocking(work).await.ok()
 }
 
-/// Where an absolute path first enters a disk that is not on the way to `own`, without asking that disk anything. It is `own`
-/// if the path enters none, and empty if its way is too long to say.
+/// Returns the mount point at which an absolute path first enters a disk that is not on the path to `own`, without
+/// accessing that disk. Returns `own` if there is none, and an empty path if resolution takes too many steps.
 pub fn disk_on_the_way(path: &Path, own: &Path) -> PathBuf {
     let names = |path: &Path| -> Vec<OsString> {
         let first: Vec<_> = path.components().take(STEPS_MAX).collect();
         first.into_iter().rev().map(|name| name.as_os_str().into()).collect()
     };
-    let (mut here, mut rest) = (PathBuf::new(), names(path));
+    let (mut current, mut rest) = (PathBuf::new(), names(path));
     for _ in 0..STEPS_MAX {
         let Some(name) = rest.pop() else { return own.to_owned() };
-        let next = here.join(&name);
+        let next = current.join(&name);
         if name == Component::ParentDir.as_os_str() {
-            here.pop();
+            current.pop();
         } else if own.starts_with(&next) {
-            here = next;
+            current = next;
         } else {
-            let Ok(above) = Root::open_straight(&here) else { return own.to_owned() };
+            let Ok(parent) = Root::open_without_symlinks(&current) else { return own.to_owned() };
             let how = OpenHow::new()
                 .flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC)
                 .resolve(ResolveFlag::RESOLVE_NO_XDEV);
-            match openat2(&above, name.as_os_str(), how).map(|found| readlinkat(found, "")) {
+            match openat2(&parent, name.as_os_str(), how).map(|found| readlinkat(found, "")) {
                 Ok(Ok(target)) => rest.extend(names(Path::new(&target))),
-                Ok(Err(_)) => here = next,
+                Ok(Err(_)) => current = next,
                 Err(Errno::EXDEV) => return next,
                 Err(_) => return own.to_owned(),
             }
@@ -99,7 +99,7 @@ mod tests {
     fn links_are_followed_as_far_as_another_disk() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let own = work.path().canonicalize().expect("a path");
-        std::fs::create_dir(own.join("a")).expect("made");
+        std::fs::create_dir(own.join("a")).expect("created");
         for (name, target) in [("near", "a/.."), ("far", "/proc/self"), ("round", "round")] {
             symlink(target, own.join(name)).expect("a link");
         }

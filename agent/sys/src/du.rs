@@ -8,39 +8,39 @@ use nix::sys::statvfs::statvfs;
 
 use crate::walk;
 
-/// Bytes of a block in which the kernel counts, whatever the file system's own are.
+/// The unit of `st_blocks`, regardless of the filesystem's block size.
 pub const BLOCK: u64 = 512;
 
-/// One of so many files has to be free.
-const SPARE_SHARE: u64 = 10;
+/// Inodes are scarce if fewer than one in this many are free.
+const SCARCITY_DIVISOR: u64 = 10;
 
-/// What was found.
+/// The result of a scan.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct DiskUsage {
     pub bytes: u64,
-    /// Whether all of it was looked at: unset if directories are nested too deeply.
-    pub is_whole: bool,
+    /// False if directories are nested too deeply to be scanned.
+    pub is_complete: bool,
 }
 
-/// What each file counts for at least: its share of a disk that can hold hardly any more files, and nothing otherwise.
-fn least_bytes(directory: &Path) -> io::Result<u64> {
+/// Returns the minimum that each file counts: its share of the disk if inodes are scarce, and 0 otherwise.
+fn min_file_bytes(directory: &Path) -> io::Result<u64> {
     let disk = statvfs(directory)?;
-    let is_short = disk.files_available() < disk.files() / SPARE_SHARE;
+    let is_short = disk.files_available() < disk.files() / SCARCITY_DIVISOR;
     let share = disk.blocks() * disk.fragment_size() / disk.files().max(1);
     Ok(if is_short { share } else { 0 })
 }
 
-/// Measures a directory. What goes away meanwhile does not count.
+/// Measures a directory. Files that are removed meanwhile do not count.
 pub fn measure(directory: &Path) -> io::Result<DiskUsage> {
-    // Files with several names count once.
+    // Hard links count once.
     let (mut bytes, mut seen) = (0, BTreeSet::new());
-    let least = least_bytes(directory)?;
-    let is_whole = walk::walk(directory, |_, _, stat| {
+    let min = min_file_bytes(directory)?;
+    let is_complete = walk::walk(directory, |_, _, stat| {
         if stat.st_nlink <= 1 || seen.insert((stat.st_dev, stat.st_ino)) {
-            bytes += (u64::try_from(stat.st_blocks).unwrap_or(0) * BLOCK).max(least);
+            bytes += (u64::try_from(stat.st_blocks).unwrap_or(0) * BLOCK).max(min);
         }
     })?;
-    Ok(DiskUsage { bytes, is_whole })
+    Ok(DiskUsage { bytes, is_complete })
 }
 
 #[cfg(test)]
@@ -53,38 +53,38 @@ mod tests {
 
     const MEBIBYTE: u64 = 1 << 20;
 
-    /// Whole megabytes of a directory; what directories take themselves is less than one.
+    /// Checks the size in whole megabytes; the directories themselves use less than one.
     fn check(directory: &Path, megabytes: u64) {
         let measured = measure(directory).expect("measured");
-        assert_eq!((measured.bytes / MEBIBYTE, measured.is_whole), (megabytes, true));
+        assert_eq!((measured.bytes / MEBIBYTE, measured.is_complete), (megabytes, true));
     }
 
     #[test]
     fn files_count_once_and_links_not_at_all() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let inner = directory.path().join("a/b");
-        fs::create_dir_all(&inner).expect("made");
+        fs::create_dir_all(&inner).expect("created");
         check(directory.path(), 0);
         let file = inner.join("file");
         fs::write(&file, vec![1; 3 * MEBIBYTE as usize]).expect("written");
         fs::hard_link(&file, directory.path().join("again")).expect("linked");
         symlink("/usr", directory.path().join("elsewhere")).expect("linked");
         check(directory.path(), 3);
-        let sparse = fs::File::create(inner.join("sparse")).expect("made");
+        let sparse = fs::File::create(inner.join("sparse")).expect("created");
         sparse.set_len(100 * MEBIBYTE).expect("grown");
         check(directory.path(), 3);
     }
 
     #[test]
-    fn what_is_too_deep_is_told() {
+    fn excessive_depth_is_reported() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let depth = DEPTH_MAX as usize;
         let deep = directory.path().join(vec!["d"; depth].join("/"));
-        fs::create_dir_all(deep).expect("made");
-        assert!(measure(directory.path()).expect("measured").is_whole);
+        fs::create_dir_all(deep).expect("created");
+        assert!(measure(directory.path()).expect("measured").is_complete);
         let deeper = directory.path().join(vec!["d"; depth + 1].join("/"));
-        fs::create_dir_all(deeper).expect("made");
-        assert!(!measure(directory.path()).expect("measured").is_whole);
+        fs::create_dir_all(deeper).expect("created");
+        assert!(!measure(directory.path()).expect("measured").is_complete);
         assert!(measure(&directory.path().join("none")).is_err());
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 
-/// Opens a file or directory on a way without links.
+/// Opens a file or directory whose path contains no symlinks.
 pub fn open(path: &Path) -> Result<OwnedFd, String> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
@@ -19,20 +19,19 @@ pub fn open(path: &Path) -> Result<OwnedFd, String> {
     })
 }
 
-/// The path by which what is open is reached again.
+/// Returns the path that reopens a descriptor.
 pub fn proc_fd_path(descriptor: &impl AsRawFd) -> PathBuf {
     Path::new("/proc/self/fd").join(descriptor.as_raw_fd().to_string())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Durability {
-    /// Survives the death of any process, not of the machine (after which no container runs
-    /// anyway).
+    /// Survives a process crash but not a host crash, after which no container runs anyway.
     Volatile,
     Durable,
 }
 
-/// Writes a file, and uses what it takes on the disk already.
+/// Overwrites a file in place, reusing its disk blocks.
 pub fn write_file(path: &Path, content: &[u8], durability: Durability) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
     file.write_all(content)?;

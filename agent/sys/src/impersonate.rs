@@ -11,20 +11,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::kernel;
 
-/// Has somebody else's rights decide what `work` may open, change and make, and new files belong to that one. Nor can it do
-/// anything else for which it takes a capability. An agent that is not root has no rights but its own.
+/// Runs `work` with another user's filesystem credentials and without capabilities. New files belong to that user. If
+/// the agent is not root, `work` runs unchanged.
 ///
-/// The kernel keeps these rights for each thread, so this takes a thread of its own. To signals and debuggers that is the agent's.
+/// The credentials are per thread, so it runs on a temporary one. For signals and ptrace, that thread is still the
+/// agent's.
 pub fn as_user<T: Send>(
     user: Option<&Credentials>,
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return work() };
-    let work = || (gettid(), take(user).and_then(|()| work()));
+    let work = || (gettid(), assume_credentials(user).and_then(|()| work()));
     thread::scope(|scope| {
         let joined = thread::Builder::new().spawn_scoped(scope, work)?.join();
         let (id, done) = joined.map_err(|_| io::Error::other("the worker thread panicked"))?;
-        // A thread can be joined before the kernel is done with it. Until then a shim has two, and must not fork.
+        // A thread can be joined before the kernel has released it. Until then a shim is multithreaded and must not
+        // fork.
         while kernel::has_thread(id) {
             thread::yield_now();
         }
@@ -32,13 +34,14 @@ pub fn as_user<T: Send>(
     })
 }
 
-/// The same in a process with one thread, where others cannot be made. It keeps the user's groups.
+/// Like [`as_user`], for a single-threaded process that cannot create threads. The user's supplementary groups remain
+/// set.
 pub fn as_user_on_this_thread<T>(
     user: Option<&Credentials>,
     work: impl FnOnce() -> io::Result<T>,
 ) -> io::Result<T> {
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return work() };
-    let done = take(user).and_then(|()| work());
+    let done = assume_credentials(user).and_then(|()| work());
     setfsgid(Gid::from_raw(0));
     setfsuid(Uid::from_raw(0));
     let own = capabilities(None)?;
@@ -46,28 +49,27 @@ pub fn as_user_on_this_thread<T>(
     done
 }
 
-fn take(user: &Credentials) -> io::Result<()> {
+fn assume_credentials(user: &Credentials) -> io::Result<()> {
     let groups = user.groups.iter().copied().map(rustix::process::Gid::from_raw);
     set_thread_groups(&groups.collect::<Vec<_>>())?;
     let (group, user) = (Gid::from_raw(user.group), Uid::from_raw(user.user));
     setfsgid(group);
     setfsuid(user);
-    // They do not tell whether it worked, but who it was before.
+    // These calls return the previous id instead of an error.
     if (setfsgid(group), setfsuid(user)) != (group, user) {
         let why = "cannot switch to the user's filesystem credentials";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     }
-    // Some still open what is others', such as the files of processes in `/proc`.
+    // Some capabilities would still give access to other users' files, such as those in `/proc`.
     let none = CapabilitySets { effective: CapabilitySet::empty(), ..capabilities(None)? };
     Ok(set_capabilities(None, none)?)
 }
 
-/// Numeric identity of a user, as the kernel wants it.
+/// A user's numeric ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
     pub user: u32,
     pub group: u32,
-    /// Supplementary groups.
     pub groups: Vec<u32>,
 }
 

@@ -4,18 +4,18 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-/// Room for what most of them hold.
+/// A buffer size that fits most of these files.
 const USUAL_BYTES: usize = 1024;
 
-/// All of a file. It is not asked for its size, which it does not know.
+/// Reads a whole file without querying its size, which these files do not report.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     let mut text = Vec::with_capacity(USUAL_BYTES);
     File::open(path)?.take(u64::MAX).read_to_end(&mut text)?;
-    // Processes choose their names themselves.
+    // Process names can contain any bytes.
     Ok(String::from_utf8(text).unwrap_or_else(|it| String::from_utf8_lossy(it.as_bytes()).into()))
 }
 
-/// Opens a file to tell the kernel something. It is not emptied first, for which all who use cgroups would have to wait.
+/// Opens a control file without truncating it, which would block all users of cgroups.
 pub fn open_to_write(path: impl AsRef<Path>) -> io::Result<File> {
     OpenOptions::new().write(true).open(path)
 }

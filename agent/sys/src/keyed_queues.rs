@@ -6,29 +6,29 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// See the module. From each of them so many go on at the same time.
+/// Allows `concurrency` holders of a permit per key.
 #[derive(Debug)]
 pub struct Queues<K> {
-    at_once: usize,
+    concurrency: usize,
     queues: Mutex<HashMap<K, Weak<Semaphore>>>,
 }
 
 impl<K: Eq + Hash> Queues<K> {
-    pub fn new(at_once: usize) -> Self {
-        Self { at_once, queues: Mutex::default() }
+    pub fn new(concurrency: usize) -> Self {
+        Self { concurrency, queues: Mutex::default() }
     }
 
-    /// Waits for a turn, which lasts until it is dropped.
+    /// Waits for a permit, which is released when dropped.
     pub async fn wait(&self, key: K) -> Option<OwnedSemaphorePermit> {
         let queue = {
             let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
             queues.retain(|_, queue| queue.strong_count() > 0);
             let queue = queues.get(&key).and_then(Weak::upgrade);
-            let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.at_once)));
+            let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.concurrency)));
             queues.insert(key, Arc::downgrade(&queue));
             queue
         };
-        // Nobody closes it.
+        // The semaphore is never closed.
         queue.acquire_owned().await.ok()
     }
 }
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_who_has_the_same_key_waits() {
+    async fn only_the_same_key_waits() {
         let queues = Queues::new(1);
         let first = queues.wait("a").await;
         assert!(queues.wait("a").now_or_never().is_none());

@@ -11,15 +11,15 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, PartialEq)]
 pub struct Mount {
     pub id: u64,
-    /// The mount in which its place is.
+    /// The id of the parent mount.
     parent: u64,
-    /// The numbers of its device, and which directory of that is at its place.
+    /// The device's `major:minor`. `root` is the directory of the device that is mounted.
     pub device: String,
     pub root: PathBuf,
-    pub place: PathBuf,
-    /// Its file system's.
+    pub mount_point: PathBuf,
+    /// The filesystem type.
     pub kind: String,
-    /// Whether what is mounted in there can be seen by others.
+    /// Whether it has shared propagation.
     pub is_shared: bool,
 }
 
@@ -33,57 +33,65 @@ impl Mount {
             parent: text(own.get(1)?).parse().ok()?,
             device: text(own.get(2)?),
             root: path(own.get(3)?),
-            place: path(own.get(4)?),
+            mount_point: path(own.get(4)?),
             kind: text(of_file_system.get(1)?),
             is_shared: own.iter().skip(6).any(|word| word.starts_with(b"shared:")),
         })
     }
 }
 
-/// Paths need not be text. Blanks and backslashes in them are written as a backslash and three octal digits.
+/// Decodes a path, which need not be UTF-8. Whitespace and backslashes are escaped as three octal digits.
 fn path(word: &[u8]) -> PathBuf {
-    let mut pieces = word.split(|byte| *byte == b'\\');
-    let mut bytes = pieces.next().unwrap_or_default().to_vec();
-    for (digits, rest) in pieces.filter_map(|piece| piece.split_at_checked(3)) {
+    let mut parts = word.split(|byte| *byte == b'\\');
+    let mut bytes = parts.next().unwrap_or_default().to_vec();
+    for (digits, rest) in parts.filter_map(|part| part.split_at_checked(3)) {
         bytes.extend(u8::from_str_radix(&String::from_utf8_lossy(digits), 8));
         bytes.extend(rest);
     }
     OsString::from_vec(bytes).into()
 }
 
-/// All of them, the newest last.
+/// Returns all mounts, newest last.
 pub fn all() -> io::Result<Vec<Mount>> {
     let lines = fs::read("/proc/self/mountinfo")?;
     Ok(lines.split(|byte| *byte == b'\n').filter_map(Mount::read).collect())
 }
 
-/// The mount that a path without links leads into. Others on its way may have been covered.
+/// Returns the mount that contains a path without symlinks, ignoring covered mounts.
 pub fn mount_at<'a>(path: &Path, all: &'a [Mount]) -> Option<&'a Mount> {
-    let on_way: Vec<_> = all.iter().filter(|mount| path.starts_with(&mount.place)).collect();
+    let on_path: Vec<_> = all.iter().filter(|mount| path.starts_with(&mount.mount_point)).collect();
     let first_of = |is_next: &dyn Fn(&Mount) -> bool| {
-        on_way.iter().copied().filter(|it| is_next(it)).min_by_key(|it| it.place.as_os_str().len())
+        on_path
+            .iter()
+            .copied()
+            .filter(|it| is_next(it))
+            .min_by_key(|it| it.mount_point.as_os_str().len())
     };
-    let is_top = |it: &Mount| on_way.iter().all(|above| above.id != it.parent || above.id == it.id);
-    // What is mounted on `/` does not change where ways begin.
-    let below =
-        |above: &&Mount| first_of(&|it| it.parent == above.id && it.place.parent().is_some());
-    // The file is not read at one moment, and may say anything of mounts that were moved meanwhile.
-    successors(first_of(&is_top), below).take(on_way.len()).last()
+    let is_top =
+        |it: &Mount| on_path.iter().all(|parent| parent.id != it.parent || parent.id == it.id);
+    // A mount on `/` does not change where path resolution starts.
+    let below = |parent: &&Mount| {
+        first_of(&|it| it.parent == parent.id && it.mount_point.parent().is_some())
+    };
+    // The file is not read atomically, so moved mounts can appear to form a cycle.
+    successors(first_of(&is_top), below).take(on_path.len()).last()
 }
 
-/// Where else a directory is found, or a part of it, each with that part's own path.
+/// Returns the other paths at which a directory or a part of it is mounted, each with that part's own path.
 pub fn elsewhere(directory: &Path, all: &[Mount]) -> Vec<(PathBuf, PathBuf)> {
     let Some(own) = mount_at(directory, all) else { return Vec::new() };
-    let on_device = own.root.join(directory.strip_prefix(&own.place).unwrap_or(directory));
+    let on_device = own.root.join(directory.strip_prefix(&own.mount_point).unwrap_or(directory));
     let found = |mount: &Mount| {
-        let (place, part) = match on_device.strip_prefix(&mount.root) {
-            Ok(rest) => (mount.place.join(rest), directory.to_owned()),
-            Err(_) => {
-                (mount.place.clone(), directory.join(mount.root.strip_prefix(&on_device).ok()?))
-            }
+        let (mount_point, part) = match on_device.strip_prefix(&mount.root) {
+            Ok(rest) => (mount.mount_point.join(rest), directory.to_owned()),
+            Err(_) => (
+                mount.mount_point.clone(),
+                directory.join(mount.root.strip_prefix(&on_device).ok()?),
+            ),
         };
-        let is_other = !place.starts_with(directory) && mount_at(&place, all)?.id == mount.id;
-        is_other.then_some((place, part))
+        let is_other =
+            !mount_point.starts_with(directory) && mount_at(&mount_point, all)?.id == mount.id;
+        is_other.then_some((mount_point, part))
     };
     all.iter().filter(|mount| mount.device == own.device).filter_map(found).collect()
 }
@@ -93,21 +101,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_are_read_as_the_kernel_writes_them() {
+    fn mountinfo_lines_are_parsed() {
         let line = b"36 35 98:0 /\xe9 /a\\040b\\134 rw,noatime shared:1 master:2 - proc proc rw";
-        let (root, place) = (OsString::from_vec(b"/\xe9".to_vec()).into(), r"/a b\".into());
+        let (root, mount_point) = (OsString::from_vec(b"/\xe9".to_vec()).into(), r"/a b\".into());
         let (device, kind) = ("98:0".to_owned(), "proc".to_owned());
-        let mount = Mount { id: 36, parent: 35, device, root, place, kind, is_shared: true };
+        let mount = Mount { id: 36, parent: 35, device, root, mount_point, kind, is_shared: true };
         assert_eq!(Mount::read(line), Some(mount));
         assert_eq!(Mount::read(b"36 35"), None);
     }
 
-    /// Mounts are their id, that of their parent, device, root and place.
+    /// Each mount is given as its id, parent id, device, root and mount point.
     fn check(mounts: &[&str], directory: &str, expected: &[&str]) {
         let read = |it: &&str| Mount::read(format!("{it} rw - ext4 /dev/x rw").as_bytes());
         let all: Vec<_> = mounts.iter().map(|it| read(it).expect("a mount")).collect();
         let found = elsewhere(Path::new(directory), &all);
-        let places: Vec<_> = found.iter().map(|(place, _)| place.as_path()).collect();
+        let places: Vec<_> = found.iter().map(|(mount_point, _)| mount_point.as_path()).collect();
         assert_eq!(places, expected.iter().map(Path::new).collect::<Vec<_>>(), "{directory}");
     }
 
@@ -128,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_not_found_where_something_else_covers_it() {
+    fn covered_mounts_are_ignored() {
         let (root, second) = ("1 1 8:1 / /", "2 1 8:1 /agent /m/agent");
         check(&[root, second], "/agent", &["/m/agent"]);
         check(&[root, second, "3 2 8:2 / /m/agent"], "/agent", &[]);

@@ -10,15 +10,14 @@ use nix::fcntl::OFlag;
 use crate::impersonate::Credentials;
 use crate::root::Root;
 
-/// Longest list of users or groups that is read.
+/// Maximum number of bytes read from either file.
 const LIST_LIMIT_BYTES: u64 = 4 << 20;
 
-/// Finds `<user>[:<group>]`, each a name or a number. Without a group it has its own, and those that it is a member of.
-///
-/// Errors say in words what is missing.
-pub fn look_up(wanted: &str, root: &Root) -> Result<Credentials, String> {
-    let (user, group) = wanted.split_once(':').unwrap_or((wanted, ""));
-    // What is left out is root, and the user's own.
+/// Resolves `<user>[:<group>]`, each a name or a number. Without a group, the user gets its primary and supplementary
+/// groups.
+pub fn look_up(requested: &str, root: &Root) -> Result<Credentials, String> {
+    let (user, group) = requested.split_once(':').unwrap_or((requested, ""));
+    // The defaults are root and the user's primary group.
     let (user, group) = (
         Some(user).filter(|it| !it.is_empty()).unwrap_or("0"),
         Some(group).filter(|it| !it.is_empty()),
@@ -51,7 +50,7 @@ pub fn look_up(wanted: &str, root: &Root) -> Result<Credentials, String> {
     Ok(Credentials { user: id, group: own, groups })
 }
 
-/// The home directory of a user, by number; `/` if the image does not say, as with Docker.
+/// Returns the home directory of a user id, or `/` if the image has none, as Docker does.
 pub fn home(user: u32, root: &Root) -> String {
     let (users, user) = (read("/etc/passwd", root).unwrap_or_default(), user.to_string());
     let entry = lines(&users).find(|entry| entry.get(2) == Some(&&*user));
@@ -63,7 +62,7 @@ fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().map(|line| line.split(':').collect())
 }
 
-/// A file of the image; nothing if there is none.
+/// Reads a file of the image. A missing file is empty.
 fn read(path: &str, root: &Root) -> io::Result<String> {
     let file = match root.find(Path::new(path), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
         Ok(file) => File::from(file),
@@ -74,7 +73,7 @@ fn read(path: &str, root: &Root) -> io::Result<String> {
     if file.metadata()?.is_file() {
         file.take(LIST_LIMIT_BYTES).read_to_end(&mut text)?;
     }
-    // Some have comments that are no UTF-8.
+    // Some images have comments that are not UTF-8.
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
@@ -86,22 +85,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_those_of_the_image() {
+    fn users_are_resolved_in_the_image() {
         let work = tempfile::tempdir().expect("a temporary directory");
         for directory in ["etc", "store"] {
-            fs::create_dir(work.path().join(directory)).expect("made");
+            fs::create_dir(work.path().join(directory)).expect("created");
         }
         let write = |name: &str, text: &[u8]| fs::write(work.path().join(name), text);
         write("etc/group", b"app:x:11:\nextra:x:20:other,app\nnone:x:21:other\n").expect("written");
         let users = b"root:x:0:0:\xe9:/:/bin/sh\napp:x:10:11::/home/app:/bin/sh\n";
         write("store/passwd", users).expect("written");
-        // as in images that Nix has built
+        // As in images built with Nix.
         symlink("/store/passwd", work.path().join("etc/passwd")).expect("a link");
         let root = Root::open(work.path()).expect("opened");
-        let check = |wanted: &str, expected: Option<(u32, u32, &[u32])>| {
-            let found = look_up(wanted, &root).ok();
+        let check = |requested: &str, expected: Option<(u32, u32, &[u32])>| {
+            let found = look_up(requested, &root).ok();
             let found = found.as_ref().map(|it| (it.user, it.group, &it.groups[..]));
-            assert_eq!(found, expected, "{wanted}");
+            assert_eq!(found, expected, "{requested}");
         };
         assert_eq!([10, 77].map(|user| home(user, &root)), ["/home/app", "/"]);
         check("app", Some((10, 11, &[11, 20])));

@@ -12,30 +12,30 @@ use crate::{kernel, kernel_files};
 /// `PF_EXITING` and `PF_FORKNOEXEC` among the flags of a process (`proc_pid_stat(5)`).
 const ENDS_AS_FORK: u64 = 0x04 | 0x40;
 
-/// What `/proc/<pid>/stat` says of a process.
+/// The fields of `/proc/<pid>/stat` that the agent uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stat {
     pub process: Process,
     pub state: char,
     pub parent: i32,
     pub session: i32,
-    /// Whether it is ending or has ended as the fork that it was, without having run another program.
+    /// Whether it is exiting or has exited without ever calling `exec`.
     pub ends_as_fork: bool,
-    /// Time in user mode, with that of children that ended and were waited for.
+    /// User CPU time, including reaped children.
     pub user_ticks: u64,
-    /// Time in the kernel, with that of children that ended and were waited for.
+    /// System CPU time, including reaped children.
     pub system_ticks: u64,
     pub threads: u32,
     pub resident_pages: u64,
 }
 
-/// Reads `/proc/<pid>/stat`; nothing when there is no such process.
+/// Reads `/proc/<pid>/stat`, or returns `None` if the process does not exist.
 pub fn stat(pid: i32) -> Option<Stat> {
     parse_stat(pid, &kernel_files::read(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse_stat(pid: i32, text: &str) -> Option<Stat> {
-    // The command name stands in parentheses and may hold anything, parentheses and spaces too.
+    // The command name is in parentheses, and may itself contain parentheses and spaces.
     let (_, rest) = text.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
     let number = |index: usize| fields.get(index).and_then(|field| field.parse::<u64>().ok());
@@ -53,7 +53,7 @@ fn parse_stat(pid: i32, text: &str) -> Option<Stat> {
     })
 }
 
-/// Every process there is, by pid: one pass over `/proc`.
+/// Returns all processes by PID, in one pass over `/proc`.
 pub fn all() -> io::Result<BTreeMap<i32, Stat>> {
     let mut processes = BTreeMap::new();
     for entry in fs::read_dir("/proc")? {
@@ -66,10 +66,9 @@ pub fn all() -> io::Result<BTreeMap<i32, Stat>> {
     Ok(processes)
 }
 
-/// The processes below `root`, without itself, parents before their children.
+/// Returns the descendants of `root`, parents before their children.
 ///
-/// Reads only that tree (`/proc/<pid>/task/*/children`), so its cost does not grow with the
-/// machine.
+/// It reads only that tree (`/proc/<pid>/task/*/children`), so its cost does not depend on the host's other processes.
 pub fn descendants(root: i32) -> Vec<i32> {
     let mut found = Vec::new();
     let mut next = 0;
@@ -95,16 +94,16 @@ fn children(pid: i32) -> Vec<i32> {
 
 /// Looks up a process in `/proc`.
 pub trait ProcessExt: Sized {
-    /// The process that has this pid now, if any.
+    /// Returns the process that currently has this PID.
     fn find(pid: i32) -> Option<Self>;
 
-    /// A descriptor that stands for it, and for no later process with the same pid.
+    /// Opens a pidfd for this process, never for a later one with the same PID.
     fn open(&self) -> io::Result<OwnedFd>;
 
-    /// Whether it is gone for certain. A zombie is not, nor one that cannot be looked at.
+    /// Returns whether it is certainly gone. A zombie is not, nor is a process that cannot be inspected.
     fn is_gone(&self) -> bool;
 
-    /// Whether this very process still runs (a zombie does not).
+    /// Returns whether this process is still running. A zombie is not.
     fn is_alive(&self) -> bool;
 }
 
@@ -115,7 +114,7 @@ impl ProcessExt for Process {
 
     fn open(&self) -> io::Result<OwnedFd> {
         let descriptor = kernel::open_process(self.pid)?;
-        // Only now is it sure whose it is.
+        // Checked after opening, in case the PID was reused.
         if Self::find(self.pid) == Some(*self) {
             Ok(descriptor)
         } else {
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fork_that_ends_is_told_from_a_program_that_does() {
+    fn an_exit_without_exec_is_detected() {
         let check = |flags: u64, expected| {
             let text =
                 format!("7 (a) Z 1 7 7 0 -1 {flags} 0 0 0 0 11 12 1 2 20 0 3 0 500 4096 9 0");
@@ -159,7 +158,7 @@ mod tests {
         };
         check(0x0040_844c, true);
         check(0x0040_840c, false);
-        // one that is just becoming another program
+        // A process that is about to call `exec`.
         check(0x0040_0040, false);
     }
 
@@ -173,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_no_text_hides_no_process() {
+    fn a_non_utf8_name_does_not_hide_a_process() {
         let script = r"printf '\377' > /proc/$$/comm; echo; read never";
         let mut shell = Command::new("sh");
         shell.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_text_is_no_process() {
+    fn malformed_stat_lines_are_rejected() {
         for text in ["", "7", "7 (a", "7 (a) S", "7 (a) S x y"] {
             assert_eq!(parse_stat(7, text), None);
         }

@@ -18,20 +18,20 @@ use uuid::Uuid;
 use crate::file::proc_fd_path;
 use crate::kernel;
 
-/// Names of one directory that are held in memory.
+/// Maximum number of names that are read from a directory at once.
 const NAMES: usize = 4_096;
 
-/// Removes a directory with all that is in it; one that is not there is removed already.
+/// Removes a directory recursively. A missing directory is not an error.
 ///
-/// What is mounted in it is unmounted, and stays as it is. A directory below that is not empty moves to the top before it
-/// is looked into, so that no way grows long.
+/// Mounts inside it are detached, and their content is preserved. A non-empty subdirectory is moved to the top before
+/// it is entered, so that paths stay short.
 pub fn remove(directory: &Path) -> io::Result<()> {
     remove_within(directory, Duration::MAX)
 }
 
-/// The same as far as it takes no longer than this.
+/// Like [`remove`], but fails after the time `limit`.
 pub fn remove_within(directory: &Path, limit: Duration) -> io::Result<()> {
-    // what is mounted on it is not to be emptied
+    // A filesystem mounted on it must not be emptied.
     while umount2(directory, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW).is_ok() {}
     match empty_within(directory, limit).and_then(|()| std::fs::remove_dir(directory)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -39,32 +39,32 @@ pub fn remove_within(directory: &Path, limit: Duration) -> io::Result<()> {
     }
 }
 
-/// Removes all that is in a directory, which is closed to others from then on: they could fill it again.
+/// Removes a directory's content. It first denies access to other users, who could refill it.
 pub fn empty(directory: &Path) -> io::Result<()> {
     empty_within(directory, Duration::MAX)
 }
 
 fn empty_within(directory: &Path, limit: Duration) -> io::Result<()> {
     let top = Dir::open(directory, flags(), Mode::empty())?;
-    close(&top);
+    make_private(&top);
     clear_within(top, limit)
 }
 
-/// Removes all that is in a directory.
+/// Removes a directory's content.
 pub fn clear(directory: &Path) -> io::Result<()> {
     clear_within(Dir::open(directory, flags(), Mode::empty())?, Duration::MAX)
 }
 
-/// Takes a directory away from its owner, if this process can.
-fn close(directory: &Dir) {
+/// Makes a directory private to this process's user, if possible.
+fn make_private(directory: &Dir) {
     let own = Some(geteuid()).filter(|own| own.is_root());
-    let close = || fchown(directory, own, None).and_then(|()| fchmod(directory, Mode::S_IRWXU));
-    if close().is_err() && kernel::unlock(directory).is_ok() {
-        let _ = close();
+    let restrict = || fchown(directory, own, None).and_then(|()| fchmod(directory, Mode::S_IRWXU));
+    if restrict().is_err() && kernel::unlock(directory).is_ok() {
+        let _ = restrict();
     }
 }
 
-/// Lets an entry of a directory be removed that was made immutable.
+/// Clears the immutable attribute of a directory and of one of its entries.
 fn unlock(directory: &Dir, name: &CStr) {
     let _ = kernel::unlock(directory);
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
@@ -88,9 +88,9 @@ fn clear_within(top: Dir, limit: Duration) -> io::Result<()> {
             return Ok(());
         }
         let mut failure = None;
-        let failed = names.iter().filter_map(|name| removal.take(name).err());
+        let failed = names.iter().filter_map(|name| removal.remove_entry(name).err());
         let count = failed.inspect(|error| failure = failure.or(Some(*error))).count();
-        // As long as some of it goes, the rest may too.
+        // Continues as long as some entries can be removed.
         if let (true, Some(failure)) = (count == names.len(), failure) {
             return Err(failure.into());
         }
@@ -99,29 +99,30 @@ fn clear_within(top: Dir, limit: Duration) -> io::Result<()> {
 
 struct Removal {
     top: Dir,
-    /// What no file of a container is called.
+    /// A unique prefix for the names of moved directories.
     prefix: String,
     moved: u64,
 }
 
 impl Removal {
-    /// Removes what is at the top under a name, or some of what is in it.
-    fn take(&mut self, name: &CStr) -> nix::Result<()> {
+    /// Removes a top-level entry, or a part of its content.
+    fn remove_entry(&mut self, name: &CStr) -> nix::Result<()> {
         if unlink(&self.top, name)? {
             return Ok(());
         }
         let mut inner = Dir::openat(&self.top, name, flags(), Mode::empty())?;
-        close(&inner);
+        make_private(&inner);
         for entry in names(&mut inner)? {
             if !unlink(&inner, &entry)? {
                 self.moved += 1;
-                let place = format!("{}.{}", self.prefix, self.moved);
-                let moved = renameat(&inner, entry.as_c_str(), &self.top, place.as_str());
+                let new_name = format!("{}.{}", self.prefix, self.moved);
+                let moved = renameat(&inner, entry.as_c_str(), &self.top, new_name.as_str());
                 if moved == Err(Errno::EXDEV) {
-                    // What has another project than the top (quotas of XFS) comes there only if that passes on none.
+                    // With XFS quotas, an entry of another project can only move into a directory without an inherited
+                    // project.
                     let freed = kernel::set_project(&self.top, 0, false);
                     freed.map_err(|_| Errno::EXDEV)?;
-                    renameat(&inner, entry.as_c_str(), &self.top, place.as_str())?;
+                    renameat(&inner, entry.as_c_str(), &self.top, new_name.as_str())?;
                 }
             }
         }
@@ -136,10 +137,10 @@ fn flags() -> OFlag {
 fn names(directory: &mut Dir) -> nix::Result<Vec<CString>> {
     let is_own = |name: &CString| !matches!(name.to_bytes(), b"." | b"..");
     let entries = directory.iter().map(|entry| entry.map(|entry| entry.file_name().to_owned()));
-    entries.filter(|name| name.as_ref().map_or(true, is_own)).take(NAMES).collect()
+    entries.filter(|name| name.as_ref().map_or(true, is_own)).remove_entry(NAMES).collect()
 }
 
-/// Removes a file or an empty directory, after what is mounted there. False if it is a directory that is not empty.
+/// Removes a file or an empty directory, unmounting it first. Returns false for a non-empty directory.
 fn unlink(directory: &Dir, name: &CStr) -> nix::Result<bool> {
     let (mut flag, mut is_unlocked) = (UnlinkatFlags::NoRemoveDir, false);
     loop {
@@ -171,20 +172,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trees_go_however_deep_they_are() {
+    fn arbitrarily_deep_trees_are_removed() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let tree = work.path().join("tree");
-        fs::create_dir_all(tree.join("a/b")).expect("made");
+        fs::create_dir_all(tree.join("a/b")).expect("created");
         for file in ["x", "a/y", "a/b/z"] {
             fs::write(tree.join(file), "").expect("written");
         }
         std::os::unix::fs::symlink("/", tree.join("a/link")).expect("a link");
-        // deeper than files can be open, and than a path can be long
+        // Deeper than the descriptor limit and the maximum path length.
         for _ in 0..30_000 {
-            let above = work.path().join("above");
-            fs::create_dir(&above).expect("made");
-            fs::rename(&tree, above.join("t")).expect("moved");
-            fs::rename(&above, &tree).expect("moved");
+            let parent = work.path().join("above");
+            fs::create_dir(&parent).expect("created");
+            fs::rename(&tree, parent.join("t")).expect("moved");
+            fs::rename(&parent, &tree).expect("moved");
         }
         remove(&tree).expect("removed");
         assert!(!tree.exists());
@@ -192,19 +193,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_mounted_there_stays() {
+    fn mounted_filesystems_are_preserved() {
         if !crate::testing::is_root() {
             return;
         }
         let work = tempfile::tempdir().expect("a temporary directory");
         let [others, tree] = ["others", "tree"].map(|name| work.path().join(name));
-        fs::create_dir(&others).expect("made");
+        fs::create_dir(&others).expect("created");
         fs::write(others.join("data"), "precious").expect("written");
-        for place in ["", "here", "a/there"] {
-            let place = tree.join(place);
-            fs::create_dir_all(&place).expect("made");
+        for new_name in ["", "here", "a/there"] {
+            let new_name = tree.join(new_name);
+            fs::create_dir_all(&new_name).expect("created");
             let none = None::<&str>;
-            mount(Some(&others), &place, none, MsFlags::MS_BIND, none).expect("mounted");
+            mount(Some(&others), &new_name, none, MsFlags::MS_BIND, none).expect("mounted");
         }
         remove(&tree).expect("removed");
         assert!(!tree.exists());

@@ -11,7 +11,7 @@ pub struct Limit {
     pub hard: u64,
 }
 
-/// What Mesos calls the limit that Linux knows by this number.
+/// Returns the Mesos name of a limit's Linux number.
 pub fn name(resource: u32) -> &'static str {
     let mut kinds = (0..).map_while(|kind| Type::try_from(kind).ok());
     kinds.find(|kind| number(*kind) == Some(resource)).unwrap_or_default().as_str_name()

@@ -8,30 +8,29 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// How long it may take.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// How much it may say.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of the output.
 const SIZE_LIMIT_BYTES: u64 = 1 << 20;
-/// What is told of its complaints.
-const COMPLAINT_LIMIT_BYTES: u64 = 1000;
+/// Maximum length of the reported standard error.
+const STDERR_BYTES_MAX: u64 = 1000;
 
-/// Why a program gave no answer.
+/// Why a program returned no output.
 #[derive(Debug, thiserror::Error)]
 pub enum SubprocessError {
     #[error("failed: {0}")]
     Io(#[from] io::Error),
-    #[error("timed out after {} s", TIME_LIMIT.as_secs())]
-    Late,
-    #[error("failed with {status}: {}", if complaints.is_empty() { "no error message" } else { complaints })]
-    Failed { status: ExitStatus, complaints: String },
+    #[error("timed out after {} s", TIMEOUT.as_secs())]
+    TimedOut,
+    #[error("failed with {status}: {}", if errors.is_empty() { "no error message" } else { errors })]
+    Failed { status: ExitStatus, errors: String },
 }
 
-/// Runs a program that reads `question` and prints its answer.
-pub async fn ask(command: Command, question: &[u8]) -> Result<Vec<u8>, SubprocessError> {
-    timeout(TIME_LIMIT, talk(command, question)).await.unwrap_or(Err(SubprocessError::Late))
+/// Runs a program with `request` on its standard input, and returns its output.
+pub async fn ask(command: Command, request: &[u8]) -> Result<Vec<u8>, SubprocessError> {
+    timeout(TIMEOUT, communicate(command, request)).await.unwrap_or(Err(SubprocessError::TimedOut))
 }
 
-async fn talk(mut command: Command, question: &[u8]) -> Result<Vec<u8>, SubprocessError> {
+async fn communicate(mut command: Command, request: &[u8]) -> Result<Vec<u8>, SubprocessError> {
     let mut program = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -41,26 +40,26 @@ async fn talk(mut command: Command, question: &[u8]) -> Result<Vec<u8>, Subproce
     let closed = || io::Error::other("cannot capture the program's output");
     let mut input = program.stdin.take().ok_or_else(closed)?;
     let output = program.stdout.take().ok_or_else(closed)?;
-    let complaints = program.stderr.take().ok_or_else(closed)?;
-    let tell = async {
-        // One that does not read may know the answer all the same.
-        let _ = input.write_all(question).await;
+    let errors = program.stderr.take().ok_or_else(closed)?;
+    let write_request = async {
+        // A program may succeed without reading its input.
+        let _ = input.write_all(request).await;
         drop(input);
         Ok(())
     };
-    let complain = async {
-        let (mut text, mut rest) = (Vec::new(), complaints.take(COMPLAINT_LIMIT_BYTES));
+    let read_errors = async {
+        let (mut text, mut rest) = (Vec::new(), errors.take(STDERR_BYTES_MAX));
         rest.read_to_end(&mut text).await?;
-        // It is not to wait for somebody who reads the rest.
+        // Drains the rest, so that the program does not block.
         tokio::io::copy(&mut rest.into_inner(), &mut tokio::io::sink()).await?;
         Ok(String::from_utf8_lossy(&text).trim().to_owned())
     };
-    let (answer, complaints, ()) = tokio::try_join!(read(output), complain, tell)?;
+    let (response, errors, ()) = tokio::try_join!(read(output), read_errors, write_request)?;
     let status = program.wait().await?;
-    if status.success() { Ok(answer) } else { Err(SubprocessError::Failed { status, complaints }) }
+    if status.success() { Ok(response) } else { Err(SubprocessError::Failed { status, errors }) }
 }
 
-/// All that there is, unless it is too much.
+/// Reads to the end, and fails if the size limit is exceeded.
 pub async fn read(from: impl AsyncRead + Unpin) -> io::Result<Vec<u8>> {
     let mut all = Vec::new();
     from.take(SIZE_LIMIT_BYTES + 1).read_to_end(&mut all).await?;
@@ -74,20 +73,20 @@ pub async fn read(from: impl AsyncRead + Unpin) -> io::Result<Vec<u8>> {
 mod tests {
     use super::*;
 
-    async fn check(script: &str, question: &[u8], expected: Result<&str, &str>) {
+    async fn check(script: &str, request: &[u8], expected: Result<&str, &str>) {
         let mut shell = Command::new("sh");
         shell.args(["-c", script]);
-        let answer = ask(shell, question).await.map_err(|error| error.to_string());
-        let answer = answer.map(|it| String::from_utf8_lossy(&it).into_owned());
-        assert_eq!(answer.as_deref().map_err(String::as_str), expected, "{script}");
+        let response = ask(shell, request).await.map_err(|error| error.to_string());
+        let response = response.map(|it| String::from_utf8_lossy(&it).into_owned());
+        assert_eq!(response.as_deref().map_err(String::as_str), expected, "{script}");
     }
 
     #[tokio::test]
-    async fn programs_read_and_answer() {
+    async fn programs_read_input_and_return_output() {
         check("tr a-z A-Z", b"ab", Ok("AB")).await;
         check("echo no >&2; exit 3", b"", Err("failed with exit status: 3: no")).await;
-        let much = vec![b'x'; SIZE_LIMIT_BYTES as usize + 1];
-        check("cat", &much, Err("failed: the content exceeds 1048576 bytes")).await;
-        check("exec < /dev/null; echo well", &much, Ok("well\n")).await;
+        let oversized = vec![b'x'; SIZE_LIMIT_BYTES as usize + 1];
+        check("cat", &oversized, Err("failed: the content exceeds 1048576 bytes")).await;
+        check("exec < /dev/null; echo well", &oversized, Ok("well\n")).await;
     }
 }

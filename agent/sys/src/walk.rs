@@ -9,18 +9,18 @@ use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, openat};
 use nix::sys::stat::{FileStat, Mode, SFlag, fstat, fstatat};
 use rustix::fs::Dir;
 
-/// Levels of directories that are looked into: each takes an open file meanwhile.
+/// Maximum depth. Each level holds a descriptor.
 pub(crate) const DEPTH_MAX: u32 = 500;
 
-/// Shows the directory, as `.`, and each file below it by its name in the one that it is in, before what is in it. What
-/// goes away meanwhile is left out. False if directories are nested too deeply for all to be shown.
+/// Visits the directory, as `.`, and each entry below it with its parent, in preorder. Entries that are removed
+/// meanwhile are skipped. Returns false if the tree is too deep to be visited completely.
 pub fn walk(
     directory: &Path,
-    mut show: impl FnMut(BorrowedFd<'_>, &CStr, &FileStat),
+    mut visit: impl FnMut(BorrowedFd<'_>, &CStr, &FileStat),
 ) -> io::Result<bool> {
     let top = openat(AT_FDCWD, directory, flags(), Mode::empty())?;
-    show(top.as_fd(), c".", &fstat(&top)?);
-    Ok(enter(&mut Dir::new(top)?, 0, &mut show))
+    visit(top.as_fd(), c".", &fstat(&top)?);
+    Ok(enter(&mut Dir::new(top)?, 0, &mut visit))
 }
 
 pub fn is_directory(stat: &FileStat) -> bool {
@@ -34,29 +34,29 @@ fn flags() -> OFlag {
 fn enter(
     directory: &mut Dir,
     depth: u32,
-    show: &mut impl FnMut(BorrowedFd<'_>, &CStr, &FileStat),
+    visit: &mut impl FnMut(BorrowedFd<'_>, &CStr, &FileStat),
 ) -> bool {
-    let mut is_whole = true;
-    // one after the other: a directory can hold more names than memory
+    let mut is_complete = true;
+    // Streamed, because a directory can have more names than fit in memory.
     while let Some(Ok(entry)) = directory.read() {
         let name = entry.file_name();
-        let Ok(place) = directory.fd() else { return false };
-        let stat = fstatat(place, name, AtFlags::AT_SYMLINK_NOFOLLOW);
+        let Ok(parent) = directory.fd() else { return false };
+        let stat = fstatat(parent, name, AtFlags::AT_SYMLINK_NOFOLLOW);
         let Some(stat) = stat.ok().filter(|_| !matches!(name.to_bytes(), b"." | b"..")) else {
             continue;
         };
-        show(place, name, &stat);
+        visit(parent, name, &stat);
         if !is_directory(&stat) {
             continue;
         }
         if depth == DEPTH_MAX {
-            is_whole = false;
+            is_complete = false;
             continue;
         }
-        let below = openat(place, name, flags(), Mode::empty());
-        if let Ok(mut below) = below.map_err(io::Error::from).and_then(|it| Ok(Dir::new(it)?)) {
-            is_whole &= enter(&mut below, depth + 1, show);
+        let child = openat(parent, name, flags(), Mode::empty());
+        if let Ok(mut child) = child.map_err(io::Error::from).and_then(|it| Ok(Dir::new(it)?)) {
+            is_complete &= enter(&mut child, depth + 1, visit);
         }
     }
-    is_whole
+    is_complete
 }

@@ -19,11 +19,11 @@ use super::connect::connect;
 use crate::download::tls::AnyCertificate;
 use crate::download::{escape, follow};
 
-/// Redirects that one try follows.
+/// Maximum number of redirects per attempt.
 const REDIRECTS_MAX: usize = 10;
 
-/// The status with which a server in the container's network answers, whatever certificate it has. Redirects are followed as
-/// long as they lead to the container itself.
+/// Returns the status of a GET request from the container's network, without verifying certificates. Follows only
+/// redirects to the container itself.
 pub(super) async fn get(
     scheme: &str,
     network: Option<PathBuf>,
@@ -38,13 +38,13 @@ pub(super) async fn get(
     let Ok(builder) = builder.with_safe_default_protocol_versions() else {
         return CheckResult::Nothing;
     };
-    let anybody = Arc::new(AnyCertificate(provider));
-    let tls = builder.dangerous().with_custom_certificate_verifier(anybody).with_no_client_auth();
-    // In the machine's network other ports are its neighbours'.
+    let verifier = Arc::new(AnyCertificate(provider));
+    let tls = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    // On the host network, other ports belong to other containers.
     let has_all_ports = network.is_some();
     let is_own = |uri: &Uri| {
-        let is_here = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
-        is_here && (has_all_ports || port(uri) == address.port())
+        let is_loopback = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        is_loopback && (has_all_ports || port(uri) == address.port())
     };
     let plain = tower::service_fn(move |uri: Uri| {
         let connected = connect(network.clone(), (address.ip(), port(&uri)).into());
@@ -54,7 +54,7 @@ pub(super) async fn get(
     let connector = connector.enable_http1().wrap_connector(plain);
     let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
     for _ in 0..=REDIRECTS_MAX {
-        // Some servers turn away who does not say these, as curl does for Mesos.
+        // Some servers reject requests without these headers, which curl sends for Mesos.
         let request = Request::get(&uri).header(USER_AGENT, "mesolith").header(ACCEPT, "*/*");
         let Ok(request) = request.body(Empty::new()) else { break };
         let Ok(response) = client.request(request).await else { break };

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::container::CheckContext;
 
-/// Shortest pause between two tries, whatever a task asks for.
+/// Lower bound on the interval between attempts.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Runs a check at its interval until `report` returns false.
@@ -22,7 +22,7 @@ pub async fn run<T: Future<Output = bool>>(
 ) {
     sleep(check.delay).await;
     loop {
-        // A timeout of nothing is none, as for Mesos.
+        // As in Mesos, a zero timeout is unlimited.
         let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
         let found = timeout(limit, probe::run(&check.probe, &context)).await;
         if !report(check.kind, found.unwrap_or(CheckResult::Nothing)).await {

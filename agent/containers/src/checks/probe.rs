@@ -17,8 +17,9 @@ use super::http;
 use crate::container::base_spec::command_line;
 use crate::container::{CheckContext, secrets};
 
-/// Runs as the task does. What this starts for it is root at first, and finds nothing that the task chooses.
-async fn describe(mut info: CommandInfo, context: &CheckContext) -> Result<Command, String> {
+/// Builds a command that runs with the task's settings. Its helper process starts as root, so the task's variables are
+/// renamed until it has entered the container.
+async fn build_command(mut info: CommandInfo, context: &CheckContext) -> Result<Command, String> {
     let resolved = secrets::resolve_variables(&mut info, context.secrets.as_ref()).await;
     resolved.map_err(|error| error_chain(&error))?;
     let (program, arguments) = command_line(&info, None).map_err(|error| error_chain(&error))?;
@@ -27,15 +28,15 @@ async fn describe(mut info: CommandInfo, context: &CheckContext) -> Result<Comma
     let mut command = Command::new(words.next().unwrap_or_default());
     let environment = environment::merge(context.environment.clone(), &info);
     let environment = environment.map_err(|error| error_chain(&error))?;
-    command.args(words).env_clear().envs(environment.into_iter().map(exec_in_container::carried));
-    // All that it starts ends once nobody has the other end of its input.
+    command.args(words).env_clear().envs(environment.into_iter().map(exec_in_container::prefixed));
+    // The helper kills everything it started when its stdin closes.
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     command.process_group(0).current_dir("/");
     Ok(command)
 }
 
 async fn run_command(info: &CommandInfo, context: &CheckContext) -> CheckResult {
-    let command = describe(info.clone(), context).await;
+    let command = build_command(info.clone(), context).await;
     let mut child = match command.and_then(|mut it| it.spawn().map_err(|error| error.to_string())) {
         Ok(child) => child,
         Err(error) => {
@@ -47,7 +48,7 @@ async fn run_command(info: &CommandInfo, context: &CheckContext) -> CheckResult 
     let status = child.wait().await;
     drop(input);
     if let Some(leader) = leader {
-        // What it has left in the background. None may be there, which is as well.
+        // Kills background processes, if there are any.
         let _ = killpg(Pid::from_raw(leader as i32), Signal::SIGKILL);
     }
     status.ok().and_then(|status| status.code()).map_or(CheckResult::Nothing, CheckResult::Exit)
@@ -84,14 +85,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn variables_of_the_task_mean_nothing_outside_of_its_container() {
+    async fn task_variables_do_not_affect_the_helper_process() {
         let value = Some("exit $CODE$TASK_CODE".to_owned());
         let command = CommandInfo { value, ..Default::default() };
         assert_eq!(run(&Probe::Command(Box::new(command)), &context()).await, CheckResult::Exit(7));
     }
 
     #[tokio::test]
-    async fn connections_are_tried() {
+    async fn tcp_checks_report_whether_the_port_accepts() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         assert_eq!(run(&Probe::Tcp(address), &context()).await, CheckResult::Connected(true));
@@ -101,24 +102,24 @@ mod tests {
         assert_eq!(run(&http, &context()).await, CheckResult::Nothing);
     }
 
-    /// Each path says where it leads.
+    /// The query of each request is the redirect target.
     #[tokio::test]
     async fn redirects_are_followed_within_the_container() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let mut asked = [0; 1024];
-                let _ = stream.read(&mut asked).await;
-                let asked = String::from_utf8_lossy(&asked);
-                let status = match asked.split(' ').nth(1).and_then(|path| path.split_once('?')) {
+                let mut request = [0; 1024];
+                let _ = stream.read(&mut request).await;
+                let request = String::from_utf8_lossy(&request);
+                let status = match request.split(' ').nth(1).and_then(|path| path.split_once('?')) {
                     Some((_, "circle")) => "302 Found\r\nLocation: /?circle".to_owned(),
                     Some((_, next)) => format!("302 Found\r\nLocation: {next}"),
-                    None if !asked.contains("user-agent: ") => "403 Who".to_owned(),
-                    None => "503 Ill".to_owned(),
+                    None if !request.contains("user-agent: ") => "403 Forbidden".to_owned(),
+                    None => "503 Unavailable".to_owned(),
                 };
-                let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
-                let _ = stream.write_all(answer.as_bytes()).await;
+                let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+                let _ = stream.write_all(response.as_bytes()).await;
             }
         });
         for (next, expected) in [
@@ -133,15 +134,14 @@ mod tests {
         }
     }
 
-    /// gaps 65
     #[tokio::test]
-    async fn servers_are_asked_in_their_own_language() {
+    async fn http_checks_use_the_configured_scheme() {
         let files = tempfile::tempdir().expect("a temporary directory");
         let (certificate, key) = (files.path().join("certificate"), files.path().join("key"));
-        let made = rcgen::generate_simple_self_signed(vec!["elsewhere.example".to_owned()]);
-        let made = made.expect("a certificate");
-        std::fs::write(&certificate, made.cert.pem()).expect("written");
-        std::fs::write(&key, made.signing_key.serialize_pem()).expect("written");
+        let generated = rcgen::generate_simple_self_signed(vec!["elsewhere.example".to_owned()]);
+        let generated = generated.expect("a certificate");
+        std::fs::write(&certificate, generated.cert.pem()).expect("written");
+        std::fs::write(&key, generated.signing_key.serialize_pem()).expect("written");
         let flags = TlsFlags {
             ssl_cert_file: Some(certificate),
             ssl_key_file: Some(key),
@@ -153,7 +153,8 @@ mod tests {
         let port = listener.local_addr().expect("an address").port();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let mut stream = protocol::tls::accept(tls.as_ref(), stream).await.expect("agreed");
+                let mut stream =
+                    protocol::tls::accept(tls.as_ref(), stream).await.expect("a handshake");
                 let _ = stream.read(&mut [0; 1024]).await;
                 let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await;
             }
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_without_what_they_need_are_refused() {
+    fn incomplete_checks_are_rejected() {
         assert!(Probe::of_check(&CheckInfo::default()).is_err());
         assert!(Probe::of_health_check(&HealthCheck::default()).is_err());
         let http = health_check::HttpCheckInfo { port: 70_000, ..Default::default() };

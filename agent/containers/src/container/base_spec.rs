@@ -26,15 +26,17 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         environment.push(("MESOS_CONTAINER_NAME".to_owned(), format!("mesos-{}", container.id)));
     }
     let (program, arguments) = match &overridden {
-        Some(runtime) if !container.command.shell() => as_docker_runs(&container.command, runtime)?,
+        Some(runtime) if !container.command.shell() => {
+            docker_command_line(&container.command, runtime)?
+        }
         // Mesos runs a shell command by setting the entrypoint, which the parameter then replaces.
         Some(runtime) if options.entrypoint.is_some() && !runtime.entrypoint.is_empty() => {
             let script = ["-c", container.command.value()].map(str::to_owned);
-            of_words([&runtime.entrypoint[..], &script].concat())?
+            from_argv([&runtime.entrypoint[..], &script].concat())?
         }
         _ => command_line(&container.command, runtime)?,
     };
-    // Images are made for these: `> /dev/stdout` would empty a file.
+    // Images expect pipes: `> /dev/stdout` would truncate a file.
     let pipes = Streams { has_no_input: !options.is_interactive, ..Streams::OUTPUT };
     let spec = Spec {
         program: Some(program),
@@ -60,8 +62,8 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         grace_ms: u64::try_from(container.grace.as_millis()).unwrap_or(u64::MAX),
         ..Spec::default()
     };
-    match &container.host {
-        Some(host) => host.lend(container, spec),
+    match &container.running_parent {
+        Some(host) => host.confine(container, spec),
         None => Ok(spec),
     }
 }
@@ -79,61 +81,60 @@ fn with_parameters(image: &Runtime, options: &ProcessOptions) -> Runtime {
     runtime
 }
 
-/// A program, and its whole argv.
+/// A program and its complete argv.
 type CommandLine = (String, Vec<String>);
 
-/// With `shell`, `value` is a shell's script; without, it is the program and `arguments` is its
-/// whole argv, whose first element is its name for itself.
-///
-/// An image has a program of its own for those who name none.
+/// Builds the command line. With `shell`, `value` is a shell script. Otherwise it is the program, and `arguments` is
+/// its argv including `argv[0]`. Without a `value`, the image's program runs.
 pub(crate) fn command_line(
     command: &v1::CommandInfo,
     image: Option<&Runtime>,
 ) -> Result<CommandLine, IsolateError> {
     let Some(value) = command.value.clone().filter(|value| !value.is_empty()) else {
         let image = image.filter(|_| !command.shell());
-        return of_words(
+        return from_argv(
             image.map(|image| image.arguments(&command.arguments)).unwrap_or_default(),
         );
     };
     if command.shell() {
-        of_words(vec!["/bin/sh".to_owned(), "-c".to_owned(), value])
+        from_argv(vec!["/bin/sh".to_owned(), "-c".to_owned(), value])
     } else if command.arguments.is_empty() {
-        of_words(vec![value])
+        from_argv(vec![value])
     } else {
         Ok((value, command.arguments.clone()))
     }
 }
 
-/// To a container of type DOCKER `value` and `arguments` are the words after the image in `docker run`.
-fn as_docker_runs(command: &v1::CommandInfo, image: &Runtime) -> Result<CommandLine, IsolateError> {
+/// Builds the command line of a DOCKER container: `value` and `arguments` follow the image, as in `docker run`.
+fn docker_command_line(
+    command: &v1::CommandInfo,
+    image: &Runtime,
+) -> Result<CommandLine, IsolateError> {
     let own = command.value.iter().filter(|value| !value.is_empty()).chain(&command.arguments);
     let own: Vec<String> = own.cloned().collect();
     let rest = if own.is_empty() { &image.cmd } else { &own };
-    of_words([&image.entrypoint[..], rest].concat())
+    from_argv([&image.entrypoint[..], rest].concat())
 }
 
-fn of_words(words: Vec<String>) -> Result<CommandLine, IsolateError> {
-    let refused = || IsolateError::Refused("the command has no 'value'".to_owned());
-    Ok((words.first().ok_or_else(refused)?.clone(), words))
+fn from_argv(words: Vec<String>) -> Result<CommandLine, IsolateError> {
+    let rejected = || IsolateError::Refused("the command has no 'value'".to_owned());
+    Ok((words.first().ok_or_else(rejected)?.clone(), words))
 }
 
-/// The size of terminals of which nobody says how large they are.
-const WINDOW: WindowSize = WindowSize { rows: 24, columns: 80 };
+/// Default terminal size.
+const DEFAULT_WINDOW_SIZE: WindowSize = WindowSize { rows: 24, columns: 80 };
 
-/// The terminal that a container asks for.
+/// Returns the size of the requested terminal, if any.
 pub(crate) fn terminal(info: Option<&v1::ContainerInfo>) -> Option<WindowSize> {
     let size = info?.tty_info.as_ref()?.window_size;
     let clamp = |number| u16::try_from(number).unwrap_or(u16::MAX);
-    Some(
-        size.map_or(WINDOW, |size| WindowSize {
-            rows: clamp(size.rows),
-            columns: clamp(size.columns),
-        }),
-    )
+    Some(size.map_or(DEFAULT_WINDOW_SIZE, |size| WindowSize {
+        rows: clamp(size.rows),
+        columns: clamp(size.columns),
+    }))
 }
 
-/// The agent's variables with those of an image on top, which has its own `PATH`, and its own place for the sandbox.
+/// Overrides the agent's variables with the image's, such as `PATH`, and sets the sandbox path inside the image.
 pub(crate) fn with_image(
     mut variables: Vec<(String, String)>,
     image: Option<&Runtime>,
@@ -160,7 +161,7 @@ mod tests {
         v1::CommandInfo { shell, value, arguments: words(arguments), ..Default::default() }
     }
 
-    /// The program and its argv are expected as words; none if it is refused.
+    /// Compares the program and argv with `expected`, which is empty for a rejected command.
     fn check(line: Result<CommandLine, IsolateError>, expected: &str) {
         let line = line.map(|(program, arguments)| [vec![program], arguments].concat());
         assert_eq!(line.unwrap_or_default(), words(expected));
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn docker_has_all_words_follow_the_entrypoint() {
+    fn docker_appends_the_command_to_the_entrypoint() {
         for (entrypoint, cmd, value, arguments, expected) in [
             ("", "sh -c", "", "", "sh sh -c"),
             ("", "sh -c", "", "ls a", "ls ls a"),
@@ -191,7 +192,7 @@ mod tests {
         ] {
             let (entrypoint, cmd) = (words(entrypoint), words(cmd));
             let image = Runtime { entrypoint, cmd, ..Runtime::default() };
-            check(as_docker_runs(&command(false, value, arguments), &image), expected);
+            check(docker_command_line(&command(false, value, arguments), &image), expected);
         }
     }
 }

@@ -26,49 +26,48 @@ use crate::images::{Image, ImageError, ImageRequest};
 use crate::launcher::LauncherError;
 use crate::storage::secret_resolver::{SecretError, SecretResolver};
 
-/// Everything a container is made from.
+/// The complete description of a container to launch.
 #[derive(Debug, Clone, Default)]
 pub struct Container {
     pub id: String,
     pub sandbox: PathBuf,
-    /// Whether a client launched it for itself.
+    /// Whether a client launched it through the agent API.
     pub is_standalone: bool,
-    /// What it lives in, if it is a task's beside others of a default executor.
+    /// The default executor, for a task of a task group.
     pub parent: Option<ParentExecutor>,
-    /// What it lives in, if a client launched it in another one and it has a place of its own there.
-    pub host: Option<RunningParent>,
+    /// The parent, for a nested container with its own sandbox and namespaces.
+    pub running_parent: Option<RunningParent>,
     pub command: v1::CommandInfo,
     pub info: Option<v1::ContainerInfo>,
-    /// The image that `info` names, once it is here.
+    /// The image named by `info`, once provisioned.
     pub image: Option<Image>,
-    /// The same of its volumes.
+    /// The provisioned images of its image volumes.
     pub image_volumes: Vec<ImageVolume>,
     /// Its Docker volumes, with their directories on the host.
     pub docker_volumes: Vec<(v1::Volume, PathBuf)>,
     pub docker: docker::DockerOptions,
     /// Overrides the default location of the sandbox in an image.
     pub sandbox_mount_point: Option<PathBuf>,
-    /// Name of the user it is to run as.
+    /// Name of the user to run as.
     pub user: String,
-    /// Who its image wants it to run as, if nobody else says it.
+    /// The image's user, which applies if the command names none.
     pub image_user: Option<Credentials>,
-    /// Of the executor and its tasks together, or a task's own if it has a parent.
+    /// Resources of the executor and its tasks, or only of the task if it has a parent.
     pub share: Allocation,
-    /// What the agent tells the container; the command's own environment comes on top.
+    /// Variables set by the agent. The command's environment overrides them.
     pub environment: Vec<(String, String)>,
     pub max_completion: Option<Duration>,
-    /// Grace of a kill that nobody ordered (the machine goes down).
+    /// Grace period of a kill that the agent did not request, as at host shutdown.
     pub grace: Duration,
 }
 
 impl Container {
-    /// Whether the limits of what it lives in hold for it, and none of its own.
+    /// Returns whether the container uses its parent's cgroups instead of its own.
     pub(crate) fn shares_cgroups(&self) -> bool {
-        self.above().is_some() && self.linux().is_none_or(v1::LinuxInfo::share_cgroups)
+        self.parent_sandbox().is_some() && self.linux().is_none_or(v1::LinuxInfo::share_cgroups)
     }
 
-    /// The networks that it joins by their names, and the container whose they are: its own, or that which it lives
-    /// in.
+    /// Returns the named networks, and the id of the container that owns them: this one or its parent.
     pub fn networks(&self) -> Option<(&str, Vec<&v1::NetworkInfo>)> {
         let own = (self.id.as_str(), self.info.as_ref());
         let parent = container_id::parent(&self.id).zip(self.parent.as_ref());
@@ -80,19 +79,20 @@ impl Container {
         })
     }
 
-    /// What it asks for, and what its default executor does.
+    /// Returns the container's `ContainerInfo` and that of its default executor.
     pub(crate) fn infos(&self) -> impl Iterator<Item = &v1::ContainerInfo> {
         self.info.iter().chain(self.parent.iter().flat_map(|parent| &parent.info))
     }
 
-    /// The sandbox of what it lives in, and the resources of that.
-    pub(crate) fn above(&self) -> Option<(&Path, &[v1::Resource])> {
+    /// Returns the parent's sandbox and resources.
+    pub(crate) fn parent_sandbox(&self) -> Option<(&Path, &[v1::Resource])> {
         let parent = self.parent.as_ref().map(|it| (it.sandbox.as_path(), &it.resources[..]));
-        let host = self.host.as_ref().map(|it| (it.spec.directory.as_path(), &it.resources[..]));
+        let host =
+            self.running_parent.as_ref().map(|it| (it.spec.directory.as_path(), &it.resources[..]));
         parent.or(host)
     }
 
-    /// Those that it names, and its own persistent ones.
+    /// Returns the volumes in its `ContainerInfo` and its persistent volumes.
     pub fn volumes(&self) -> impl Iterator<Item = &v1::Volume> {
         let persistent =
             self.share.resources.iter().filter_map(|it| it.disk.as_ref()?.volume.as_ref());
@@ -107,36 +107,35 @@ impl Container {
         }
     }
 
-    /// Whether it is of type DOCKER.
+    /// Returns whether the container is of type DOCKER.
     pub(crate) fn is_docker(&self) -> bool {
         self.info.as_ref().is_some_and(|info| info.r#type() == v1::container_info::Type::Docker)
     }
 
-    /// The image that it is to be made from.
-    pub(crate) fn wanted_image(&self) -> Option<ImageRequest<'_>> {
+    /// Returns the requested root filesystem image.
+    pub(crate) fn requested_image(&self) -> Option<ImageRequest<'_>> {
         let info = self.info.as_ref()?;
         if let Some(docker) = info.docker.as_ref().filter(|_| self.is_docker()) {
-            let may_be_old = !docker.force_pull_image();
-            return Some(ImageRequest { name: &docker.image, may_be_old, logins: None });
+            let may_be_cached = !docker.force_pull_image();
+            return Some(ImageRequest { name: &docker.image, may_be_cached, logins: None });
         }
         ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)
     }
 
-    /// Whether any image has been got for it, as its root or as a volume.
+    /// Returns whether an image is provisioned for its root filesystem or a volume.
     pub(crate) fn has_images(&self) -> bool {
         self.image.is_some() || !self.image_volumes.is_empty()
     }
 
-    /// What it asks for of the kernel.
     pub(crate) fn linux(&self) -> Option<&v1::LinuxInfo> {
         self.info.as_ref()?.linux_info.as_ref()
     }
 }
 
-/// A container with processes, in which a client launches another one, or to which a task brings a volume.
+/// A running container that receives a nested container or a new volume.
 #[derive(Debug, Clone)]
 pub struct RunningParent {
-    /// With this all end that live in it.
+    /// Its init process. Nested containers terminate with it.
     pub first: Process,
     pub spec: Spec,
     pub resources: Vec<v1::Resource>,
@@ -145,7 +144,7 @@ pub struct RunningParent {
 /// Why a container could not be launched.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
-    /// It was killed before anything of it ran.
+    /// The container was killed before it started.
     #[error("the container was killed while it was being launched")]
     Cancelled,
     #[error("{}", LaunchFailure::SandboxExists)]
@@ -196,20 +195,20 @@ impl From<LaunchError> for LaunchFailure {
     }
 }
 
-/// An image that is here, for the volume with this number.
+/// A provisioned image and the index of its volume.
 #[derive(Debug, Clone)]
 pub struct ImageVolume {
     pub number: usize,
     pub image: Image,
 }
 
-/// The container that a check is for.
+/// The container in which a check runs.
 #[derive(Debug, Clone)]
 pub struct CheckContext {
     pub environment: Vec<(String, String)>,
-    /// What is to be said before a command so that it runs in the container.
+    /// Command prefix that executes a program in the container.
     pub beside: Vec<OsString>,
-    /// The file that stands for its network namespace; the machine's network when unset.
+    /// Path of its network namespace; `None` is the host network.
     pub network: Option<PathBuf>,
     pub secrets: Arc<dyn SecretResolver>,
 }

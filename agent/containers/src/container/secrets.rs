@@ -5,15 +5,15 @@ use protocol::v1;
 use super::{Container, LaunchError};
 use crate::storage::secret_resolver::SecretResolver;
 
-/// Puts in what a container names and does not hold.
+/// Replaces the container's secret references with their values.
 pub(crate) async fn resolve(
     container: &mut Container,
     resolver: &dyn SecretResolver,
 ) -> Result<(), LaunchError> {
-    resolve_all(all_of(container).collect(), resolver).await
+    resolve_all(all_secrets(container).collect(), resolver).await
 }
 
-/// The same for the variables of a command that is to run in a container.
+/// Replaces the secret references in a command's environment with their values.
 pub(crate) async fn resolve_variables(
     command: &mut v1::CommandInfo,
     resolver: &dyn SecretResolver,
@@ -36,14 +36,14 @@ async fn resolve_all(
     Ok(())
 }
 
-/// The secrets that a command and its container name and do not hold.
+/// Returns the secret references of a command and its container.
 pub fn references(
     command: Option<&v1::CommandInfo>,
     info: Option<&v1::ContainerInfo>,
 ) -> Vec<v1::secret::Reference> {
     let (command, info) = (command.cloned().unwrap_or_default(), info.cloned());
     let mut container = Container { command, info, ..Container::default() };
-    all_of(&mut container).filter_map(|secret| secret.reference.take()).collect()
+    all_secrets(&mut container).filter_map(|secret| secret.reference.take()).collect()
 }
 
 fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Secret> {
@@ -51,7 +51,7 @@ fn variables(command: &mut v1::CommandInfo) -> impl Iterator<Item = &mut v1::Sec
     variables.filter_map(|variable| variable.secret.as_mut())
 }
 
-fn all_of(container: &mut Container) -> impl Iterator<Item = &mut v1::Secret> {
+fn all_secrets(container: &mut Container) -> impl Iterator<Item = &mut v1::Secret> {
     let variables = variables(&mut container.command);
     let (volumes, image) = match &mut container.info {
         Some(info) => (&mut info.volumes[..], info.mesos.as_mut()),

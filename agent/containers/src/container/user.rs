@@ -10,33 +10,33 @@ use nix::unistd::{User, geteuid, getgrouplist};
 
 use super::Container;
 
-/// How long it is believed who a user is. Tasks come by the hundred, and a directory service may have to be asked for each.
-const MEMORY: Duration = Duration::from_millis(100);
+/// Lifetime of a cached lookup. Tasks launch by the hundred, and each lookup may query a directory service.
+const CACHE_TTL: Duration = Duration::from_millis(100);
 
-/// Runs each container as the user that it names. Off when the agent is not root, which alone may
-/// switch.
+/// Runs each container as its requested user. Disabled unless the agent is root.
 #[derive(Debug, Default)]
 pub struct SwitchUser {
-    is_on: bool,
-    /// Who was looked up last, and until when that counts.
+    is_enabled: bool,
+    /// The most recent lookup and its expiry.
     last: Mutex<Option<(String, Credentials, Instant)>>,
 }
 
 impl SwitchUser {
-    pub fn new(is_wanted: bool) -> Self {
+    pub fn new(is_requested: bool) -> Self {
         let is_root = geteuid().is_root();
-        if is_wanted && !is_root {
+        if is_requested && !is_root {
             tracing::warn!("the agent is not root: containers run as the agent's user");
         }
-        Self { is_on: is_wanted && is_root, ..Self::default() }
+        Self { is_enabled: is_requested && is_root, ..Self::default() }
     }
 
-    /// Who a container runs as. An image can only take rights away: it is asked if its container would be root.
+    /// Returns the container's user. The image's user can only reduce privileges: it applies if the container would run
+    /// as root.
     pub fn of(&self, container: &Container) -> Result<Option<Credentials>, IsolateError> {
         if container.docker.has_root_authority && container.image_user.is_some() {
             return Ok(container.image_user.clone());
         }
-        let host = container.host.as_ref().filter(|_| container.user.is_empty());
+        let host = container.running_parent.as_ref().filter(|_| container.user.is_empty());
         let own = match host {
             Some(host) => host.spec.user.clone(),
             None => self.credentials(&container.user)?,
@@ -45,9 +45,9 @@ impl SwitchUser {
         Ok(container.image_user.clone().filter(|_| is_root).or(own))
     }
 
-    /// Who a container of this user runs as; nobody else than the agent when unset.
+    /// Looks up `user`. `None` means the agent's own user.
     pub fn credentials(&self, user: &str) -> Result<Option<Credentials>, IsolateError> {
-        if !self.is_on || user.is_empty() {
+        if !self.is_enabled || user.is_empty() {
             return Ok(None);
         }
         let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
@@ -59,7 +59,7 @@ impl SwitchUser {
             return Ok(Some(found.clone()));
         }
         let found = look_up(user)?;
-        *last() = Some((user.to_owned(), found.clone(), now + MEMORY));
+        *last() = Some((user.to_owned(), found.clone(), now + CACHE_TTL));
         Ok(Some(found))
     }
 }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn root_is_found_and_nobody_else_is_made_up() {
+    fn unknown_users_are_errors() {
         let root = look_up("root").expect("root");
         assert_eq!((root.user, root.group), (0, 0));
         let error = look_up("no-such-user").expect_err("unknown");
@@ -93,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn images_only_take_rights_away() {
+    fn an_image_user_only_reduces_privileges() {
         let app = Credentials { user: 10, group: 10, groups: vec![10] };
-        let check = |is_on, user: &str, expected: Option<u32>| {
+        let check = |is_enabled, user: &str, expected: Option<u32>| {
             let (user, image_user) = (user.to_owned(), Some(app.clone()));
             let container = Container { user, image_user, ..Container::default() };
             let found =
-                SwitchUser { is_on, ..SwitchUser::default() }.of(&container).expect("a user");
+                SwitchUser { is_enabled, ..SwitchUser::default() }.of(&container).expect("a user");
             assert_eq!(found.map(|found| found.user), expected);
         };
         let nobody = look_up("nobody").expect("nobody").user;
@@ -109,15 +109,15 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_taken_for_who_was_looked_up_before() {
-        let users = SwitchUser { is_on: true, ..SwitchUser::default() };
+    fn the_cache_never_returns_another_user() {
+        let users = SwitchUser { is_enabled: true, ..SwitchUser::default() };
         for name in ["root", "root", "nobody", "no-such-user", "nobody", "root"] {
             assert_eq!(users.credentials(name).ok().flatten(), look_up(name).ok(), "{name}");
         }
     }
 
     #[test]
-    fn an_agent_that_may_not_switch_does_not() {
+    fn users_are_not_looked_up_if_switching_is_disabled() {
         let isolator = SwitchUser::default();
         assert_eq!(isolator.credentials("no-such-user").expect("off"), None);
     }

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, pending};
 use tokio::sync::watch;
 
-/// Why, by their ids.
+/// The errors by container id.
 #[derive(Debug, Default)]
 pub(super) struct FailedUpdates(watch::Sender<BTreeMap<String, String>>);
 
@@ -21,22 +21,22 @@ impl FailedUpdates {
         self.0.send_if_modified(|all| all.remove(container_id).is_some());
     }
 
-    /// Waits until the container, or one that it lives in, is among them.
+    /// Waits until an update of the container or of an ancestor has failed.
     pub(crate) fn watch(&self, container_id: &str) -> BoxFuture<'static, Limitation> {
-        let (mut unheld, id) = (self.0.subscribe(), container_id.to_owned());
+        let (mut failed, id) = (self.0.subscribe(), container_id.to_owned());
         async move {
             let why = |all: &BTreeMap<String, String>| {
-                let found = all.iter().find(|(unheld, _)| container_id::belongs(&id, unheld));
+                let found = all.iter().find(|(failed, _)| container_id::belongs(&id, failed));
                 found.map(|(_, why)| why.clone())
             };
-            let found = unheld.wait_for(|all| why(all).is_some()).await;
+            let found = failed.wait_for(|all| why(all).is_some()).await;
             let found = found.ok().and_then(|all| why(&all));
             match found {
                 Some(why) => Limitation {
                     resource: LimitedResource::Unheld,
                     message: format!("Failed to update resources for container: {why}"),
                 },
-                // the agent ends
+                // The agent is shutting down.
                 None => pending().await,
             }
         }
@@ -49,14 +49,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_lives_in_such_a_container_is_one_too() {
-        let unheld = FailedUpdates::default();
-        let mut watches = ["a", "a.b", "ab"].map(|id| unheld.watch(id));
+    async fn nested_containers_inherit_a_failed_update() {
+        let failed = FailedUpdates::default();
+        let mut watches = ["a", "a.b", "ab"].map(|id| failed.watch(id));
         assert!(watches.iter_mut().all(|watch| watch.now_or_never().is_none()));
-        unheld.add("a", "why".to_owned());
+        failed.add("a", "why".to_owned());
         let found = watches.iter_mut().map(|watch| watch.now_or_never().is_some());
         assert_eq!(found.collect::<Vec<_>>(), [true, true, false]);
-        unheld.remove("a");
-        assert!(unheld.watch("a").now_or_never().is_none());
+        failed.remove("a");
+        assert!(failed.watch("a").now_or_never().is_none());
     }
 }

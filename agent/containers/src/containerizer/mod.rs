@@ -22,9 +22,9 @@ use crate::container::{CheckContext, Container, LaunchError};
 use crate::fetcher;
 use crate::images::ImageError;
 
-/// What makes containers, runs them and ends them.
+/// Launches, monitors and destroys containers.
 pub trait Containerizer: fmt::Debug + Send + Sync {
-    /// Makes and starts a container; its first process, once that runs.
+    /// Launches a container, and returns its init process.
     fn launch(&self, container: Container) -> BoxFuture<'static, Result<Process, LaunchError>>;
     /// Launches a client container next to a default executor's tasks. With an `owner` connection, it is a session.
     fn launch_executor_child(
@@ -33,64 +33,64 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
         owner: Option<OwnedFd>,
     ) -> BoxFuture<'static, Result<Process, LaunchError>>;
 
-    /// Makes and starts a container in another one.
-    fn launch_guest(&self, guest: NestedLaunch)
-    -> BoxFuture<'static, Result<Process, LaunchError>>;
-    /// Waits until a container runs that an earlier agent process was starting. One that `has_limits` is not only held to
-    /// those of what it lives in.
+    /// Launches a nested container.
+    fn launch_guest(
+        &self,
+        nested_launch: NestedLaunch,
+    ) -> BoxFuture<'static, Result<Process, LaunchError>>;
+    /// Waits for a container that a previous agent process was starting. `has_limits` is true if it has limits besides
+    /// its parent's.
     fn wait_for_start(
         &self,
         container_id: &str,
         has_limits: bool,
     ) -> BoxFuture<'static, Result<Process, LaunchError>>;
-    /// Waits for the end of a container that runs, whoever launched it.
+    /// Waits for a running container to terminate, even if a previous agent process launched it.
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit>;
-    /// The same for a guest that shares its host's cgroups: only that one is held to limits.
+    /// Waits for a nested container that shares its parent's cgroups. Only the parent's limits are monitored.
     fn wait_for_guest(&self, container_id: &str) -> BoxFuture<'static, Exit>;
-    /// Ends a container: SIGTERM, and SIGKILL after the grace. One that is being launched is not
-    /// started.
+    /// Sends SIGTERM, and SIGKILL after the grace period. Cancels a launch in progress.
     fn kill(&self, container_id: &str, grace: Duration);
-    /// Sends a signal to the program of a container that runs.
+    /// Sends a signal to the program of a running container.
     fn signal(&self, container_id: &str, number: i32);
-    /// What is needed to run a check beside a container that runs; nothing if it is gone.
+    /// Returns the context for running checks in a container, or `None` if it has terminated.
     fn context(&self, container: &Container) -> Option<CheckContext>;
-    /// An executor that has no process of its own is to have this for its tasks' containers, which
-    /// are launched after.
+    /// Sets the resources of an emulated executor, before its tasks' containers are launched.
     fn share(&self, container_id: &str, share: &Allocation);
-    /// The container's resources have changed.
+    /// Updates the container's resources.
     fn update(&self, container_id: &str, share: &Allocation);
-    /// An earlier agent process has launched this one, which has persistent volumes. It does not block.
+    /// Recovers a container with persistent volumes that a previous agent process launched. Does not block.
     fn adopt(&self, container: &Container);
-    /// Has a container that runs lose all persistent volumes but those `staying`, and get `new` ones; what has come of each of
-    /// these, unless it is not among the container's resources any more.
+    /// Detaches all persistent volumes except `staying`, and attaches `new`. Returns the outcome for each new volume
+    /// that is still among the container's resources.
     fn change_volumes(
         &self,
         container_id: &str,
         staying: Vec<v1::Resource>,
         new: Vec<v1::Resource>,
     ) -> BoxFuture<'static, Vec<VolumeOutcome>>;
-    /// The networks that the container has joined, with its addresses there.
+    /// Returns the container's networks with its addresses.
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo>;
-    /// What the container uses now.
+    /// Returns the container's current resource usage.
     fn usage(&self, container_id: &str) -> v1::ResourceStatistics;
-    /// A container has ended, and is about to be removed: launches from now on get what it had. It does not block.
+    /// Releases the resources of a terminated container for new launches, ahead of its removal. Does not block.
     fn release(&self, container_id: &str);
-    /// Forgets a container that has ended, and removes what it leaves but its sandbox.
+    /// Cleans up a terminated container, except for its sandbox.
     fn remove(&self, container_id: &str);
-    /// Removes the sandbox of a container that has ended and was launched by a client of the agent that works here.
+    /// Removes the sandbox of a terminated nested or standalone container.
     fn remove_sandbox(&self, work_dir: &Path, container_id: &str, executor_sandbox: Option<&Path>);
-    /// Removes all images but these and those of containers.
+    /// Removes all images except `kept` and those in use.
     fn prune_images(&self, kept: Vec<String>) -> BoxFuture<'static, Result<(), ImageError>>;
-    /// Resources of which containers get no more than they are to.
+    /// Returns the names of the resources whose limits are enforced.
     fn limited(&self) -> Vec<&'static str>;
-    /// Totals since the agent started, for metrics.
+    /// Returns totals since the agent started, for metrics.
     fn counts(&self) -> ContainerizerCounters;
 }
 
-/// See `Containerizer::counts`.
+/// Totals since the agent started.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct ContainerizerCounters {
     pub fetcher: fetcher::Statistics,
-    /// Containers of which something could not be removed.
+    /// Number of containers whose cleanup failed.
     pub destroy_errors: u64,
 }

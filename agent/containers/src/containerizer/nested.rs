@@ -24,45 +24,46 @@ use crate::container::user::SwitchUser;
 use crate::storage::confined_path::{check_writable, open_below};
 use crate::storage::sandbox;
 
-/// Where containers in another one have their sandboxes, in that one's.
+/// Subdirectory of a sandbox that holds the nested sandboxes.
 const CONTAINERS: &str = "containers";
-/// Grace of a kill that nobody ordered.
+/// Grace period of a kill that the agent did not request.
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 
-/// What its shim is to run in the container that was made from `spec` and has this first process.
+/// Builds the spec of a nested container from its parent's `spec` and init process.
 pub(crate) fn specify(
-    guest: &NestedLaunch,
+    nested_launch: &NestedLaunch,
     first: Process,
     spec: Spec,
     users: &SwitchUser,
 ) -> Result<Spec, IsolateError> {
-    check_joinable(&guest.command, guest.info.as_ref())?;
-    let hosts = spec.user.clone();
-    // an empty name would be the agent's
-    let spec = match user_of(Some(&guest.command)) {
-        Some(name) => with_user(spec, users.credentials(name)?, guest.owner.is_some()),
+    check_joinable(&nested_launch.command, nested_launch.info.as_ref())?;
+    let parent_user = spec.user.clone();
+    // An empty name would mean the agent's user.
+    let spec = match user_of(Some(&nested_launch.command)) {
+        Some(name) => with_user(spec, users.credentials(name)?, nested_launch.owner.is_some()),
         None => spec,
     };
-    let (terminal, is_session) = (terminal(guest.info.as_ref()), guest.owner.is_some());
+    let (terminal, is_session) =
+        (terminal(nested_launch.info.as_ref()), nested_launch.owner.is_some());
     let has_no_input = terminal.is_none() && !is_session;
     let streams = Streams { terminal, is_session, has_no_input };
-    let (host_sandbox, mut inside) = (spec.directory.clone(), spec.sandbox().to_owned());
+    let (parent_sandbox, mut inside) = (spec.directory.clone(), spec.sandbox().to_owned());
     let (mut start, mut environment) = (spec.working_directory.clone(), spec.environment.clone());
-    let own = container_id::own(&guest.id);
+    let own = container_id::own(&nested_launch.id);
     let name = (!is_session).then(|| Path::new(CONTAINERS).join(own));
     if let Some(name) = &name {
         (inside, start) = (inside.join(name), None);
         environment::set_sandbox(&mut environment, &inside);
     }
-    let (program, arguments) = command_line(&guest.command, None)?;
+    let (program, arguments) = command_line(&nested_launch.command, None)?;
     let spec = Spec {
         program: Some(program),
         arguments,
-        environment: environment::merge(environment, &guest.command)?,
-        directory: name.iter().fold(host_sandbox.clone(), |above, name| above.join(name)),
+        environment: environment::merge(environment, &nested_launch.command)?,
+        directory: name.iter().fold(parent_sandbox.clone(), |parent, name| parent.join(name)),
         sandbox_inside: Some(inside),
         working_directory: start,
-        host: Some(first),
+        joined_parent: Some(first),
         ends_with: None,
         streams: (!has_no_input || spec.rotations.are_any()).then_some(streams),
         max_completion_ms: None,
@@ -71,16 +72,18 @@ pub(crate) fn specify(
         ..spec
     };
     if name.is_some() {
-        make_sandbox(&host_sandbox, hosts.as_ref(), own, spec.user.as_ref()).map_err(|source| {
-            let doing = format!("cannot create the sandbox {}", spec.directory.display());
-            IsolateError::Io { doing, source }
-        })?;
+        make_sandbox(&parent_sandbox, parent_user.as_ref(), own, spec.user.as_ref()).map_err(
+            |source| {
+                let doing = format!("cannot create the sandbox {}", spec.directory.display());
+                IsolateError::Io { doing, source }
+            },
+        )?;
     }
     nest_cgroup(spec, own)
 }
 
-/// Has a guest run as this user. Another one than its host's does not have that one's rights but its own, within what the host
-/// can ever have: root has all of that, and others nothing, nor a way to more.
+/// Sets the user of a nested container. A user other than the parent's does not inherit its capabilities: root gets the
+/// parent's bounding set, and other users get none and `no_new_privs`.
 fn with_user(host: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
     let id = |user: &Option<Credentials>| user.as_ref().map(|user| user.user);
     if id(&user) == id(&host.user) {
@@ -93,10 +96,10 @@ fn with_user(host: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
     if let Some(capabilities) = &mut spec.capabilities {
         capabilities.effective = if is_root { capabilities.bounding } else { 0 };
     }
-    // By that one he could have containers of the host's user launched.
+    // The token would allow launching containers as the parent's user.
     spec.environment.retain(|(name, _)| name != tokens::VARIABLE);
-    // Variables have programs run others' code, and are the host's user's to choose. Among root's are its secrets, which are for
-    // who comes to look, and not for what it runs as somebody less.
+    // Variables can inject code, and the parent's user chooses them. A root parent's variables include its secrets,
+    // which debug sessions may see, but not its less privileged children.
     if !was_root {
         spec.image_environment.clear();
     }
@@ -120,14 +123,14 @@ pub(super) fn check_joinable(
     linux.share_pid_namespace.take_if(|shares| *shares);
     linux.ipc_mode.take_if(|mode| *mode == IpcMode::ShareParent as i32);
     let mesos = info.mesos.clone().unwrap_or_default();
-    let asked = [
+    let requested = [
         (info.docker.is_some() || mesos.image.is_some(), "image"),
         (!info.volumes.is_empty(), "volumes"),
         (!info.network_infos.is_empty() || info.hostname.is_some(), "networks"),
         (info.rlimit_info.is_some() || linux != v1::LinuxInfo::default(), "privileges and limits"),
         (!command.uris.is_empty(), "URIs"),
     ];
-    match asked.into_iter().find(|(is_asked, _)| *is_asked) {
+    match requested.into_iter().find(|(is_requested, _)| *is_requested) {
         Some((_, what)) => {
             Err(IsolateError::Refused(format!("a session cannot have its own {what}")))
         }
@@ -135,51 +138,56 @@ pub(super) fn check_joinable(
     }
 }
 
-/// Makes a sandbox in that of a container, whose user may have put anything in there, also what is others'. So it is made
-/// with his rights, and given away if it is his.
+/// Creates a sandbox inside the parent's. The parent's user may have put anything there, including other users' files,
+/// so it is created with that user's permissions and changes owner only if that user owns it.
 fn make_sandbox(
     host: &Path,
-    hosts: Option<&Credentials>,
+    parent_user: Option<&Credentials>,
     own: &str,
     owner: Option<&Credentials>,
 ) -> io::Result<()> {
-    let above = open_containers(host, hosts)?;
-    let made = as_user(hosts, || {
-        mkdirat(&above, own, Mode::from_bits_truncate(0o755))?;
+    let parent = open_containers(host, parent_user)?;
+    let created = as_user(parent_user, || {
+        mkdirat(&parent, own, Mode::from_bits_truncate(0o755))?;
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let made = openat(&above, own, flags, Mode::empty())?;
+        let created = openat(&parent, own, flags, Mode::empty())?;
         let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-        let open = |name| Ok(openat(&made, name, flags, Mode::from_bits_truncate(0o644))?);
+        let open = |name| Ok(openat(&created, name, flags, Mode::from_bits_truncate(0o644))?);
         let files = ["stdout", "stderr"].into_iter().map(open).collect::<io::Result<Vec<_>>>()?;
-        Ok(files.into_iter().chain([made]).collect::<Vec<_>>())
+        Ok(files.into_iter().chain([created]).collect::<Vec<_>>())
     })?;
-    for file in made {
-        if hosts.is_some_and(|hosts| fstat(&file).is_ok_and(|it| it.st_uid != hosts.user)) {
+    for file in created {
+        if parent_user
+            .is_some_and(|parent_user| fstat(&file).is_ok_and(|it| it.st_uid != parent_user.user))
+        {
             return Err(io::Error::other("the directory exists and belongs to another user"));
         }
-        sandbox::give(file, owner)?;
+        sandbox::set_owner(file, owner)?;
     }
     Ok(())
 }
 
-/// Opens the directory in which a container has those that live in it, as its user may.
-pub(crate) fn open_containers(host: &Path, hosts: Option<&Credentials>) -> io::Result<OwnedFd> {
+/// Opens the parent's directory of nested sandboxes with the permissions of its user.
+pub(crate) fn open_containers(
+    host: &Path,
+    parent_user: Option<&Credentials>,
+) -> io::Result<OwnedFd> {
     let host = open(host).map_err(io::Error::other)?;
-    check_writable(open_below(host, Path::new(CONTAINERS), hosts, false)?, hosts)
+    check_writable(open_below(host, Path::new(CONTAINERS), parent_user, false)?, parent_user)
 }
 
-/// Removes a sandbox that lies in another's, with all that is in it.
+/// Recursively removes a sandbox that is inside another sandbox.
 pub fn remove_sandbox(directory: &Path) -> io::Result<()> {
-    let (Some(above), Some(name)) = (directory.parent(), directory.file_name()) else {
+    let (Some(parent), Some(name)) = (directory.parent(), directory.file_name()) else {
         return Ok(());
     };
     if directory.symlink_metadata().is_err() {
         return Ok(());
     }
-    let above = open(above).map_err(io::Error::other)?;
-    let place = proc_fd_path(&above).join(name);
-    // A link goes, and not what it leads to.
-    fs::remove_file(&place).or_else(|_| remove(&place))
+    let parent = open(parent).map_err(io::Error::other)?;
+    let path = proc_fd_path(&parent).join(name);
+    // Removes a symlink, not its target.
+    fs::remove_file(&path).or_else(|_| remove(&path))
 }
 
 #[cfg(test)]
@@ -187,15 +195,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_user_has_what_is_neither_secret_nor_chosen_by_somebody_less() {
+    fn another_user_inherits_neither_secrets_nor_untrusted_variables() {
         let check = |host, is_session, expected: &[&str]| {
             let user = |user| Some(Credentials { user, group: user, groups: Vec::new() });
             let all =
                 ["IMAGE", "SECRET", tokens::VARIABLE].map(|name| (name.to_owned(), String::new()));
             let (environment, image_environment) = (all.to_vec(), all[..1].to_vec());
             let host = Spec { user: user(host), environment, image_environment, ..Spec::default() };
-            let guest = with_user(host, user(2), is_session).environment;
-            let kept: Vec<_> = all.iter().filter(|it| guest.contains(it)).map(|it| &it.0).collect();
+            let nested_launch = with_user(host, user(2), is_session).environment;
+            let kept: Vec<_> =
+                all.iter().filter(|it| nested_launch.contains(it)).map(|it| &it.0).collect();
             assert_eq!(kept, expected);
         };
         check(2, false, &["IMAGE", "SECRET", tokens::VARIABLE]);

@@ -20,50 +20,52 @@ use crate::container::user::SwitchUser;
 use crate::container::{Container, RunningParent};
 use crate::launcher::Launcher;
 
-/// What a guest turns out to be.
+/// How a nested container is launched.
 pub(crate) enum NestedPlan {
-    /// One that makes do with its host's namespaces.
+    /// It joins its parent's namespaces.
     Joined(Box<NestedLaunch>, Box<Spec>),
-    Apart(Box<Container>),
+    Isolated(Box<Container>),
 }
 
-/// What a guest is made from, in a host with these resources.
+/// Plans the launch of a nested container whose parent has `resources`.
 pub(crate) fn describe(
-    guest: NestedLaunch,
+    nested_launch: NestedLaunch,
     resources: Vec<v1::Resource>,
     launcher: &dyn Launcher,
     users: &SwitchUser,
 ) -> Result<NestedPlan, IsolateError> {
-    let directory = launcher.directory(container_id::parent(&guest.id).unwrap_or_default());
+    let directory = launcher.directory(container_id::parent(&nested_launch.id).unwrap_or_default());
     let spec_of = |id: &str| launcher.directory(id).read_spec().ok();
     let (Ok(Some(first)), Ok(spec), Some(sandbox)) =
-        (directory.started(), directory.read_spec(), place(&guest.id, spec_of))
+        (directory.started(), directory.read_spec(), place(&nested_launch.id, spec_of))
     else {
         return Err(IsolateError::Refused("the parent container has terminated".into()));
     };
-    if guest.owner.is_some() || check_joinable(&guest.command, guest.info.as_ref()).is_ok() {
-        let spec = specify(&guest, first, spec, users)?;
-        return Ok(NestedPlan::Joined(Box::new(guest), Box::new(spec)));
+    if nested_launch.owner.is_some()
+        || check_joinable(&nested_launch.command, nested_launch.info.as_ref()).is_ok()
+    {
+        let spec = specify(&nested_launch, first, spec, users)?;
+        return Ok(NestedPlan::Joined(Box::new(nested_launch), Box::new(spec)));
     }
-    Ok(NestedPlan::Apart(Box::new(Container {
+    Ok(NestedPlan::Isolated(Box::new(Container {
         environment: environment::of_standalone(&spec.agent, &sandbox),
         sandbox,
         is_standalone: true,
-        host: Some(RunningParent { first, spec, resources }),
-        share: guest.share,
-        user: guest.command.user.clone().unwrap_or_default(),
-        id: guest.id,
-        command: guest.command,
-        info: guest.info,
+        running_parent: Some(RunningParent { first, spec, resources }),
+        share: nested_launch.share,
+        user: nested_launch.command.user.clone().unwrap_or_default(),
+        id: nested_launch.id,
+        command: nested_launch.command,
+        info: nested_launch.info,
         grace: GRACE,
         ..Container::default()
     })))
 }
 
 impl RunningParent {
-    /// Has the host's limits hold for a container, too, and its network be that one's, if that names no other.
-    pub(crate) fn lend(&self, container: &Container, spec: Spec) -> Result<Spec, IsolateError> {
-        let host = self.spec.clone();
+    /// Places a container under this parent's limits, and in its network unless the container names its own.
+    pub(crate) fn confine(&self, container: &Container, spec: Spec) -> Result<Spec, IsolateError> {
+        let parent = self.spec.clone();
         let has_own_network = container.networks().is_some();
         let spec = Spec {
             ends_with: Some(ParentProcess {
@@ -71,11 +73,11 @@ impl RunningParent {
                 shares_pids: false,
                 shares_ipc: false,
             }),
-            cgroups: host.cgroups,
-            tree: host.tree,
-            oom_score: host.oom_score,
-            network: host.network.filter(|_| !has_own_network),
-            hostname: host.hostname.filter(|_| !has_own_network),
+            cgroups: parent.cgroups,
+            tree: parent.tree,
+            oom_score: parent.oom_score,
+            network: parent.network.filter(|_| !has_own_network),
+            hostname: parent.hostname.filter(|_| !has_own_network),
             ..spec
         };
         if container.shares_cgroups() {
@@ -85,21 +87,21 @@ impl RunningParent {
     }
 }
 
-/// Its sandbox, whether or not that is there. `spec_of` knows containers that run.
+/// Returns the sandbox path, which need not exist. `spec_of` returns the spec of a running container.
 pub fn place(id: &str, spec_of: impl Fn(&str) -> Option<Spec>) -> Option<PathBuf> {
-    let hosts = successors(container_id::parent(id), |id| container_id::parent(id));
-    let mut hosts = hosts.filter_map(|host| Some((host, spec_of(host)?)));
-    // The sandbox of a host that is a guest without a place of its own lies in another's.
-    let (host, spec) = hosts.find(|(_, spec)| spec.host.is_none())?;
+    let ancestors = successors(container_id::parent(id), |id| container_id::parent(id));
+    let mut ancestors = ancestors.filter_map(|parent| Some((parent, spec_of(parent)?)));
+    // Skips ancestors that joined their parent's namespaces: their sandboxes are inside another one.
+    let (parent, spec) = ancestors.find(|(_, spec)| spec.joined_parent.is_none())?;
     let mut name = spec.directory.into_os_string();
-    name.push(id.strip_prefix(host)?);
+    name.push(id.strip_prefix(parent)?);
     Some(name.into())
 }
 
-/// Has a sandbox be found in that of its host, too.
-pub(crate) fn link(host: &RunningParent, id: &str, directory: &Path) -> io::Result<()> {
-    let above = open_containers(&host.spec.directory, host.spec.user.as_ref())?;
-    match symlinkat(directory, &above, container_id::own(id)) {
+/// Creates the symlink to a nested sandbox in the parent's sandbox.
+pub(crate) fn link(parent: &RunningParent, id: &str, directory: &Path) -> io::Result<()> {
+    let parent = open_containers(&parent.spec.directory, parent.spec.user.as_ref())?;
+    match symlinkat(directory, &parent, container_id::own(id)) {
         Err(Errno::EEXIST) => Ok(()),
         result => Ok(result?),
     }

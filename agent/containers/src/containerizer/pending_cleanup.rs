@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// How long after its end one is waited for. What hangs must not hold up all launches to come.
+/// Maximum wait after a termination. A hung cleanup must not block all later launches.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// When each has ended, by their ids.
+/// Termination times by container id.
 #[derive(Debug, Default)]
 pub(super) struct PendingCleanups(watch::Sender<BTreeMap<String, Instant>>);
 
@@ -23,7 +23,7 @@ impl PendingCleanups {
         self.0.send_modify(|all| _ = all.remove(container_id));
     }
 
-    /// Waits for those that there are now.
+    /// Waits for the cleanups that are pending now.
     pub(crate) async fn gone(&self) {
         let mut all = self.0.subscribe();
         let now = all.borrow().clone();
@@ -42,18 +42,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_those_are_waited_for_that_were_there_before() {
-        let leftovers = PendingCleanups::default();
-        leftovers.add("earlier");
-        let mut gone = pin!(leftovers.gone());
+    async fn only_earlier_cleanups_are_awaited() {
+        let pending = PendingCleanups::default();
+        pending.add("earlier");
+        let mut gone = pin!(pending.gone());
         assert!(gone.as_mut().now_or_never().is_none());
-        leftovers.add("later");
-        leftovers.remove("earlier");
+        pending.add("later");
+        pending.remove("earlier");
         assert!(gone.now_or_never().is_some());
     }
 
     #[tokio::test]
-    async fn one_that_hangs_is_not_waited_for() {
+    async fn a_hung_cleanup_times_out() {
         let long_ago = Instant::now() - LIMIT;
         PendingCleanups(watch::Sender::new([("hangs".to_owned(), long_ago)].into())).gone().await;
     }

@@ -10,10 +10,10 @@ use crate::container::Container;
 use crate::isolators::docker;
 use crate::isolators::linux::capabilities;
 use crate::isolators::registry::Isolation;
-use crate::isolators::volume::{host_path, image, refuse_writes, sandbox_path, secret};
+use crate::isolators::volume::{host_path, image, reject_fetches_into, sandbox_path, secret};
 
-/// Parts of a container's description that nothing here can hold to are refused, never ignored.
-pub(crate) fn refuse_unsupported(
+/// Rejects settings that no enabled isolator enforces. They are never ignored.
+pub(crate) fn reject_unsupported(
     container: &Container,
     isolation: &Isolation,
 ) -> Result<(), IsolateError> {
@@ -21,13 +21,13 @@ pub(crate) fn refuse_unsupported(
         let why = "named networks require the isolator network/cni".to_owned();
         return Err(IsolateError::Refused(why));
     }
-    let mut closed = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
-    closed.try_for_each(|volume| refuse_writes(container, volume))?;
+    let mut read_only = container.volumes().filter(|volume| volume.mode() == v1::volume::Mode::Ro);
+    read_only.try_for_each(|volume| reject_fetches_into(container, volume))?;
     let info = &container.info.clone().unwrap_or_default();
-    let has_own = container.above().is_some() && !container.shares_cgroups();
+    let has_own = container.parent_sandbox().is_some() && !container.shares_cgroups();
     let linux = info.linux_info.clone().unwrap_or_default();
     let is_own_ipc = linux.ipc_mode() == IpcMode::Private || linux.shm_size.is_some();
-    let wants_capabilities = capabilities::are_wanted(&linux);
+    let wants_capabilities = capabilities::are_requested(&linux);
     let wants_profile = linux.seccomp.as_ref().is_some_and(|seccomp| !seccomp.unconfined());
     let is_known = |volume| {
         sandbox_path::named_by(volume).is_some()
@@ -40,14 +40,14 @@ pub(crate) fn refuse_unsupported(
     // `docker/runtime` provides these for DOCKER containers.
     let is_docker = container.is_docker() && container.image.is_some();
     let lacks = |kind| !isolation.has(kind) && !is_docker;
-    let refused = [
+    let unsupported = [
         (
             linux.share_pid_namespace == Some(false) && lacks(IsolatorKind::OwnPids),
             "PID namespaces (namespaces/pid is disabled)",
         ),
         (is_own_ipc && lacks(IsolatorKind::OwnIpc), "IPC namespaces (namespaces/ipc is disabled)"),
         (
-            has_own && !isolation.holds_limits(),
+            has_own && !isolation.enforces_limits(),
             "per-task cgroups (cgroups/cpu or cgroups/mem is disabled)",
         ),
         (
@@ -63,7 +63,11 @@ pub(crate) fn refuse_unsupported(
             "seccomp profiles (linux/seccomp is disabled)",
         ),
     ];
-    match refused.into_iter().chain(of_images(info)).find(|(is_asked, _)| *is_asked) {
+    match unsupported
+        .into_iter()
+        .chain(unsupported_image_settings(info))
+        .find(|(is_requested, _)| *is_requested)
+    {
         Some((_, what)) => {
             Err(IsolateError::Refused(format!("this agent does not support {what}")))
         }
@@ -71,8 +75,8 @@ pub(crate) fn refuse_unsupported(
     }
 }
 
-/// What is asked for with an image, and not supported.
-fn of_images(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
+/// Lists the unsupported image and Docker settings, each with whether it is requested.
+fn unsupported_image_settings(info: &v1::ContainerInfo) -> [(bool, &'static str); 7] {
     let docker = info.docker.clone().unwrap_or_default();
     let has_network = info.network_infos.iter().any(|network| network.name.is_some());
     let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
@@ -106,9 +110,8 @@ mod tests {
 
     use super::*;
 
-    /// semantics 279
     #[test]
-    fn what_cannot_be_held_to_is_refused() {
+    fn unenforceable_settings_are_rejected() {
         let of = |kind: v1::container_info::Type, shares: Option<bool>| {
             let linux = v1::LinuxInfo { share_cgroups: shares, ..Default::default() };
             let linux_info = shares.is_some().then_some(linux);
@@ -117,22 +120,25 @@ mod tests {
                 ParentExecutor { task_id: Some("t".to_owned()), ..ParentExecutor::default() };
             Container { info: Some(info), parent: Some(parent), ..Container::default() }
         };
-        let is_taken = |container, holds_limits| {
-            let optional = if holds_limits {
+        let is_accepted = |container, enforces_limits| {
+            let optional = if enforces_limits {
                 vec![IsolatorKind::Cpu, IsolatorKind::Memory]
             } else {
                 Vec::new()
             };
             let isolation = Isolation { optional, ..Isolation::default() };
-            refuse_unsupported(&container, &isolation).is_ok()
+            reject_unsupported(&container, &isolation).is_ok()
         };
-        assert!(is_taken(of(Docker, None), true));
-        assert!(is_taken(of(Mesos, None), false) && is_taken(of(Mesos, Some(true)), false));
-        assert!(is_taken(of(Mesos, Some(false)), true));
-        assert!(!is_taken(of(Mesos, Some(false)), false), "nothing would hold it to its own");
-        assert!(is_taken(Container::default(), false));
+        assert!(is_accepted(of(Docker, None), true));
+        assert!(is_accepted(of(Mesos, None), false) && is_accepted(of(Mesos, Some(true)), false));
+        assert!(is_accepted(of(Mesos, Some(false)), true));
+        assert!(!is_accepted(of(Mesos, Some(false)), false), "no isolator enforces its limits");
+        assert!(is_accepted(Container::default(), false));
         let info = v1::ContainerInfo { volumes: vec![v1::Volume::default()], ..Default::default() };
         let parent = Some(ParentExecutor { info: Some(info), ..ParentExecutor::default() });
-        assert!(!is_taken(Container { parent, ..Container::default() }, true), "of no known kind");
+        assert!(
+            !is_accepted(Container { parent, ..Container::default() }, true),
+            "of no known kind"
+        );
     }
 }

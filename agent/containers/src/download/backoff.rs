@@ -38,7 +38,7 @@ impl Backoff {
         Ok(())
     }
 
-    /// Like [`Self::wait`], but grants the first retries to any error.
+    /// Waits like [`Self::wait`], but grants the first retries to any error.
     pub(crate) async fn insist(&mut self, error: DownloadError) -> Result<(), DownloadError> {
         if self.retries >= CONNECT_RETRIES
             || matches!(error, DownloadError::Status { retry_after: Some(_), .. })

@@ -161,13 +161,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_operators_own_authority_is_believed() {
+    async fn the_cluster_ca_is_trusted() {
         let files = tempfile::tempdir().expect("a temporary directory");
         let (certificate, key) = (files.path().join("certificate"), files.path().join("key"));
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]);
-        let made = made.expect("a certificate");
-        std::fs::write(&certificate, made.cert.pem()).expect("written");
-        std::fs::write(&key, made.signing_key.serialize_pem()).expect("written");
+        let generated = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]);
+        let generated = generated.expect("a certificate");
+        std::fs::write(&certificate, generated.cert.pem()).expect("written");
+        std::fs::write(&key, generated.signing_key.serialize_pem()).expect("written");
         let flags = TlsFlags {
             ssl_cert_file: Some(certificate.clone()),
             ssl_key_file: Some(key),
@@ -183,11 +183,11 @@ mod tests {
                 let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await;
             }
         });
-        for (ca_file, is_believed) in [(Some(&*certificate), true), (None, false)] {
+        for (ca_file, is_trusted) in [(Some(&*certificate), true), (None, false)] {
             let cluster = TlsFlags { ssl_ca_file: ca_file.map(Into::into), ..TlsFlags::default() };
             let web = HttpClient::new(Some(&cluster), STALL_TIMEOUT).expect("certificates");
-            let answer = web.send(get(&format!("https://localhost:{port}/"))).await;
-            assert_eq!(answer.is_ok(), is_believed, "{answer:?}");
+            let response = web.send(get(&format!("https://localhost:{port}/"))).await;
+            assert_eq!(response.is_ok(), is_trusted, "{response:?}");
         }
         let web = HttpClient::new(None, STALL_TIMEOUT).expect("certificates");
         for (name, is_insecure, expected) in
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn proxies_are_told_where_it_goes_and_who_asks() {
+    async fn proxies_receive_the_target_and_credentials() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = format!("http://me:secret@{}", listener.local_addr().expect("an address"));
         let proxied = builder(super::tls::standard(None).expect("certificates"))
@@ -218,16 +218,16 @@ mod tests {
             ("http://far.example/a", "GET http://far.example/a HTTP/1.1"),
             ("https://far.example/a", "CONNECT far.example:443 HTTP/1.1"),
         ] {
-            let hear = async {
+            let receive = async {
                 let (mut stream, _) = listener.accept().await.expect("a connection");
-                let mut heard = [0; 1024];
-                let size = stream.read(&mut heard).await.expect("a request");
-                String::from_utf8_lossy(&heard[..size]).to_lowercase()
+                let mut received = [0; 1024];
+                let size = stream.read(&mut received).await.expect("a request");
+                String::from_utf8_lossy(&received[..size]).to_lowercase()
             };
-            let (answer, heard) = tokio::join!(web.send(get(address)), hear);
-            assert!(answer.is_err(), "nobody answered");
-            assert!(heard.starts_with(&expected.to_lowercase()), "{heard}");
-            assert!(heard.contains("proxy-authorization: basic "), "{heard}");
+            let (response, received) = tokio::join!(web.send(get(address)), receive);
+            assert!(response.is_err(), "the proxy sent no response");
+            assert!(received.starts_with(&expected.to_lowercase()), "{received}");
+            assert!(received.contains("proxy-authorization: basic "), "{received}");
         }
     }
 }

@@ -57,7 +57,7 @@ impl From<reqwest::Error> for DownloadError {
     }
 }
 
-/// Has what people write in addresses and must not be in one look as it must.
+/// Percent-encodes characters that users write in URLs but that are not allowed there.
 pub(crate) fn escape(address: &str) -> String {
     const FORBIDDEN: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
     utf8_percent_encode(address, FORBIDDEN).to_string()
@@ -82,7 +82,7 @@ pub(crate) fn redact(uri: &str) -> String {
     format!("{scheme}://{login}{rest}{query}")
 }
 
-/// A digest as images name their parts by it.
+/// Formats a digest as `sha256:<hex>`, as in image manifests.
 pub(crate) fn digest_text(digest: &ring::digest::Digest) -> String {
     let digits = digest.as_ref().iter();
     digits.fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))

@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, WeakShared};
 use super::content::Content;
 use super::{ContentError, Sources};
 
-/// Files that are kept, however small: a disk can hold so many only.
+/// Maximum number of cached files, which bounds inode usage.
 const FILES_MAX: usize = 4_096;
 
 #[derive(Debug)]
@@ -28,55 +28,55 @@ pub(super) struct Cache {
     files: Mutex<Files>,
 }
 
-/// Who wants which URI; nobody is a user, too.
+/// The user id, if any, and the URI.
 type Key = (Option<u32>, String);
-type Arrival = Result<(), Arc<ContentError>>;
+type DownloadResult = Result<(), Arc<ContentError>>;
 
 #[derive(Debug, Default)]
 struct Files {
-    kept: HashMap<Key, Kept>,
-    coming: HashMap<Key, WeakShared<BoxFuture<'static, Arrival>>>,
-    /// Bytes of those that are kept, and of those that are to come.
+    cached: HashMap<Key, CachedFile>,
+    pending: HashMap<Key, WeakShared<BoxFuture<'static, DownloadResult>>>,
+    /// Total size of cached files and downloads in progress.
     used_bytes: u64,
-    /// How often a file was asked for or begun: tells which was wanted last, and names new ones.
+    /// Logical clock, advanced by each lookup and reservation. It orders evictions and names new files.
     clock: u64,
 }
 
 #[derive(Debug)]
-struct Kept {
-    room: Room,
+struct CachedFile {
+    reservation: Reservation,
     last_use: u64,
 }
 
-/// A file's place, and its share of the cache.
+/// A file's path and the space reserved for it.
 #[derive(Debug)]
-struct Room {
+struct Reservation {
     path: PathBuf,
     size_bytes: u64,
 }
 
-/// A file on its way. Its room is given back unless it is kept, even if nobody waits for it any more.
-struct Coming {
+/// A download in progress. Dropping it releases the reservation, unless the file was cached.
+struct PendingDownload {
     cache: Arc<Cache>,
     key: Key,
-    room: Option<Room>,
+    reservation: Option<Reservation>,
 }
 
 impl Cache {
-    /// Begins with nothing: what an earlier agent kept may have changed since.
+    /// Creates an empty cache: files that a previous agent process cached may be stale.
     pub(super) fn new(directory: &Path, limit_bytes: u64) -> io::Result<Self> {
-        // Others may not be allowed to read what is in there. It stays: on a full disk it could not be made again.
+        // The files may be private. The directory is kept, because a full disk would prevent creating it again.
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         clear(directory)?;
         Ok(Self { directory: directory.to_owned(), limit_bytes, files: Mutex::default() })
     }
 
-    /// How much can be kept, and how much is.
+    /// Returns the capacity and the used size.
     pub(super) fn bytes(&self) -> (u64, u64) {
         (self.limit_bytes, self.files().used_bytes)
     }
 
-    /// The content of a URI. Nothing if the cache has no room for it, or cannot say how much it needs.
+    /// Returns the content of a URI, or `None` if it does not fit or its size is unknown.
     pub(super) async fn get(
         self: &Arc<Self>,
         uri: &str,
@@ -84,56 +84,57 @@ impl Cache {
         sources: &Sources,
     ) -> Result<Option<File>, Arc<ContentError>> {
         let key = (reader.map(|reader| reader.user), uri.to_owned());
-        let coming = {
+        let pending = {
             let mut files = self.files();
             if let Some(file) = files.open(&key) {
                 return Ok(Some(file));
             }
-            let known = files.coming.get(&key).and_then(WeakShared::upgrade);
-            known.unwrap_or_else(|| {
-                let bring = Arc::clone(self).bring(key.clone(), reader.cloned(), sources.clone());
-                let coming = bring.boxed().shared();
-                files.coming.extend(coming.downgrade().map(|coming| (key.clone(), coming)));
-                coming
+            let existing = files.pending.get(&key).and_then(WeakShared::upgrade);
+            existing.unwrap_or_else(|| {
+                let download =
+                    Arc::clone(self).download(key.clone(), reader.cloned(), sources.clone());
+                let pending = download.boxed().shared();
+                files.pending.extend(pending.downgrade().map(|pending| (key.clone(), pending)));
+                pending
             })
         };
-        coming.await?;
+        pending.await?;
         Ok(self.files().open(&key))
     }
 
-    async fn bring(
+    async fn download(
         self: Arc<Self>,
         key: Key,
         reader: Option<Credentials>,
         sources: Sources,
-    ) -> Arrival {
-        let mut coming = Coming { cache: Arc::clone(&self), key, room: None };
-        let content = Content::open(&coming.key.1, reader.as_ref(), &sources).await?;
-        coming.room = content.size_bytes().and_then(|size| self.reserve(size));
-        let Some(room) = &coming.room else { return Ok(()) };
-        let written = match File::create_new(&room.path) {
+    ) -> DownloadResult {
+        let mut pending = PendingDownload { cache: Arc::clone(&self), key, reservation: None };
+        let content = Content::open(&pending.key.1, reader.as_ref(), &sources).await?;
+        pending.reservation = content.size_bytes().and_then(|size| self.reserve(size));
+        let Some(reservation) = &pending.reservation else { return Ok(()) };
+        let written = match File::create_new(&reservation.path) {
             Ok(file) => content.write(file).await,
             Err(error) => Err(ContentError::Write(error)),
         };
         match written {
-            Ok(()) => self.files().keep(coming.key.clone(), coming.room.take()),
-            // The sandbox may have the room that is not here.
+            Ok(()) => self.files().insert(pending.key.clone(), pending.reservation.take()),
+            // The sandbox may still have space.
             Err(ContentError::Write(error)) => {
-                tracing::warn!(uri = crate::download::redact(&coming.key.1), %error, "cannot write to the fetcher cache");
+                tracing::warn!(uri = crate::download::redact(&pending.key.1), %error, "cannot write to the fetcher cache");
             }
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    fn reserve(&self, size_bytes: u64) -> Option<Room> {
+    fn reserve(&self, size_bytes: u64) -> Option<Reservation> {
         let mut files = self.files();
-        files.make_room(size_bytes, self.limit_bytes)?;
+        files.reserve_space(size_bytes, self.limit_bytes)?;
         files.clock += 1;
-        Some(Room { path: self.directory.join(files.clock.to_string()), size_bytes })
+        Some(Reservation { path: self.directory.join(files.clock.to_string()), size_bytes })
     }
 
-    /// A panic elsewhere leaves the maps whole: every change is one call.
+    /// Locks the maps. Poisoning is harmless, because every change is a single call.
     fn files(&self) -> MutexGuard<'_, Files> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -141,54 +142,55 @@ impl Cache {
 
 impl Files {
     fn open(&mut self, key: &Key) -> Option<File> {
-        let kept = self.kept.get_mut(key)?;
+        let cached = self.cached.get_mut(key)?;
         self.clock += 1;
-        kept.last_use = self.clock;
-        File::open(&kept.room.path).ok()
+        cached.last_use = self.clock;
+        File::open(&cached.reservation.path).ok()
     }
 
-    fn keep(&mut self, key: Key, room: Option<Room>) {
+    fn insert(&mut self, key: Key, reservation: Option<Reservation>) {
         let last_use = self.clock;
-        if let Some(room) = room
-            && let Some(old) = self.kept.insert(key, Kept { room, last_use })
+        if let Some(reservation) = reservation
+            && let Some(old) = self.cached.insert(key, CachedFile { reservation, last_use })
         {
-            self.discard(&old.room);
+            self.discard(&old.reservation);
         }
     }
 
-    /// Takes so much of the room, from files that nobody wanted for longest if need be.
-    fn make_room(&mut self, size_bytes: u64, limit_bytes: u64) -> Option<()> {
-        let kept_bytes: u64 = self.kept.values().map(|kept| kept.room.size_bytes).sum();
-        let coming_bytes = self.used_bytes - kept_bytes;
-        if coming_bytes.checked_add(size_bytes)? > limit_bytes {
+    /// Reserves space, and evicts the least recently used files if necessary.
+    fn reserve_space(&mut self, size_bytes: u64, limit_bytes: u64) -> Option<()> {
+        let cached_bytes: u64 =
+            self.cached.values().map(|cached| cached.reservation.size_bytes).sum();
+        let pending_bytes = self.used_bytes - cached_bytes;
+        if pending_bytes.checked_add(size_bytes)? > limit_bytes {
             return None;
         }
-        while self.used_bytes + size_bytes > limit_bytes || self.kept.len() >= FILES_MAX {
-            let oldest = self.kept.iter().min_by_key(|(_, kept)| kept.last_use);
+        while self.used_bytes + size_bytes > limit_bytes || self.cached.len() >= FILES_MAX {
+            let oldest = self.cached.iter().min_by_key(|(_, cached)| cached.last_use);
             let oldest = oldest.map(|(key, _)| key.clone())?;
-            let kept = self.kept.remove(&oldest)?;
-            self.discard(&kept.room);
+            let cached = self.cached.remove(&oldest)?;
+            self.discard(&cached.reservation);
         }
         self.used_bytes += size_bytes;
         Some(())
     }
 
-    fn discard(&mut self, room: &Room) {
-        if let Err(error) = fs::remove_file(&room.path)
+    fn discard(&mut self, reservation: &Reservation) {
+        if let Err(error) = fs::remove_file(&reservation.path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %room.path.display(), %error, "cannot remove cached file");
+            tracing::warn!(path = %reservation.path.display(), %error, "cannot remove cached file");
         }
-        self.used_bytes -= room.size_bytes;
+        self.used_bytes -= reservation.size_bytes;
     }
 }
 
-impl Drop for Coming {
+impl Drop for PendingDownload {
     fn drop(&mut self) {
         let mut files = self.cache.files();
-        files.coming.remove(&self.key);
-        if let Some(room) = self.room.take() {
-            files.discard(&room);
+        files.pending.remove(&self.key);
+        if let Some(reservation) = self.reservation.take() {
+            files.discard(&reservation);
         }
     }
 }
@@ -200,7 +202,7 @@ mod tests {
     use super::*;
     use crate::fetcher::tests::sources;
 
-    /// A cache for 10 bytes, and a way to ask it for a file beside it.
+    /// A 10-byte cache and a directory of source files.
     struct Fixture {
         directory: tempfile::TempDir,
         cache: Arc<Cache>,
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_fetched_once_is_not_fetched_again() {
+    async fn cached_files_are_not_fetched_again() {
         let fixture = Fixture::new();
         fixture.write("a", "old");
         assert_eq!(fixture.get("a", 0).await.as_deref(), Some("old"));
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_nobody_wanted_for_longest_makes_room() {
+    async fn the_least_recently_used_file_is_evicted() {
         let fixture = Fixture::new();
         for name in ["a", "b", "c"] {
             fixture.write(name, "1234");
@@ -253,23 +255,23 @@ mod tests {
             fixture.write(name, "5678");
         }
         assert_eq!(fixture.get("a", 0).await.as_deref(), Some("1234"));
-        assert_eq!(fixture.get("b", 0).await.as_deref(), Some("5678"), "it had to go");
+        assert_eq!(fixture.get("b", 0).await.as_deref(), Some("5678"), "it was evicted");
         assert_eq!(fixture.cache.bytes(), (10, 8));
         assert_eq!(fs::read_dir(&fixture.cache.directory).expect("a directory").count(), 2);
     }
 
     #[tokio::test]
-    async fn what_is_too_large_is_for_the_sandbox() {
+    async fn oversized_files_bypass_the_cache() {
         let fixture = Fixture::new();
         fixture.write("small", "1234");
         fixture.write("large", "12345678901");
         assert!(fixture.get("small", 0).await.is_some());
         assert_eq!(fixture.get("large", 0).await, None);
-        assert_eq!(fixture.cache.bytes(), (10, 4), "nothing had to go in vain");
+        assert_eq!(fixture.cache.bytes(), (10, 4), "nothing was evicted");
     }
 
     #[tokio::test]
-    async fn many_who_come_at_once_have_it_fetched_once() {
+    async fn concurrent_requests_share_one_download() {
         let fixture = Fixture::new();
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let uri = format!("http://{}/a", server.local_addr().expect("an address"));
@@ -279,31 +281,35 @@ mod tests {
         assert!(abandoned.is_pending());
         let mut rest = futures::future::join_all(all.split_off(1));
         assert!(futures::poll!(&mut rest).is_pending());
-        // Who began it is killed; the others go on with it.
+        // The first requester is cancelled; the others continue the download.
         drop(all);
         let serve = async {
             use tokio::io::{AsyncReadExt, AsyncWriteExt};
             let (mut stream, _) = server.accept().await.expect("a connection");
             assert!(stream.read(&mut [0; 1024]).await.expect("a request") > 0);
-            let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
-            stream.write_all(answer).await.expect("answered");
+            let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
+            stream.write_all(response).await.expect("answered");
         };
-        // A second connection would never be answered.
+        // The server accepts only one connection.
         let (files, ()) = tokio::join!(rest, serve);
         for file in files {
             let file = file.expect("fetched").expect("kept");
             assert_eq!(io::read_to_string(file).expect("text"), "hi");
         }
-        assert!(fixture.cache.files().coming.is_empty());
+        assert!(fixture.cache.files().pending.is_empty());
     }
 
     #[tokio::test]
-    async fn what_nobody_waits_for_leaves_nothing() {
+    async fn an_abandoned_download_releases_its_space() {
         let fixture = Fixture::new();
-        let reserved = fixture.cache.reserve(3).expect("room");
+        let reserved = fixture.cache.reserve(3).expect("reserved");
         fs::write(&reserved.path, "123").expect("written");
         let key = (None, "a".to_owned());
-        drop(Coming { cache: Arc::clone(&fixture.cache), key, room: Some(reserved) });
+        drop(PendingDownload {
+            cache: Arc::clone(&fixture.cache),
+            key,
+            reservation: Some(reserved),
+        });
         assert_eq!(fixture.cache.bytes(), (10, 0));
         assert_eq!(fs::read_dir(&fixture.cache.directory).expect("a directory").count(), 0);
     }

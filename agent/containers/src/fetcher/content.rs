@@ -13,12 +13,12 @@ use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 
 use super::download::Download;
-use super::{Hadoop, digest, run_blocking, run_in_turn};
+use super::{Hadoop, digest, run_blocking, run_limited};
 use crate::download::DownloadError;
 use crate::download::client::HttpClient;
 use crate::storage::agent_directories::AgentDirectories;
 
-/// Files up to this size wait for nobody.
+/// Files up to this size are copied without waiting for a permit.
 const SMALL_BYTES: u64 = 1 << 20;
 
 pub(super) enum Content {
@@ -26,16 +26,16 @@ pub(super) enum Content {
     Download(Download),
 }
 
-/// What brings files that are not here.
+/// The clients for remote URIs.
 #[derive(Debug, Clone)]
 pub struct Sources {
     pub web: HttpClient,
     pub hadoop: Hadoop,
-    /// Directories in which nobody finds anything but the agent.
+    /// Directories that are private to the agent.
     pub hidden: AgentDirectories,
 }
 
-/// Why there is nothing to be had of a URI.
+/// Why the content of a URI is unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum ContentError {
     #[error("expected an absolute path or a URI with a supported scheme")]
@@ -53,7 +53,7 @@ pub enum ContentError {
 }
 
 impl Content {
-    /// Opens what `reader` may read: the agent, which may read all, must not lend its rights.
+    /// Opens a URI with the permissions of `reader`, never with the agent's.
     pub(super) async fn open(
         uri: &str,
         reader: Option<&Credentials>,
@@ -85,7 +85,7 @@ impl Content {
         }
     }
 
-    /// As far as that is known before all has come.
+    /// Returns the size, if it is known in advance.
     pub(super) fn size_bytes(&self) -> Option<u64> {
         match self {
             Self::File(file) => file.metadata().ok().map(|metadata| metadata.len()),
@@ -93,7 +93,7 @@ impl Content {
         }
     }
 
-    /// Brings all of it, with the rights that a file of this machine has.
+    /// Writes the content to `to`. A local file keeps its mode.
     pub(super) async fn write(self, to: File) -> Result<(), ContentError> {
         match self {
             Self::Download(download) => download.write(to).await,
@@ -107,7 +107,7 @@ impl Content {
                 let copied = if size <= SMALL_BYTES {
                     run_blocking(copy).await
                 } else {
-                    run_in_turn(copy).await
+                    run_limited(copy).await
                 };
                 copied.map_err(ContentError::Write)
             }
@@ -119,7 +119,7 @@ impl Content {
 enum Source<'a> {
     File(PathBuf),
     Server(&'a str),
-    /// What Hadoop's client may know.
+    /// A URI for the Hadoop client.
     Other(&'a str),
 }
 
@@ -133,7 +133,7 @@ fn source(uri: &str) -> Option<Source<'_>> {
         return Some(Source::File(PathBuf::from(uri)));
     }
     let (scheme, _) = uri.split_once("://")?;
-    // Nothing that the client would take for a flag.
+    // Excludes values that the client would parse as a flag.
     let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic());
     match scheme {
         "http" | "https" | "ftp" => Some(Source::Server(uri)),
@@ -143,7 +143,7 @@ fn source(uri: &str) -> Option<Source<'_>> {
 }
 
 pub(super) fn open(path: &Path, reader: Option<&Credentials>) -> io::Result<File> {
-    // A fifo in its place must not be waited for. What the agent has open, or is, in `/proc` is not the reader's.
+    // Does not block on a FIFO, and does not expose the agent's descriptors or state through `/proc`.
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let file = as_user(reader, || Ok(File::from(openat2(AT_FDCWD, path, how)?)))?;
@@ -175,7 +175,7 @@ mod tests {
         }
     }
 
-    /// Needs root, and says so.
+    /// Skipped unless run as root.
     #[test]
     fn users_fetch_only_what_they_may_read() {
         if !agent_sys::testing::is_root() {
@@ -183,7 +183,7 @@ mod tests {
         }
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("file");
-        let kept = File::create(&file).expect("made");
+        let kept = File::create(&file).expect("created");
         chown(directory.path(), None, Some(1001)).expect("changed");
         chown(&file, None, Some(1001)).expect("changed");
         let permit = |path: &Path, mode| {
@@ -193,7 +193,7 @@ mod tests {
             let reader = Credentials { user: 1000, group: 1000, groups: groups.to_vec() };
             open(path, Some(&reader)).is_ok()
         };
-        for (above, mode, by_stranger, by_member) in [
+        for (parent_mode, mode, by_other, by_member) in [
             (0o755, 0o600, false, false),
             (0o755, 0o640, false, true),
             (0o755, 0o604, true, false),
@@ -201,12 +201,12 @@ mod tests {
             (0o710, 0o644, false, true),
             (0o700, 0o644, false, false),
         ] {
-            permit(directory.path(), above);
+            permit(directory.path(), parent_mode);
             permit(&file, mode);
-            assert_eq!(may_open(&file, &[]), by_stranger, "{above:o} {mode:o}");
-            assert_eq!(may_open(&file, &[1001]), by_member, "{above:o} {mode:o}");
+            assert_eq!(may_open(&file, &[]), by_other, "{parent_mode:o} {mode:o}");
+            assert_eq!(may_open(&file, &[1001]), by_member, "{parent_mode:o} {mode:o}");
         }
-        // Nobody else comes to it by what this process has open.
+        // This process's open descriptors do not give other users access.
         for path in [&proc_fd_path(&kept), Path::new("/proc/self/maps")] {
             assert!(!may_open(path, &[]), "{}", path.display());
         }

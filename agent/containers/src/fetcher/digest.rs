@@ -7,24 +7,24 @@ use ring::digest::{Context, SHA256};
 
 use crate::download::digest_text;
 
-const MARK: &str = "#sha256=";
-const PIECE_BYTES: usize = 64 << 10;
+const FRAGMENT_PREFIX: &str = "#sha256=";
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// A URI, and the digest that it ends with, if any.
+/// Splits a URI from its digest fragment, if it has one.
 pub(super) fn split(uri: &str) -> (&str, Option<&str>) {
-    uri.split_once(MARK).map_or((uri, None), |(uri, digest)| (uri, Some(digest)))
+    uri.split_once(FRAGMENT_PREFIX).map_or((uri, None), |(uri, digest)| (uri, Some(digest)))
 }
 
-/// Reads a file from its beginning, and leaves it there. The digest as `sha256:<64 digits>`.
+/// Returns a file's digest as `sha256:<hex>`, and rewinds the file.
 pub(super) fn of(file: &mut File) -> io::Result<String> {
-    let (mut context, mut piece) = (Context::new(&SHA256), vec![0; PIECE_BYTES]);
+    let (mut context, mut chunk) = (Context::new(&SHA256), vec![0; CHUNK_BYTES]);
     file.rewind()?;
     loop {
-        let count = file.read(&mut piece)?;
+        let count = file.read(&mut chunk)?;
         if count == 0 {
             break;
         }
-        context.update(piece.get(..count).unwrap_or_default());
+        context.update(chunk.get(..count).unwrap_or_default());
     }
     file.rewind()?;
     Ok(digest_text(&context.finish()))

@@ -18,15 +18,15 @@ use crate::download::DownloadError;
 use crate::download::backoff::Backoff;
 use crate::download::client::HttpClient;
 
-/// Largest file that is downloaded. It goes to the disk as it comes.
+/// Maximum size of a download, which is streamed to disk.
 pub(super) const SIZE_LIMIT_BYTES: u64 = 64 << 30;
 
-/// How large a file is, if that is known, and what comes of it.
+/// A file's size, if known, and its content.
 pub(super) type Opened = (Option<u64>, BoxStream<'static, Result<Bytes, DownloadError>>);
 
-/// A file that a server has begun to send.
+/// A download whose response has started.
 pub(super) struct Download {
-    /// As the server says it.
+    /// The size that the server declared.
     pub(super) size_bytes: Option<u64>,
     chunks: BoxStream<'static, Result<Bytes, DownloadError>>,
     source: Box<Source>,
@@ -65,19 +65,19 @@ impl Download {
     async fn transfer(&mut self, mut file: &File) -> Result<(), ContentError> {
         let stall_timeout = self.source.web.stall_timeout;
         let stalled = |_| DownloadError::Stalled(stall_timeout);
-        let most_bytes = self.size_bytes.unwrap_or(u64::MAX).min(SIZE_LIMIT_BYTES);
+        let max_bytes = self.size_bytes.unwrap_or(u64::MAX).min(SIZE_LIMIT_BYTES);
         let mut size_bytes = 0;
-        let mut pace = Pace::begin();
+        let mut rate = RateMonitor::begin();
         while let Some(data) =
             timeout(stall_timeout, self.chunks.try_next()).await.map_err(stalled)??
         {
             size_bytes += data.len() as u64;
-            if size_bytes > most_bytes {
-                return Err(DownloadError::TooLarge(most_bytes).into());
+            if size_bytes > max_bytes {
+                return Err(DownloadError::TooLarge(max_bytes).into());
             }
-            let written = disk_space::take(data.len(), file).and_then(|()| file.write_all(&data));
+            let written = disk_space::check(data.len(), file).and_then(|()| file.write_all(&data));
             written.map_err(ContentError::Write)?;
-            if !pace.keeps_up(data.len(), Instant::now(), stall_timeout) {
+            if !rate.is_fast_enough(data.len(), Instant::now(), stall_timeout) {
                 return Err(DownloadError::Slow(stall_timeout).into());
             }
         }
@@ -85,28 +85,28 @@ impl Download {
     }
 }
 
-/// What came in a stretch of time.
+/// Measures the transfer rate over a window.
 #[derive(Debug)]
-pub(super) struct Pace {
-    begins: Instant,
+pub(super) struct RateMonitor {
+    window_start: Instant,
     bytes: usize,
 }
 
-impl Pace {
+impl RateMonitor {
     pub(super) fn begin() -> Self {
-        Self { begins: Instant::now(), bytes: 0 }
+        Self { window_start: Instant::now(), bytes: 0 }
     }
 
-    /// Whether at least a byte a second has come, looked at once in a while.
-    pub(super) fn keeps_up(&mut self, bytes: usize, now: Instant, look_every: Duration) -> bool {
+    /// Records received bytes, and returns false if a completed window had less than one byte per second.
+    pub(super) fn is_fast_enough(&mut self, bytes: usize, now: Instant, window: Duration) -> bool {
         self.bytes += bytes;
-        let past = now.duration_since(self.begins);
-        if past < look_every {
+        let elapsed = now.duration_since(self.window_start);
+        if elapsed < window {
             return true;
         }
         let bytes = std::mem::take(&mut self.bytes);
-        self.begins = now;
-        bytes as f64 >= past.as_secs_f64()
+        self.window_start = now;
+        bytes as f64 >= elapsed.as_secs_f64()
     }
 }
 
@@ -147,14 +147,18 @@ mod tests {
     use crate::download::follow;
 
     #[test]
-    fn a_byte_a_second_is_the_least() {
+    fn transfers_below_one_byte_per_second_fail() {
         let check = |bytes: &[usize], expected: bool| {
-            let begins = Instant::now();
-            let mut pace = Pace { begins, bytes: 0 };
-            let keeps_up = bytes.iter().zip(1..).all(|(bytes, second)| {
-                pace.keeps_up(*bytes, begins + Duration::from_secs(second), Duration::from_secs(3))
+            let window_start = Instant::now();
+            let mut rate = RateMonitor { window_start, bytes: 0 };
+            let is_fast_enough = bytes.iter().zip(1..).all(|(bytes, second)| {
+                rate.is_fast_enough(
+                    *bytes,
+                    window_start + Duration::from_secs(second),
+                    Duration::from_secs(3),
+                )
             });
-            assert_eq!(keeps_up, expected, "{bytes:?}");
+            assert_eq!(is_fast_enough, expected, "{bytes:?}");
         };
         check(&[1, 0], true);
         check(&[1, 0, 1], false);

@@ -14,18 +14,18 @@ use super::download::Opened;
 use crate::download::DownloadError;
 
 const PORT: u16 = 21;
-/// Who names no user is this one.
-const ANYBODY: &str = "anonymous";
+/// The default user and password.
+const ANONYMOUS: &str = "anonymous";
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Asks for the file at `ftp://[user[:password]@]host[:port]/path`; the path begins where the user does. Says how large it is,
-/// if the server does.
+/// Requests `ftp://[user[:password]@]host[:port]/path`. The path is relative to the user's home directory. Returns the
+/// size if the server reports it.
 pub(super) async fn open(uri: &Url) -> Result<Opened, DownloadError> {
     let host = uri.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let mut server = AsyncFtpStream::connect((host, uri.port().unwrap_or(PORT))).await?;
     let is_v6 = server.get_ref().await.peer_addr().is_ok_and(|it| matches!(it.ip(), IpAddr::V6(_)));
     server.set_mode(if is_v6 { Mode::ExtendedPassive } else { Mode::Passive });
-    // The server sends the file itself, and has no others connected to.
+    // Connects only to the server itself, whatever address its passive reply names.
     server.set_passive_nat_workaround(true);
     let (user, password) = login(uri);
     server.login(user, password).await?;
@@ -38,7 +38,7 @@ pub(super) async fn open(uri: &Url) -> Result<Opened, DownloadError> {
         if file.read_buf(&mut chunk).await.map_err(DownloadError::Cut)? > 0 {
             return Ok(Some((chunk.freeze(), file)));
         }
-        // A file that was cut short ends as a whole one does: only the server knows.
+        // Only the server's reply distinguishes a truncated transfer from a complete one.
         file.finish().await?;
         Ok(None)
     });
@@ -47,7 +47,7 @@ pub(super) async fn open(uri: &Url) -> Result<Opened, DownloadError> {
 
 fn login(uri: &Url) -> (String, String) {
     let user = Some(uri.username()).filter(|user| !user.is_empty());
-    (decode(user.unwrap_or(ANYBODY)), decode(uri.password().unwrap_or(ANYBODY)))
+    (decode(user.unwrap_or(ANONYMOUS)), decode(uri.password().unwrap_or(ANONYMOUS)))
 }
 
 fn decode(text: &str) -> String {
@@ -64,12 +64,12 @@ mod tests {
     use crate::fetcher::content::Content;
     use crate::fetcher::tests::sources;
 
-    /// A server that ends with the test.
+    /// An FTP server that is killed when dropped.
     struct Server {
         process: Child,
         address: String,
         directory: tempfile::TempDir,
-        /// It goes on to write there.
+        /// Kept open, because the server continues to log.
         _log: Lines<BufReader<ChildStderr>>,
     }
 
@@ -103,20 +103,20 @@ mod tests {
             let uri = format!("ftp://{user}{}/{path}", self.address);
             let fetched = self.directory.path().join("fetched");
             let content = Content::open(&uri, None, &sources(self.directory.path())).await?;
-            content.write(File::create(&fetched).expect("made")).await?;
+            content.write(File::create(&fetched).expect("created")).await?;
             Ok(fs::read(fetched).expect("read"))
         }
     }
 
     #[tokio::test]
-    async fn files_come_whole_to_anybody() {
+    async fn anonymous_downloads_are_complete() {
         let Some(server) = Server::start(&[]) else { return };
         let large: Vec<u8> = (0..1_000_000).map(|number| (number % 251) as u8).collect();
-        fs::create_dir(server.directory.path().join("a b")).expect("made");
+        fs::create_dir(server.directory.path().join("a b")).expect("created");
         fs::write(server.directory.path().join("a b/large"), &large).expect("written");
         assert!(server.fetch("", "a%20b/large").await.expect("fetched") == large);
-        let refused = server.fetch("", "a%20b/none").await.expect_err("there is none");
-        assert!(matches!(refused, ContentError::Download(_)), "{refused:?}");
+        let error = server.fetch("", "a%20b/none").await.expect_err("there is none");
+        assert!(matches!(error, ContentError::Download(_)), "{error:?}");
     }
 
     #[tokio::test]
@@ -125,6 +125,6 @@ mod tests {
         fs::write(server.directory.path().join("own"), "mine").expect("written");
         assert_eq!(server.fetch("me:p%40ss@", "own").await.expect("fetched"), b"mine");
         server.fetch("me:wrong@", "own").await.expect_err("it is not the password");
-        server.fetch("", "own").await.expect_err("nobody else is let in");
+        server.fetch("", "own").await.expect_err("anonymous login is disabled");
     }
 }

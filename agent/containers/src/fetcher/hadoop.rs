@@ -22,35 +22,36 @@ use uuid::Uuid;
 
 use super::ContentError;
 use super::content::open;
-use super::download::{Pace, SIZE_LIMIT_BYTES};
+use super::download::{RateMonitor, SIZE_LIMIT_BYTES};
 use crate::download::DownloadError;
 use crate::launcher::Launcher;
 use crate::storage::sandbox;
 
-/// The variable that says where Hadoop is installed.
+/// The variable with Hadoop's installation directory.
 const HOME: &str = "HADOOP_HOME";
-/// Where the client is in there.
+/// Path of the client in that directory.
 const PROGRAM: &str = "bin/hadoop";
-/// How often it is looked at what has come: not much fits into what stays free of the disk.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// What is told of its complaints, the last of which say why it has ended.
-const COMPLAINT_BYTES: i64 = 1000;
-/// Clients of each user that run at the same time: they take memory, and may wait for long.
+/// Interval of progress checks. It is short because the disk reserve is small.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Length of the end of stderr that is reported, where the cause of a failure is.
+const STDERR_TAIL_BYTES: i64 = 1000;
+/// Maximum number of concurrent clients per user. They use much memory and may block for long.
 const CLIENTS: usize = 16;
-/// What the client gets of the agent's environment, beside what is Hadoop's or names a proxy.
+/// Agent variables that the client inherits, besides Hadoop and proxy settings.
 const VARIABLES: [&str; 5] = ["HOME", "JAVA_HOME", "LANG", "PATH", "TZ"];
-/// Java lets its user's other programs load code into it, unless it is told not to.
-const CLOSED_JAVA: (&str, &str) = ("JAVA_TOOL_OPTIONS", "-XX:+DisableAttachMechanism");
-/// The client gets the first of these that the agent has. They are of no use to it, but the kernel lets nobody read or
-/// change a process that may do more than he: the client runs outside of its user's containers.
-const SHIELDS: [Capability; 2] = [Capability::CAP_WAKE_ALARM, Capability::CAP_NET_BIND_SERVICE];
+/// Prevents the user's other processes from loading code into the JVM.
+const DISABLE_JVM_ATTACH: (&str, &str) = ("JAVA_TOOL_OPTIONS", "-XX:+DisableAttachMechanism");
+/// The client gets the first of these capabilities that the agent has. It does not need them, but the kernel denies
+/// ptrace access to a process with more capabilities, and the client runs outside its user's containers.
+const PTRACE_GUARDS: [Capability; 2] =
+    [Capability::CAP_WAKE_ALARM, Capability::CAP_NET_BIND_SERVICE];
 
-/// The client, which runs under a shim as containers do: so all that it starts ends with it, whoever dies.
+/// The Hadoop client. It runs under a shim, so its descendants terminate with it even if the agent dies.
 #[derive(Debug, Clone)]
 pub struct Hadoop {
     launcher: Arc<dyn Launcher>,
     work_dir: PathBuf,
-    /// Where Hadoop is installed; its client is looked for in `PATH` when unset.
+    /// Hadoop's installation directory. If unset, the client is searched in `PATH`.
     home: Option<PathBuf>,
     stall_timeout: Duration,
     clients: Arc<Queues<Option<u32>>>,
@@ -64,27 +65,27 @@ impl Hadoop {
         Self { launcher, work_dir: work_dir.to_owned(), home, stall_timeout, clients }
     }
 
-    /// Has the client run as `reader`, and gives back what it brought.
+    /// Runs the client as `reader`, and returns the fetched file.
     pub(super) async fn fetch(
         &self,
         uri: &str,
         reader: Option<&Credentials>,
     ) -> Result<fs::File, ContentError> {
-        let turn = self.clients.wait(reader.map(|reader| reader.user)).await;
+        let permit = self.clients.wait(reader.map(|reader| reader.user)).await;
         let (this, uri, reader) = (self.clone(), uri.to_owned(), reader.cloned());
-        let unwanted = CancellationToken::new();
-        let _wanted = unwanted.clone().drop_guard();
-        // It sees to what is left even if nobody waits for it any more.
+        let cancelled = CancellationToken::new();
+        let _cancel_on_drop = cancelled.clone().drop_guard();
+        // A separate task cleans up even if the caller is cancelled.
         let fetched = tokio::spawn(async move {
-            let _turn = turn;
+            let _permit = permit;
             let id = Uuid::new_v4().to_string();
-            let place = sandbox_layout::standalone(&this.work_dir, &id);
-            let fetched = this.run(&id, &place, &uri, reader.as_ref(), &unwanted).await;
+            let scratch = sandbox_layout::standalone(&this.work_dir, &id);
+            let fetched = this.run(&id, &scratch, &uri, reader.as_ref(), &cancelled).await;
             this.launcher.order(&id, ShimCommand::Kill { grace_ms: 0 });
-            // On a disk that the client has filled its shim could not write how it ended.
-            let _ = remove(&place);
+            // Frees space first: on a full disk the shim could not write the exit status.
+            let _ = remove(&scratch);
             this.launcher.wait(&id).await;
-            let removed = this.launcher.remove(&id).and_then(|()| remove(&place));
+            let removed = this.launcher.remove(&id).and_then(|()| remove(&scratch));
             if let Err(error) = removed {
                 tracing::warn!(%error, "cannot remove the Hadoop client's temporary files");
             }
@@ -96,97 +97,97 @@ impl Hadoop {
     async fn run(
         &self,
         id: &str,
-        place: &Path,
+        scratch: &Path,
         uri: &str,
         reader: Option<&Credentials>,
-        unwanted: &CancellationToken,
+        cancelled: &CancellationToken,
     ) -> Result<fs::File, ContentError> {
-        sandbox::make_files(place, reader, reader).map_err(ContentError::Write)?;
-        let file = place.join("fetched");
-        let launched = self.launcher.launch(id, self.spec(place, uri, &file, reader), None).await;
+        sandbox::create_with_output_files(scratch, reader, reader).map_err(ContentError::Write)?;
+        let file = scratch.join("fetched");
+        let launched = self.launcher.launch(id, self.spec(scratch, uri, &file, reader), None).await;
         launched.map_err(|error| {
             let why = format!("cannot be started (check --hadoop-home): {}", error_chain(&error));
             ContentError::Client(why)
         })?;
         let mut end = self.launcher.wait(id);
-        let mut progress = Progress { pace: Pace::begin(), bytes: 0 };
+        let mut progress = Progress { rate: RateMonitor::begin(), bytes: 0 };
         let exit = loop {
             tokio::select! {
                 exit = &mut end => break exit,
-                () = unwanted.cancelled() => {
+                () = cancelled.cancelled() => {
                     return Err(ContentError::Client("was cancelled".to_owned()));
                 }
-                () = sleep(LOOK_EVERY) => progress.check(place, self.stall_timeout)?,
+                () = sleep(POLL_INTERVAL) => progress.check(scratch, self.stall_timeout)?,
             }
         };
         if exit.status == Some(0) {
             return open(&file, reader).map_err(ContentError::Read);
         }
-        let complaint = complaint(&place.join("stderr"), reader).unwrap_or_default();
-        Err(ContentError::Client(format!("failed: {}", complaint.trim())))
+        let stderr_tail = stderr_tail(&scratch.join("stderr"), reader).unwrap_or_default();
+        Err(ContentError::Client(format!("failed: {}", stderr_tail.trim())))
     }
 
-    fn spec(&self, place: &Path, uri: &str, file: &Path, reader: Option<&Credentials>) -> Spec {
+    fn spec(&self, scratch: &Path, uri: &str, file: &Path, reader: Option<&Credentials>) -> Spec {
         let text = |path: &Path| path.to_string_lossy().into_owned();
         let program = self.home.as_ref().map_or("hadoop".to_owned(), |it| text(&it.join(PROGRAM)));
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
         let home = self.home.iter().map(|home| (HOME.to_owned(), text(home)));
-        let (name, value) = CLOSED_JAVA;
+        let (name, value) = DISABLE_JVM_ATTACH;
         let own = home.chain([(name.to_owned(), value.to_owned())]);
         Spec {
             arguments: [&program, "fs", "-copyToLocal", uri, &text(file)].map(str::to_owned).into(),
-            environment: variables.filter(|(name, _)| is_given(name)).chain(own).collect(),
-            directory: place.to_owned(),
+            environment: variables.filter(|(name, _)| is_inherited(name)).chain(own).collect(),
+            directory: scratch.to_owned(),
             user: reader.cloned(),
-            capabilities: reader.filter(|reader| reader.user != 0).and_then(|_| shield()),
+            capabilities: reader.filter(|reader| reader.user != 0).and_then(|_| ptrace_guard()),
             ..Spec::default()
         }
     }
 }
 
-fn is_given(name: &str) -> bool {
+fn is_inherited(name: &str) -> bool {
     let is_hadoops = name.starts_with("HADOOP_") && name != HOME;
     is_hadoops || name.to_lowercase().ends_with("_proxy") || VARIABLES.contains(&name)
 }
 
-fn shield() -> Option<Capabilities> {
+fn ptrace_guard() -> Option<Capabilities> {
     let own = caps::read(None, CapSet::Permitted).ok()?;
-    let shield = SHIELDS.into_iter().find(|shield| own.contains(shield))?;
-    Some(Capabilities { effective: shield.bitmask(), bounding: u64::MAX })
+    let ptrace_guard = PTRACE_GUARDS.into_iter().find(|ptrace_guard| own.contains(ptrace_guard))?;
+    Some(Capabilities { effective: ptrace_guard.bitmask(), bounding: u64::MAX })
 }
 
-/// What has come until now.
+/// Progress of a download.
 struct Progress {
-    pace: Pace,
+    rate: RateMonitor,
     bytes: u64,
 }
 
 impl Progress {
-    fn check(&mut self, place: &Path, stall_timeout: Duration) -> Result<(), ContentError> {
-        let files = fs::read_dir(place).map_err(ContentError::Read)?.flatten();
+    fn check(&mut self, scratch: &Path, stall_timeout: Duration) -> Result<(), ContentError> {
+        let files = fs::read_dir(scratch).map_err(ContentError::Read)?.flatten();
         let bytes: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
         if bytes > SIZE_LIMIT_BYTES {
             return Err(DownloadError::TooLarge(SIZE_LIMIT_BYTES).into());
         }
-        let directory = fs::File::open(place).map_err(ContentError::Read)?;
-        disk_space::take(0, directory).map_err(ContentError::Write)?;
+        let directory = fs::File::open(scratch).map_err(ContentError::Read)?;
+        disk_space::check(0, directory).map_err(ContentError::Write)?;
         let more = bytes.saturating_sub(self.bytes) as usize;
         self.bytes = bytes;
-        if !self.pace.keeps_up(more, Instant::now(), stall_timeout) {
+        if !self.rate.is_fast_enough(more, Instant::now(), stall_timeout) {
             return Err(DownloadError::Slow(stall_timeout).into());
         }
         Ok(())
     }
 }
 
-fn complaint(file: &Path, reader: Option<&Credentials>) -> io::Result<String> {
+fn stderr_tail(file: &Path, reader: Option<&Credentials>) -> io::Result<String> {
     let mut file = open(file, reader)?;
     let length = file.metadata()?.len() as i64;
-    file.seek(SeekFrom::End(-length.min(COMPLAINT_BYTES)))?;
+    file.seek(SeekFrom::End(-length.min(STDERR_TAIL_BYTES)))?;
     let mut text = Vec::new();
-    file.take(COMPLAINT_BYTES as u64).read_to_end(&mut text)?;
+    file.take(STDERR_TAIL_BYTES as u64).read_to_end(&mut text)?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
@@ -195,12 +196,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_client_gets_little_of_the_agents_environment() {
+    fn the_client_inherits_only_allowed_variables() {
         for name in ["PATH", "JAVA_HOME", "HADOOP_CONF_DIR", "https_proxy", "NO_PROXY"] {
-            assert!(is_given(name), "{name}");
+            assert!(is_inherited(name), "{name}");
         }
         for name in ["MESOLITH_SECRET", "AWS_SECRET_ACCESS_KEY", "HADOOP_HOME", "LD_PRELOAD"] {
-            assert!(!is_given(name), "{name}");
+            assert!(!is_inherited(name), "{name}");
         }
     }
 }

@@ -32,10 +32,10 @@ use crate::download::redact;
 use crate::storage::confined_path::ConfinedPath;
 use crate::storage::sandbox;
 
-/// Files that are copied, checked or unpacked at the same time. Nobody who waits for a server keeps others from that.
-static AT_WORK: Semaphore = Semaphore::const_new(64);
+/// Limits concurrent copies, digest checks and extractions. Waiting for a server does not hold a permit.
+static WORK_PERMITS: Semaphore = Semaphore::const_new(64);
 
-/// Why a URI could not be brought into the sandbox.
+/// Why a URI could not be fetched into the sandbox.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("'{uri}' has no file name")]
@@ -65,7 +65,7 @@ struct Counts {
     failed: AtomicU64,
 }
 
-/// What the fetcher has done, and what it keeps.
+/// Fetch totals and cache usage.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Statistics {
     /// Containers whose URIs were fetched.
@@ -76,7 +76,7 @@ pub struct Statistics {
 }
 
 impl Fetcher {
-    /// Keeps files for others in `directory`, which is the fetcher's alone.
+    /// Creates a fetcher that caches files in `directory`, which it owns exclusively.
     pub fn new(sources: Sources, directory: &Path, cache_bytes: u64) -> io::Result<Self> {
         let cache = Arc::new(Cache::new(directory, cache_bytes)?);
         Ok(Self { sources, cache, counts: Counts::default() })
@@ -89,8 +89,8 @@ impl Fetcher {
         Statistics { succeeded, failed, cache_bytes, cache_used_bytes }
     }
 
-    /// Brings every URI into the sandbox, one after the other, and makes `owner` own what came. If not all does, nothing
-    /// stays: it helps nobody, and takes room.
+    /// Fetches the URIs into the sandbox in order, as files of `owner`. After a failure all fetched files are removed
+    /// to free their space.
     pub(crate) async fn fetch_all(
         &self,
         uris: &[Uri],
@@ -105,8 +105,8 @@ impl Fetcher {
         let count = if result.is_ok() { &self.counts.succeeded } else { &self.counts.failed };
         count.fetch_add(1, Ordering::Relaxed);
         if result.is_err() {
-            let (place, owner) = (sandbox.to_owned(), owner.cloned());
-            let renewed = run_blocking(move || sandbox::renew(&place, owner.as_ref())).await;
+            let (destination, owner) = (sandbox.to_owned(), owner.cloned());
+            let renewed = run_blocking(move || sandbox::renew(&destination, owner.as_ref())).await;
             if let Err(error) = renewed {
                 tracing::warn!(sandbox = %sandbox.display(), %error, "cannot remove fetched file");
             }
@@ -114,7 +114,7 @@ impl Fetcher {
         result
     }
 
-    /// The same for who only looks at what has come, and removes it.
+    /// Fetches the URIs without updating the metrics or cleaning up after a failure.
     pub(crate) async fn fetch_each(
         &self,
         uris: &[Uri],
@@ -125,18 +125,19 @@ impl Fetcher {
         let trim = |uri: &Uri| Uri { value: uri.value.trim_start().to_owned(), ..uri.clone() };
         let uris: Vec<_> = uris.iter().map(trim).collect();
         let stopped = || FetchError::Stopped;
-        let places = uris.iter().map(|uri| place(uri, sandbox)).collect::<Result<Vec<_>, _>>()?;
-        for (uri, place) in uris.iter().zip(places) {
-            let fetched = cancelled.run_until_cancelled(self.fetch(uri, &place, owner)).await;
+        let destinations =
+            uris.iter().map(|uri| destination(uri, sandbox)).collect::<Result<Vec<_>, _>>()?;
+        for (uri, destination) in uris.iter().zip(destinations) {
+            let fetched = cancelled.run_until_cancelled(self.fetch(uri, &destination, owner)).await;
             let Some(archive) = fetched.ok_or_else(stopped)?? else { continue };
-            let turn =
-                cancelled.run_until_cancelled(AT_WORK.acquire()).await.ok_or_else(stopped)?;
-            let (name, sandbox, owner) = (place.path, sandbox.to_owned(), owner.cloned());
+            let permit =
+                cancelled.run_until_cancelled(WORK_PERMITS.acquire()).await.ok_or_else(stopped)?;
+            let (name, sandbox, owner) = (destination.path, sandbox.to_owned(), owner.cloned());
             let cancelled = cancelled.child_token();
-            let _awaited = cancelled.clone().drop_guard();
-            // It is waited for even if it is cancelled: after that it writes nothing.
+            let _cancel_on_drop = cancelled.clone().drop_guard();
+            // Awaited even after cancellation, so that nothing is written later.
             let unpack = move || {
-                let _turn = turn;
+                let _permit = permit;
                 Ok(archive::unpack(&name, archive, &sandbox, owner.as_ref(), &cancelled))
             };
             let unpacked = run_blocking(unpack).await.map_err(|_| stopped())?;
@@ -145,44 +146,45 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Brings a file into the sandbox. An archive that is to be unpacked is given back.
+    /// Fetches one URI. Returns the file if it is an archive to extract.
     async fn fetch(
         &self,
         uri: &Uri,
-        place: &ConfinedPath,
+        destination: &ConfinedPath,
         owner: Option<&Credentials>,
     ) -> Result<Option<File>, FetchError> {
         let (_, digest) = digest::split(&uri.value);
         let failed = |source| FetchError::Content { uri: redact(&uri.value), source };
-        let is_archive = uri.extract() && !uri.executable() && archive::is_one(&place.path);
-        let kept = if uri.cache() {
+        let is_archive =
+            uri.extract() && !uri.executable() && archive::has_archive_extension(&destination.path);
+        let cached = if uri.cache() {
             self.cache.get(&uri.value, owner, &self.sources).await.map_err(failed)?
         } else {
             None
         };
-        let file = match kept {
-            // The sandbox gets what is in it, and not the archive itself.
-            Some(kept) if is_archive => kept,
-            kept => {
-                let content = match kept {
-                    Some(kept) => Ok(Content::File(kept)),
+        let file = match cached {
+            // A cached archive is extracted without being copied to the sandbox.
+            Some(cached) if is_archive => cached,
+            cached => {
+                let content = match cached {
+                    Some(cached) => Ok(Content::File(cached)),
                     None => Content::open(&uri.value, owner, &self.sources).await,
                 };
-                let written = bring(content, place, uri.executable(), owner).await;
+                let written = write_file(content, destination, uri.executable(), owner).await;
                 written.map_err(|error| failed(error.into()))?
             }
         };
         let file = match digest {
-            Some(digest) => check(uri, digest, file).await?,
+            Some(digest) => verify_digest(uri, digest, file).await?,
             None => file,
         };
         Ok(is_archive.then_some(file))
     }
 }
 
-/// Gives a file back if it has the digest that its URI says.
-async fn check(uri: &Uri, digest: &str, mut file: File) -> Result<File, FetchError> {
-    let read = run_in_turn(move || Ok((digest::of(&mut file)?, file))).await;
+/// Verifies a file against the digest in its URI.
+async fn verify_digest(uri: &Uri, digest: &str, mut file: File) -> Result<File, FetchError> {
+    let read = run_limited(move || Ok((digest::of(&mut file)?, file))).await;
     let failed = |source: ContentError| FetchError::Content {
         uri: redact(&uri.value),
         source: source.into(),
@@ -195,17 +197,18 @@ async fn check(uri: &Uri, digest: &str, mut file: File) -> Result<File, FetchErr
     }
 }
 
-/// Writes what was opened to a new file that belongs to `owner`, and gives that back to be read.
-async fn bring(
+/// Writes the content to a new file of `owner`, and returns it for reading.
+async fn write_file(
     content: Result<Content, ContentError>,
-    place: &ConfinedPath,
+    destination: &ConfinedPath,
     is_executable: bool,
     owner: Option<&Credentials>,
 ) -> Result<File, ContentError> {
     let content = content?;
-    let (mut draft, mut file) = temp_file::create(place, owner).map_err(ContentError::Write)?;
+    let (mut temp_file, mut file) =
+        temp_file::create(destination, owner).map_err(ContentError::Write)?;
     content.write(file.try_clone().map_err(ContentError::Write)?).await?;
-    draft.is_whole = true;
+    temp_file.is_complete = true;
     if is_executable {
         file.set_permissions(Permissions::from_mode(0o755)).map_err(ContentError::Write)?;
     }
@@ -213,13 +216,13 @@ async fn bring(
     Ok(file)
 }
 
-/// Does what keeps the disk or a processor busy.
-async fn run_in_turn<T: Send + 'static>(
+/// Runs disk-bound or CPU-bound work under the concurrency limit.
+async fn run_limited<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let turn = AT_WORK.acquire().await;
+    let permit = WORK_PERMITS.acquire().await;
     let work = move || {
-        let _turn = turn;
+        let _permit = permit;
         work()
     };
     run_blocking(work).await
@@ -231,14 +234,14 @@ async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-fn place(uri: &Uri, sandbox: &Path) -> Result<ConfinedPath, FetchError> {
+fn destination(uri: &Uri, sandbox: &Path) -> Result<ConfinedPath, FetchError> {
     ConfinedPath::find(sandbox, &output_name(uri)?).map_err(|error| FetchError::Content {
         uri: redact(&uri.value),
         source: Arc::new(ContentError::Write(error)),
     })
 }
 
-/// What a URI's file is called in the sandbox: its `output_file`, or its last segment.
+/// Returns a URI's file name in the sandbox: its `output_file` or its last segment.
 fn output_name(uri: &Uri) -> Result<PathBuf, FetchError> {
     if let Some(output) = &uri.output_file {
         let path: PathBuf =
@@ -252,8 +255,8 @@ fn output_name(uri: &Uri) -> Result<PathBuf, FetchError> {
     let path = uri.value.split(['?', '#']).next().unwrap_or_default();
     let path = path.split_once("://").map_or(path, |(_, rest)| rest);
     let name = path.trim_end_matches('/').rsplit_once('/').map_or("", |(_, name)| name);
-    let refused = || FetchError::Name { uri: redact(&uri.value) };
-    container_id::is_name(name).then(|| PathBuf::from(name)).ok_or_else(refused)
+    let error = || FetchError::Name { uri: redact(&uri.value) };
+    container_id::is_name(name).then(|| PathBuf::from(name)).ok_or_else(error)
 }
 
 #[cfg(test)]
@@ -285,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_lead_out_of_the_sandbox_are_refused() {
+    fn names_outside_the_sandbox_are_rejected() {
         for (value, output) in [
             ("http://h", None),
             ("http://h/", None),
@@ -300,7 +303,7 @@ mod tests {
         }
     }
 
-    /// Servers, and a client that cannot be run.
+    /// Returns an HTTP client and a Hadoop client that cannot run.
     pub(super) fn sources(directory: &Path) -> Sources {
         let web = HttpClient::new(None, Duration::from_secs(60)).expect("certificates");
         let launcher = ShimLauncher::new("/bin/true".into(), directory.join("run"), String::new());
@@ -325,16 +328,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_must_have_the_digest_that_its_uri_says() {
+    async fn the_digest_in_a_uri_is_verified() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let wanted = directory.path().join("wanted");
-        fs::write(&wanted, "abc").expect("written");
+        let source = directory.path().join("wanted");
+        fs::write(&source, "abc").expect("written");
         let fetcher = fetcher(directory.path());
         let known = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         for (digest, is_right) in [(known, true), (&known.to_uppercase(), true), ("ba78", false)] {
-            let value = format!("{}#sha256={digest}", wanted.display());
+            let value = format!("{}#sha256={digest}", source.display());
             let sandbox = directory.path().join("sandbox");
-            fs::create_dir_all(&sandbox).expect("made");
+            fs::create_dir_all(&sandbox).expect("created");
             let uris = [Uri { value, ..Uri::default() }];
             let result = fetch(&fetcher, &uris, &sandbox).await;
             assert_eq!(result.is_ok(), is_right, "{result:?}");
@@ -346,12 +349,12 @@ mod tests {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let sandbox = directory.path().join("sandbox");
         let victim = directory.path().join("victim");
-        let wanted = directory.path().join("wanted");
-        fs::create_dir(&sandbox).expect("made");
+        let source = directory.path().join("wanted");
+        fs::create_dir(&sandbox).expect("created");
         fs::write(&victim, "old").expect("written");
-        fs::write(&wanted, "new").expect("written");
+        fs::write(&source, "new").expect("written");
         std::os::unix::fs::symlink(&victim, sandbox.join("wanted")).expect("linked");
-        let uri = Uri { value: wanted.display().to_string(), ..Uri::default() };
+        let uri = Uri { value: source.display().to_string(), ..Uri::default() };
         let fetcher = fetcher(directory.path());
         fetch(&fetcher, &[uri], &sandbox).await.expect("fetched");
         assert_eq!(fs::read_to_string(victim).expect("read"), "old");
@@ -359,7 +362,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_fetched_is_named() {
+    async fn errors_name_the_uri() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let fetcher = fetcher(directory.path());
         for value in ["/no/such/file", "/tmp", "ftp://127.0.0.1:1/a", "http://127.0.0.1:1/a"] {
@@ -371,29 +374,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_does_not_come_whole_leaves_nothing() {
+    async fn a_failed_fetch_leaves_no_files() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (archive, sandbox) = (directory.path().join("a.tar"), directory.path().join("sandbox"));
-        let mut builder = tar::Builder::new(File::create(&archive).expect("made"));
+        let mut builder = tar::Builder::new(File::create(&archive).expect("created"));
         for name in ["stdout/a/b", "c", "stdout"] {
-            builder.append_path_with_name("/etc/hostname", name).expect("packed");
+            builder.append_path_with_name("/etc/hostname", name).expect("archived");
         }
-        builder.finish().expect("packed");
-        sandbox::make_files(&sandbox, None, None).expect("made");
+        builder.finish().expect("archived");
+        sandbox::create_with_output_files(&sandbox, None, None).expect("created");
         let uris = [Path::new("/etc/hostname"), &archive]
             .map(|path| Uri { value: path.display().to_string(), ..Uri::default() });
         let fetcher = fetcher(directory.path());
-        let awaited = CancellationToken::new();
-        fetcher.fetch_all(&uris, &sandbox, None, &awaited).await.expect_err("a directory is there");
-        awaited.cancel();
-        fetcher.fetch_all(&uris[..1], &sandbox, None, &awaited).await.expect_err("cancelled");
+        let cancellation = CancellationToken::new();
+        fetcher
+            .fetch_all(&uris, &sandbox, None, &cancellation)
+            .await
+            .expect_err("a directory is there");
+        cancellation.cancel();
+        fetcher.fetch_all(&uris[..1], &sandbox, None, &cancellation).await.expect_err("cancelled");
         let left = fs::read_dir(&sandbox).expect("a directory").flatten();
         let sizes = left.map(|file| file.metadata().expect("known").len());
         assert_eq!(sizes.collect::<Vec<_>>(), [0, 0], "its output");
     }
 
     #[tokio::test]
-    async fn who_waits_for_a_server_holds_up_nobody() {
+    async fn a_slow_server_does_not_block_other_fetches() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let server = TcpListener::bind("127.0.0.1:0").expect("a port");
         let silent = format!("http://{}/file", server.local_addr().expect("an address"));
@@ -409,13 +415,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_archive_is_unpacked_from_the_cache() {
+    async fn an_archive_is_extracted_from_the_cache() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (archive, sandbox) = (directory.path().join("a.tar"), directory.path().join("sandbox"));
-        fs::create_dir(&sandbox).expect("made");
-        let mut builder = tar::Builder::new(File::create(&archive).expect("made"));
-        builder.append_path_with_name("/etc/hostname", "inside").expect("packed");
-        builder.finish().expect("packed");
+        fs::create_dir(&sandbox).expect("created");
+        let mut builder = tar::Builder::new(File::create(&archive).expect("created"));
+        builder.append_path_with_name("/etc/hostname", "inside").expect("archived");
+        builder.finish().expect("archived");
         let value = archive.display().to_string();
         let uri =
             |extract| [Uri { value: value.clone(), cache: Some(true), extract, ..Uri::default() }];

@@ -13,36 +13,35 @@ use nix::unistd::{UnlinkatFlags, unlinkat};
 
 use crate::storage::confined_path::ConfinedPath;
 
-/// A file that goes again unless it becomes whole: it may be in a volume, which outlives the sandbox.
+/// A file that is removed unless it is completed: it may be in a volume, which outlives the sandbox.
 #[derive(Debug)]
 pub(super) struct TempFile<'a> {
-    above: OwnedFd,
+    parent: OwnedFd,
     name: &'a OsStr,
-    pub(super) is_whole: bool,
+    pub(super) is_complete: bool,
 }
 
-/// A new file that belongs to `owner`, who must be allowed to make it. What was there, a planted link above all, is replaced
-/// and not followed.
+/// Creates a file with the permissions of `owner`. An existing file or symlink is replaced, never followed.
 pub(super) fn create<'a>(
-    place: &'a ConfinedPath,
+    destination: &'a ConfinedPath,
     owner: Option<&Credentials>,
 ) -> io::Result<(TempFile<'a>, File)> {
-    let (above, name) = (place.open_above(owner)?, place.name()?);
+    let (parent, name) = (destination.open_parent(owner)?, destination.name()?);
     let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
     let file = as_user(owner, || {
-        match unlinkat(&above, name, UnlinkatFlags::NoRemoveDir) {
+        match unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir) {
             Err(error) if error != Errno::ENOENT => return Err(error.into()),
             _ => {}
         }
-        Ok(openat(&above, name, flags, Mode::from_bits_truncate(0o644))?)
+        Ok(openat(&parent, name, flags, Mode::from_bits_truncate(0o644))?)
     })?;
-    Ok((TempFile { above, name, is_whole: false }, file.into()))
+    Ok((TempFile { parent, name, is_complete: false }, file.into()))
 }
 
 impl Drop for TempFile<'_> {
     fn drop(&mut self) {
-        if !self.is_whole {
-            let _ = unlinkat(&self.above, self.name, UnlinkatFlags::NoRemoveDir);
+        if !self.is_complete {
+            let _ = unlinkat(&self.parent, self.name, UnlinkatFlags::NoRemoveDir);
         }
     }
 }

@@ -10,15 +10,15 @@ use agent_sys::root::Root;
 
 use super::layer;
 
-/// Errors say in words why it cannot be as the operator says.
+/// Selects the backend. Fails if the requested one does not work on this host.
 pub fn choose(config: &Config) -> Result<Backend, String> {
-    let wanted = config.images.image_provisioner_backend;
+    let requested = config.images.image_provisioner_backend;
     let has_images = config.has_mounts();
-    if !has_images || wanted.is_some_and(|wanted| wanted != Backend::Overlay) {
-        return Ok(wanted.unwrap_or_default());
+    if !has_images || requested.is_some_and(|requested| requested != Backend::Overlay) {
+        return Ok(requested.unwrap_or_default());
     }
     match try_overlay(&config.work_dir) {
-        Err(why) if wanted.is_some() => Err(why),
+        Err(why) if requested.is_some() => Err(why),
         Err(why) => {
             tracing::warn!(why, "overlayfs is unavailable; using the copy backend for images");
             Ok(Backend::Copy)
@@ -27,15 +27,15 @@ pub fn choose(config: &Config) -> Result<Backend, String> {
     }
 }
 
-/// Has a layer hide files of the one below, and a container remove one. File systems differ in what they can: an overlay
-/// takes neither its own marks nor changes to another one.
+/// Tests whiteouts in a layer and deletion in a container. Support depends on the filesystem: overlayfs, for example,
+/// accepts neither its own whiteouts nor an upper directory.
 fn try_overlay(work_dir: &Path) -> Result<(), String> {
-    let place = work_dir.join(IMAGES).join("trial");
-    let (store, changes) = (place.join("layers"), place.join("changes"));
+    let scratch = work_dir.join(IMAGES).join("trial");
+    let (store, changes) = (scratch.join("layers"), scratch.join("changes"));
     let layer = "hides";
     let hide = || {
-        // of an agent that was killed while it tried
-        remove(&place)?;
+        // Left over if an agent was killed during the probe.
+        remove(&scratch)?;
         image_root::prepare(&store)?;
         std::fs::create_dir_all(store.join(layer))?;
         layer::hide(&Root::open(&store.join(layer))?, Path::new("/etc"), b".wh.hosts")?;
@@ -48,7 +48,7 @@ fn try_overlay(work_dir: &Path) -> Result<(), String> {
         changes,
         backend: Backend::Overlay,
     };
-    let tried = hidden.and_then(|()| root.try_out(&["etc/hosts", "mnt/mesos"], "etc/resolv.conf"));
-    remove(&place).map_err(|error| format!("cannot remove {}: {error}", place.display()))?;
-    tried
+    let result = hidden.and_then(|()| root.probe(&["etc/hosts", "mnt/mesos"], "etc/resolv.conf"));
+    remove(&scratch).map_err(|error| format!("cannot remove {}: {error}", scratch.display()))?;
+    result
 }

@@ -3,40 +3,40 @@
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
-/// How an image wants to be run, where a task says nothing else.
+/// An image's default runtime settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Runtime {
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub entrypoint: Vec<String>,
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub cmd: Vec<String>,
     /// `NAME=value`
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub env: Vec<String>,
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub working_dir: String,
     /// `<user>[:<group>]`, each a name or a number.
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub user: String,
     /// A number, or a name with or without `SIG`.
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub stop_signal: String,
     /// The keys are the paths of `VOLUME` instructions.
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     pub volumes: serde_json::Map<String, serde_json::Value>,
 }
 
-/// What matters of an image's configuration.
+/// The parts of an image config that the agent uses.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Config {
-    /// Digests of the layers' content, the lowest first.
+    /// Digests of the uncompressed layers, lowest first.
     pub(super) layers: Vec<String>,
     pub(super) runtime: Runtime,
 }
 
-/// Values are left out, empty or null, as their writers like.
-fn or_nothing<'de, T: Default + Deserialize<'de>, D: serde::Deserializer<'de>>(
+/// Deserializes null as the default: image builders write absent, empty and null values interchangeably.
+fn null_as_default<'de, T: Default + Deserialize<'de>, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
@@ -44,7 +44,7 @@ fn or_nothing<'de, T: Default + Deserialize<'de>, D: serde::Deserializer<'de>>(
 
 pub(super) fn parse(text: &[u8]) -> Result<Config, serde_json::Error> {
     #[derive(Deserialize)]
-    struct Whole {
+    struct ImageConfig {
         config: Option<Runtime>,
         rootfs: Layers,
     }
@@ -52,12 +52,12 @@ pub(super) fn parse(text: &[u8]) -> Result<Config, serde_json::Error> {
     struct Layers {
         diff_ids: Vec<String>,
     }
-    let whole: Whole = serde_json::from_slice(text)?;
-    Ok(Config { layers: whole.rootfs.diff_ids, runtime: whole.config.unwrap_or_default() })
+    let parsed: ImageConfig = serde_json::from_slice(text)?;
+    Ok(Config { layers: parsed.rootfs.diff_ids, runtime: parsed.config.unwrap_or_default() })
 }
 
 impl Runtime {
-    /// Program and arguments of a task that names no program itself; empty if the image has none either.
+    /// Returns the argv of a task that names no program. It is empty if the image has none either.
     pub(crate) fn arguments(&self, own: &[String]) -> Vec<String> {
         let (first, rest): (&[String], &[String]) = match (&self.entrypoint[..], own) {
             ([], []) => (&self.cmd, &[]),
@@ -68,7 +68,7 @@ impl Runtime {
         if first.is_empty() { Vec::new() } else { [first, rest].concat() }
     }
 
-    /// The signal by which it wants to be ended, if it names one of the standard ones.
+    /// Returns the stop signal, if it is a standard one.
     pub(crate) fn stop_signal(&self) -> Option<i32> {
         let name = format!("SIG{}", self.stop_signal.to_uppercase().trim_start_matches("SIG"));
         let by_number = || Signal::try_from(self.stop_signal.parse::<i32>().ok()?).ok();
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_entrypoint_runs_the_command_or_what_the_task_says() {
+    fn task_arguments_replace_the_images_cmd() {
         let check = |entrypoint, cmd, own, expected| {
             let (entrypoint, cmd) = (words(entrypoint), words(cmd));
             let runtime = Runtime { entrypoint, cmd, ..Runtime::default() };

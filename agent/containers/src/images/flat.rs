@@ -20,34 +20,34 @@ use super::layer::{self, OPAQUE, WHITEOUT};
 use super::{Images, xattrs};
 use crate::download::digest_text;
 
-/// So much is copied before anybody asks whether it is still wanted, and whether there is room.
-const PIECE_BYTES: u64 = 32 << 20;
+/// Bytes copied between checks for cancellation and free space.
+const CHUNK_BYTES: u64 = 32 << 20;
 
-/// Containers whose images are copied at the same time.
+/// Maximum number of containers whose images are copied concurrently.
 pub(super) const COPIES: usize = 4;
 
-/// What the directory made of these layers is called.
+/// Returns the name of the directory flattened from these layers.
 pub(super) fn name(layers: &[String]) -> String {
     let digest = digest_text(&digest(&SHA256, layers.join(":").as_bytes()));
     layer::name(&digest).unwrap_or(digest)
 }
 
-/// Makes a new directory of what is in those of layers, the lowest first.
+/// Flattens the layers, lowest first, into a new directory.
 pub(super) fn join(layers: &[PathBuf], directory: &Path) -> io::Result<()> {
     fs::create_dir(directory)?;
     for (number, layer) in layers.iter().enumerate() {
-        // Where one comes again it covers all that it was before.
+        // A repeated layer overrides its earlier occurrence completely.
         if !layers.iter().skip(number + 1).any(|upper| upper == layer) {
-            lay(layer, directory, |from, to, _| fs::rename(from, to))?;
+            apply_layer(layer, directory, |from, to, _| fs::rename(from, to))?;
         }
     }
-    // Whoever may not change the image has them all the same.
-    image_root::make_places(directory)
+    // A read-only root filesystem needs the mount points too.
+    image_root::create_mount_points(directory)
 }
 
 impl Images {
-    /// Copies each of these directories to where a container is to have it. Whoever has cancelled it has to wait: after that
-    /// nothing is written any more.
+    /// Copies each source directory to its destination. After cancellation, the caller must await the result, so that
+    /// nothing is written later.
     pub(crate) async fn copy(
         &self,
         all: Vec<(PathBuf, PathBuf)>,
@@ -60,12 +60,12 @@ impl Images {
     }
 }
 
-/// Copies what was joined to a new directory.
+/// Copies a flattened image to a new directory.
 pub(super) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io::Result<()> {
     let mut linked = HashMap::new();
-    // It comes to be before all else of its container. Whoever found it would be root by a program in there.
+    // This creates the container's directory too. Its setuid programs would make any user with access root.
     DirBuilder::new().recursive(true).mode(0o700).create(to)?;
-    lay(from, to, |from, to, metadata| {
+    apply_layer(from, to, |from, to, metadata| {
         cancellable::check(cancelled)?;
         if metadata.nlink() > 1 {
             if let Some(first) = linked.get(&metadata.ino()) {
@@ -80,21 +80,20 @@ pub(super) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io:
         } else {
             copy_file(&File::open(from)?, &File::create_new(to)?, cancelled)?;
         }
-        take_after(metadata, to)?;
+        copy_metadata(metadata, to)?;
         xattrs::copy(from, to)
     })
 }
 
-/// Copies what is in a file, and none of its holes. On file systems that can, both have the same blocks until one is
-/// written to.
+/// Copies a file and preserves its holes. Uses reflinks where the filesystem supports them.
 fn copy_file(mut from: &File, mut to: &File, cancelled: &CancellationToken) -> io::Result<()> {
     to.set_len(from.metadata()?.len())?;
     let mut next = 0;
     while let Some(begin) = find_data(from, next)? {
         cancellable::check(cancelled)?;
         let end = seek(from, SeekFrom::Hole(begin))?;
-        next = end.min(begin + PIECE_BYTES);
-        disk_space::take((next - begin) as usize, to)?;
+        next = end.min(begin + CHUNK_BYTES);
+        disk_space::check((next - begin) as usize, to)?;
         from.seek(io::SeekFrom::Start(begin))?;
         to.seek(io::SeekFrom::Start(begin))?;
         io::copy(&mut from.take(next - begin), &mut to)?;
@@ -102,7 +101,7 @@ fn copy_file(mut from: &File, mut to: &File, cancelled: &CancellationToken) -> i
     Ok(())
 }
 
-/// Where something is written in a file, from there on.
+/// Returns the offset of the next data at or after `from`.
 fn find_data(file: &File, from: u64) -> io::Result<Option<u64>> {
     match seek(file, SeekFrom::Data(from)) {
         Err(Errno::NXIO) => Ok(None),
@@ -110,36 +109,36 @@ fn find_data(file: &File, from: u64) -> io::Result<Option<u64>> {
     }
 }
 
-/// Puts each file of a layer into the directory of those below it with `put`, and takes away what the layer hides there.
-fn lay(
+/// Applies a layer to the directory `below`: places each file with `put` and applies the whiteouts.
+fn apply_layer(
     layer: &Path,
     below: &Path,
     mut put: impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
     let disk = File::open(below)?;
-    // Only of the directories that it is in more is known than that they are there: an image may have millions.
+    // Holds metadata only for the current ancestors, because an image may have millions of directories.
     let mut inside = PathBuf::new();
     let mut open = vec![(fs::metadata(layer)?, enter(layer, below)?)];
     while let Some((metadata, left)) = open.last_mut() {
         let Some(name) = left.pop() else {
-            // what was put into it has changed its time
-            take_after(metadata, &below.join(&inside))?;
+            // Adding entries has changed its mtime.
+            copy_metadata(metadata, &below.join(&inside))?;
             inside.pop();
             open.pop();
             continue;
         };
-        disk_space::take(disk_space::BLOCK_BYTES, &disk)?;
+        disk_space::check(disk_space::BLOCK_BYTES, &disk)?;
         inside.push(name);
         let (from, to) = (layer.join(&inside), below.join(&inside));
         let metadata = fs::symlink_metadata(&from)?;
         if metadata.is_dir() {
             if !fs::symlink_metadata(&to).is_ok_and(|it| it.is_dir()) {
-                take_away(&to)?;
+                remove_if_exists(&to)?;
                 fs::create_dir(&to)?;
             }
             open.push((metadata, enter(&from, &to)?));
         } else {
-            take_away(&to)?;
+            remove_if_exists(&to)?;
             put(&from, &to, &metadata)?;
             inside.pop();
         }
@@ -147,28 +146,28 @@ fn lay(
     Ok(())
 }
 
-/// Takes away below what a layer hides in one of its directories; the names of what it has there itself.
+/// Applies the whiteouts of a layer's directory, and returns the names of its other entries.
 fn enter(from: &Path, to: &Path) -> io::Result<Vec<OsString>> {
     let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
     let names = names.collect::<io::Result<Vec<_>>>()?;
-    let (marks, names): (Vec<_>, Vec<_>) =
+    let (whiteouts, names): (Vec<_>, Vec<_>) =
         names.into_iter().partition(|name| name.as_bytes().starts_with(WHITEOUT));
-    marks.iter().try_for_each(|mark| hide(to, mark))?;
+    whiteouts.iter().try_for_each(|whiteout| apply_whiteout(to, whiteout))?;
     Ok(names)
 }
 
-/// Takes away what a mark in a layer says.
-fn hide(directory: &Path, mark: &OsStr) -> io::Result<()> {
-    if mark.as_bytes() == OPAQUE {
+/// Applies one whiteout.
+fn apply_whiteout(directory: &Path, whiteout: &OsStr) -> io::Result<()> {
+    if whiteout.as_bytes() == OPAQUE {
         return clear(directory);
     }
-    // `..` is no file of the directory
-    let hidden = mark.as_bytes().strip_prefix(WHITEOUT).map(OsStr::from_bytes);
+    // Ignores `..`.
+    let hidden = whiteout.as_bytes().strip_prefix(WHITEOUT).map(OsStr::from_bytes);
     let hidden = hidden.and_then(|hidden| Path::new(hidden).file_name());
-    hidden.map_or(Ok(()), |hidden| take_away(&directory.join(hidden)))
+    hidden.map_or(Ok(()), |hidden| remove_if_exists(&directory.join(hidden)))
 }
 
-fn take_away(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_dir() => remove(path),
         Ok(_) => fs::remove_file(path),
@@ -177,8 +176,8 @@ fn take_away(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives a file or directory the owner, rights and time of another one.
-fn take_after(metadata: &Metadata, path: &Path) -> io::Result<()> {
+/// Sets the owner, mode and mtime of `path` from `metadata`.
+fn copy_metadata(metadata: &Metadata, path: &Path) -> io::Result<()> {
     lchown(path, Some(metadata.uid()), Some(metadata.gid()))?;
     if !metadata.is_symlink() {
         fs::set_permissions(path, metadata.permissions())?;
@@ -196,7 +195,7 @@ mod tests {
     fn write(layer: &Path, files: &[(&str, &str)]) {
         for (name, content) in files {
             let file = layer.join(name);
-            fs::create_dir_all(file.parent().expect("a directory")).expect("made");
+            fs::create_dir_all(file.parent().expect("a directory")).expect("created");
             fs::write(file, content).expect("written");
         }
     }
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn upper_layers_cover_and_hide() {
+    fn upper_layers_override_and_white_out_files() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let [lower, upper, flat] = ["lower", "upper", "flat"].map(|name| work.path().join(name));
         write(
@@ -228,8 +227,8 @@ mod tests {
             &[("a/gone", ""), ("a/old", "1"), ("b/c/d", ""), ("dir/x", ""), ("file", "")],
         );
         symlink("a", lower.join("link")).expect("a link");
-        let marks = [("a/.wh.gone", ""), ("b/.wh..wh..opq", ""), (".wh...", ""), (".wh.", "")];
-        write(&upper, &marks);
+        let whiteouts = [("a/.wh.gone", ""), ("b/.wh..wh..opq", ""), (".wh...", ""), (".wh.", "")];
+        write(&upper, &whiteouts);
         write(
             &upper,
             &[("a/old", "2"), ("b/new", ""), ("dir", ""), ("file/y", ""), ("link/z", "")],
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_like_what_they_are_made_of() {
+    fn copies_preserve_metadata_and_links() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let [from, to] = ["from", "container/to"].map(|name| work.path().join(name));
         write(&from, &[("bin/busybox", "program")]);
@@ -253,24 +252,24 @@ mod tests {
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("changed");
             File::open(path).expect("opened").set_modified(then).expect("changed");
         }
-        let awaited = CancellationToken::new();
-        copy(&from, &to, &awaited).expect("copied");
+        let cancellation = CancellationToken::new();
+        copy(&from, &to, &cancellation).expect("copied");
         for (name, mode) in [("bin/sh", 0o4711), ("bin", 0o1750)] {
             let metadata = fs::metadata(to.join(name)).expect("copied");
             assert_eq!(metadata.permissions().mode() & 0o7777, mode);
             assert_eq!(metadata.modified().expect("known"), then);
         }
-        let above = fs::metadata(work.path().join("container")).expect("made");
-        assert_eq!(above.permissions().mode() & 0o7777, 0o700, "nobody else finds its programs");
+        let parent = fs::metadata(work.path().join("container")).expect("created");
+        assert_eq!(parent.permissions().mode() & 0o7777, 0o700, "the directory is private");
         let inode = |name: &str| fs::metadata(to.join(name)).expect("copied").ino();
         assert_eq!(inode("bin/sh"), inode("bin/busybox"));
         assert_eq!(fs::read_link(to.join("bin/link")).expect("a link"), Path::new("/nowhere"));
-        awaited.cancel();
-        copy(&from, &work.path().join("late"), &awaited).expect_err("nobody waits for it");
+        cancellation.cancel();
+        copy(&from, &work.path().join("late"), &cancellation).expect_err("cancelled");
     }
 
     #[test]
-    fn holes_take_no_room_in_copies() {
+    fn copies_preserve_holes() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let [from, to] = ["from", "to"].map(|name| work.path().join(name));
         write(&from, &[("file", "begin")]);
@@ -282,9 +281,9 @@ mod tests {
         let metadata = copied.metadata().expect("known");
         assert_eq!(metadata.len(), 3 << 30);
         assert!(metadata.blocks() * 512 < 1 << 20, "{} blocks", metadata.blocks());
-        for (place, expected) in [(0, b"begin\0"), (1 << 30, b"middle")] {
+        for (offset, expected) in [(0, b"begin\0"), (1 << 30, b"middle")] {
             let mut found = [0; 6];
-            copied.read_exact_at(&mut found, place).expect("read");
+            copied.read_exact_at(&mut found, offset).expect("read");
             assert_eq!(&found, expected);
         }
     }

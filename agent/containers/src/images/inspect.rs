@@ -27,7 +27,7 @@ impl Images {
             changes: partial.directory.clone(),
             backend: self.flags.backend(),
         }
-        .look(read)
+        .inspect(read)
     }
 
     /// Copies the image's directory at `path`, with its owner and mode, into `volume` if the volume is empty.

@@ -30,29 +30,29 @@ use super::pax::PaxFilter;
 use super::xattrs;
 use crate::download::digest_text;
 
-/// Names in a layer that begin so take away what lower layers have under the rest of the name.
+/// Prefix of a whiteout, which hides the file with the rest of the name in lower layers.
 pub(super) const WHITEOUT: &[u8] = b".wh.";
-/// A name that takes away all that lower layers have in its directory.
+/// The opaque whiteout, which hides all lower entries of its directory.
 pub(super) const OPAQUE: &[u8] = b".wh..wh..opq";
 
-/// Directories of a layer that it does not name itself. A few bytes can stand for thousands of them.
-const UNNAMED_MAX: usize = 1_000_000;
+/// Maximum number of parent directories without an entry. A few bytes can imply thousands.
+const IMPLIED_DIRECTORIES_MAX: usize = 1_000_000;
 /// The memory for directories whose modification time is still to be set.
 const PENDING_BYTES_MAX: usize = 64 << 20;
 /// The memory limit of the xz decoder, twice what its highest level needs.
 const XZ_MEMORY_BYTES: u64 = 128 << 20;
 
-/// The kernel's mark on a directory that covers those of lower layers.
-const COVERS: &str = "trusted.overlay.opaque";
+/// The overlayfs attribute of an opaque directory.
+const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 
-/// The directory's name of a layer with this digest: half of it, since a mount has little room for many.
+/// Returns the directory name of a layer: half its digest, because mount options are limited in length.
 pub(super) fn name(digest: &str) -> Option<String> {
     let digits = digest.strip_prefix("sha256:").filter(|digits| digits.len() == 64)?;
     digits.bytes().all(|it| it.is_ascii_hexdigit()).then(|| digits[..32].to_lowercase())
 }
 
-/// Unpacks an archive into a new directory, if its content has this digest. If the kernel is to stack it, what it takes
-/// away is said in the kernel's way.
+/// Extracts a layer into a new directory and verifies its uncompressed digest. With `is_stacked`, whiteouts are
+/// converted to the overlayfs format.
 pub(super) fn unpack(
     archive: impl Read,
     digest: &str,
@@ -61,56 +61,57 @@ pub(super) fn unpack(
     cancelled: &CancellationToken,
 ) -> io::Result<()> {
     fs::create_dir(directory)?;
-    let place = File::open(directory)?;
-    let packed = Rc::new(Cell::new(0));
-    let archive = Counted { content: archive, count: Rc::clone(&packed) };
+    let destination = File::open(directory)?;
+    let compressed = Rc::new(Cell::new(0));
+    let archive = CountingReader { content: archive, count: Rc::clone(&compressed) };
     let content = Cancellable { content: plain(archive)?, cancelled };
-    let mut content = Hashing { packed, ..Hashing::new(content, Some(place)) };
+    let mut content =
+        HashingReader { compressed, ..HashingReader::new(content, Some(destination)) };
     unpack_tar(&mut content, directory, is_stacked)?;
-    // what follows an archive's end counts, too
+    // The digest includes the bytes after the end of the archive.
     content.check(digest)
 }
 
-/// The digest of what is in an archive that has this one itself.
+/// Verifies a compressed archive against `digest`, and returns the digest of its uncompressed content.
 pub(super) fn digest_of(
     archive: impl Read,
     digest: &str,
     cancelled: &CancellationToken,
 ) -> io::Result<String> {
-    let mut archive = Hashing::new(Cancellable { content: archive, cancelled }, None);
-    let found = Hashing::new(plain(&mut archive)?, None).finish()?;
+    let mut archive = HashingReader::new(Cancellable { content: archive, cancelled }, None);
+    let found = HashingReader::new(plain(&mut archive)?, None).finish()?;
     archive.check(digest)?;
     Ok(found)
 }
 
-/// Undoes the compression, which the first bytes tell.
+/// Decompresses an archive according to its magic bytes.
 fn plain<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut first = Vec::new();
     archive.by_ref().take(7).read_to_end(&mut first)?;
     let kind = first.clone();
-    let whole = BufReader::new(io::Cursor::new(first).chain(archive));
+    let input = BufReader::new(io::Cursor::new(first).chain(archive));
     match kind[..] {
-        [0x1f, 0x8b, ..] => Ok(Box::new(MultiGzDecoder::new(whole))),
+        [0x1f, 0x8b, ..] => Ok(Box::new(MultiGzDecoder::new(input))),
         [b'B', b'Z', b'h', _, b'1', b'A', b'Y'] => {
-            Ok(Box::new(bzip2::read::MultiBzDecoder::new(whole)))
+            Ok(Box::new(bzip2::read::MultiBzDecoder::new(input)))
         }
         [0xfd, b'7', b'z', b'X', b'Z', 0, _] => {
             let stream = Stream::new_stream_decoder(XZ_MEMORY_BYTES, CONCATENATED)?;
-            Ok(Box::new(liblzma::read::XzDecoder::new_stream(whole, stream)))
+            Ok(Box::new(liblzma::read::XzDecoder::new_stream(input, stream)))
         }
         // A zstd stream may begin with a skippable frame.
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-            Ok(Box::new(zstd::Decoder::with_buffer(whole)?))
+            Ok(Box::new(zstd::Decoder::with_buffer(input)?))
         }
-        _ => Ok(Box::new(whole)),
+        _ => Ok(Box::new(input)),
     }
 }
 
-/// Devices are left out: containers get their own. Links lead where they would in the layer alone.
+/// Extracts the entries except devices, which containers get separately. Symlinks resolve within the layer.
 fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io::Result<()> {
     let root = Root::open(directory)?;
     let disk = File::open(directory)?;
-    let (mut unnamed, mut directories, mut pending_bytes) = (0, Vec::new(), 0);
+    let (mut implied, mut directories, mut pending_bytes) = (0, Vec::new(), 0);
     tar_entries::each(PaxFilter::new(content), |entry| -> io::Result<()> {
         let kind = entry.header().entry_type();
         if kind.is_character_special() || kind.is_block_special() || kind.is_pax_global_extensions()
@@ -125,32 +126,35 @@ fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io
         if path.components().any(|part| part == Component::ParentDir) {
             return Err(io::Error::other(format!("'{}' escapes the layer", path.display())));
         }
-        // of the directory itself nothing has to be said
+        // Skips the entry of the layer's root.
         let Some(name) = path.file_name() else { return Ok(()) };
-        let above = Path::new("/").join(path.parent().unwrap_or(Path::new("")));
-        let parent = if let Ok(found) = root.find(&above, OFlag::O_PATH | OFlag::O_DIRECTORY) {
+        let parent_path = Path::new("/").join(path.parent().unwrap_or(Path::new("")));
+        let parent = if let Ok(found) = root.find(&parent_path, OFlag::O_PATH | OFlag::O_DIRECTORY)
+        {
             found
         } else {
-            let missing =
-                above.ancestors().take_while(|it| root.find(it, OFlag::O_PATH).is_err()).count();
-            disk_space::take(missing * disk_space::BLOCK_BYTES, &disk)?;
-            unnamed += missing;
-            if unnamed > UNNAMED_MAX {
+            let missing = parent_path
+                .ancestors()
+                .take_while(|it| root.find(it, OFlag::O_PATH).is_err())
+                .count();
+            disk_space::check(missing * disk_space::BLOCK_BYTES, &disk)?;
+            implied += missing;
+            if implied > IMPLIED_DIRECTORIES_MAX {
                 return Err(io::Error::other(
                     "too many files are in directories that have no entry in the layer",
                 ));
             }
-            make_parent(&root, &above).map_err(failed)?
+            make_parent(&root, &parent_path).map_err(failed)?
         };
         if is_stacked && name.as_bytes().starts_with(WHITEOUT) {
-            return hide_in(&parent, (&root, &above), name.as_bytes()).map_err(failed);
+            return whiteout_in(&parent, (&root, &parent_path), name.as_bytes()).map_err(failed);
         }
         let is_directory = kind.is_dir() || entry.path_bytes().ends_with(b"/");
         if is_directory && pending_bytes < PENDING_BYTES_MAX {
             pending_bytes += path.as_os_str().len() + size_of::<(PathBuf, i64)>();
-            directories.push((above.join(name), modified(entry.header())));
+            directories.push((parent_path.join(name), modified(entry.header())));
         }
-        unpack_one(entry, &parent, (&root, &above, name), is_directory).map_err(failed)
+        unpack_one(entry, &parent, (&root, &parent_path, name), is_directory).map_err(failed)
     })?;
     // Creating a file changes the time of its directory, so these come last.
     for (path, seconds) in directories {
@@ -183,21 +187,22 @@ fn create_fifo(header: &tar::Header, path: &Path) -> io::Result<()> {
 fn unpack_one<R: Read>(
     entry: &mut tar::Entry<'_, R>,
     parent: &OwnedFd,
-    (root, above, name): (&Root, &Path, &OsStr),
+    (root, parent_path, name): (&Root, &Path, &OsStr),
     is_directory: bool,
 ) -> io::Result<()> {
-    let place = proc_fd_path(parent).join(name);
-    let there = fs::symlink_metadata(&place).ok().map(|there| there.file_type());
-    if is_directory && there.is_some_and(|there| there.is_symlink()) {
-        // what else is said to be in there comes where it leads
+    let destination = proc_fd_path(parent).join(name);
+    let existing = fs::symlink_metadata(&destination).ok().map(|existing| existing.file_type());
+    if is_directory && existing.is_some_and(|existing| existing.is_symlink()) {
+        // Later entries below this path are extracted to the symlink's target.
         return Ok(());
     }
-    // A directory that takes the place of a hidden one hides all that was in that.
-    let is_renewed = is_directory && there.is_some_and(|there| there.is_char_device());
-    if there.is_some_and(|there| !there.is_dir()) {
-        fs::remove_file(&place)?;
-    } else if there.is_some() && !is_directory {
-        agent_sys::remove::remove(&place)?;
+    // A directory that replaces a whiteout is opaque.
+    let replaces_whiteout =
+        is_directory && existing.is_some_and(|existing| existing.is_char_device());
+    if existing.is_some_and(|existing| !existing.is_dir()) {
+        fs::remove_file(&destination)?;
+    } else if existing.is_some() && !is_directory {
+        agent_sys::remove::remove(&destination)?;
     }
     if entry.header().entry_type().is_hard_link() {
         let to = entry.link_name()?.unwrap_or_default();
@@ -205,26 +210,28 @@ fn unpack_one<R: Read>(
         return Ok(linkat(&to, "", parent, name, AtFlags::AT_EMPTY_PATH)?);
     }
     if entry.header().entry_type().is_fifo() {
-        create_fifo(entry.header(), &place)?;
+        create_fifo(entry.header(), &destination)?;
     } else {
         // The `tar` crate would turn a time of 0 into 1.
         entry.set_preserve_mtime(false);
-        entry.unpack(&place)?;
+        entry.unpack(&destination)?;
     }
-    set_modified(&place, modified(entry.header()), 0)?;
-    xattrs::set(entry, &place)?;
-    if is_renewed { set_opaque(root, &above.join(name)) } else { Ok(()) }
+    set_modified(&destination, modified(entry.header()), 0)?;
+    xattrs::set(entry, &destination)?;
+    if replaces_whiteout { set_opaque(root, &parent_path.join(name)) } else { Ok(()) }
 }
 
-/// Makes a directory, also in the place of one that the layer hides.
+/// Creates a directory, replacing a whiteout on its path.
 fn make_parent(root: &Root, path: &Path) -> io::Result<OwnedFd> {
-    // Below what is hidden nothing is there: it can only be the last that is found.
-    let find = |above| Some((above, root.find(above, OFlag::O_PATH | OFlag::O_NOFOLLOW).ok()?));
+    // Nothing exists below a whiteout, so only the deepest existing ancestor can be one.
+    let find = |parent_path| {
+        Some((parent_path, root.find(parent_path, OFlag::O_PATH | OFlag::O_NOFOLLOW).ok()?))
+    };
     if let Some((last, found)) = path.ancestors().find_map(find)
         && File::from(found).metadata()?.file_type().is_char_device()
-        && let (Some(above), Some(name)) = (last.parent(), last.file_name())
+        && let (Some(parent_path), Some(name)) = (last.parent(), last.file_name())
     {
-        unlinkat(root.find(above, OFlag::O_PATH)?, name, UnlinkatFlags::NoRemoveDir)?;
+        unlinkat(root.find(parent_path, OFlag::O_PATH)?, name, UnlinkatFlags::NoRemoveDir)?;
         root.make_directory(last)?;
         set_opaque(root, last)?;
     }
@@ -233,43 +240,46 @@ fn make_parent(root: &Root, path: &Path) -> io::Result<OwnedFd> {
 
 fn set_opaque(root: &Root, path: &Path) -> io::Result<()> {
     let directory = root.find(path, OFlag::O_RDONLY | OFlag::O_DIRECTORY)?;
-    Ok(fsetxattr(directory, COVERS, b"y", XattrFlags::empty())?)
+    Ok(fsetxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())?)
 }
 
-/// Whether nothing of lower layers is to be seen. The kernel looks for the mark in a layer's directories only, not at its
-/// root.
-pub(super) fn covers_all(layer: &Path) -> bool {
-    getxattr(layer, COVERS, &mut [0; 1]).is_ok()
+/// Returns whether the layer's root is opaque. The kernel ignores the attribute on a root.
+pub(super) fn has_opaque_root(layer: &Path) -> bool {
+    getxattr(layer, OPAQUE_XATTR, &mut [0; 1]).is_ok()
 }
 
-/// Says to overlayfs, in its own way, that lower layers do not count here.
-pub(super) fn hide(root: &Root, above: &Path, mark: &[u8]) -> io::Result<()> {
-    hide_in(&make_parent(root, above)?, (root, above), mark)
+/// Creates an overlayfs whiteout or opaque directory.
+pub(super) fn hide(root: &Root, parent_path: &Path, whiteout: &[u8]) -> io::Result<()> {
+    whiteout_in(&make_parent(root, parent_path)?, (root, parent_path), whiteout)
 }
 
-fn hide_in(directory: &OwnedFd, (root, above): (&Root, &Path), mark: &[u8]) -> io::Result<()> {
-    if mark == OPAQUE {
-        return set_opaque(root, above);
+fn whiteout_in(
+    directory: &OwnedFd,
+    (root, parent_path): (&Root, &Path),
+    whiteout: &[u8],
+) -> io::Result<()> {
+    if whiteout == OPAQUE {
+        return set_opaque(root, parent_path);
     }
-    let hidden = mark.strip_prefix(WHITEOUT).unwrap_or(mark);
+    let hidden = whiteout.strip_prefix(WHITEOUT).unwrap_or(whiteout);
     let (kind, name) = (SFlag::S_IFCHR, OsStr::from_bytes(hidden));
     match mknodat(directory, name, kind, Mode::empty(), makedev(0, 0)) {
-        // The layer itself has something there, and of a directory only that.
+        // The layer has its own entry of that name. A directory becomes opaque.
         Err(Errno::EEXIST) => {
-            let there = fs::symlink_metadata(proc_fd_path(directory).join(name))?;
-            if there.is_dir() { set_opaque(root, &above.join(name)) } else { Ok(()) }
+            let existing = fs::symlink_metadata(proc_fd_path(directory).join(name))?;
+            if existing.is_dir() { set_opaque(root, &parent_path.join(name)) } else { Ok(()) }
         }
-        made => Ok(made?),
+        created => Ok(created?),
     }
 }
 
-/// Counts what is read.
-struct Counted<R> {
+/// Counts the bytes read.
+struct CountingReader<R> {
     content: R,
     count: Rc<Cell<u64>>,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.content.read(buffer)?;
         self.count.set(self.count.get() + count as u64);
@@ -277,23 +287,23 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-struct Hashing<R> {
+struct HashingReader<R> {
     inner: R,
     context: Context,
     size: u64,
-    /// What was read of the archive, if it is unpacked.
-    packed: Rc<Cell<u64>>,
-    /// Where it is unpacked.
-    place: Option<File>,
+    /// Compressed bytes read so far, during extraction.
+    compressed: Rc<Cell<u64>>,
+    /// The extraction directory.
+    destination: Option<File>,
 }
 
-impl<R: Read> Hashing<R> {
-    fn new(inner: R, place: Option<File>) -> Self {
-        let packed = Rc::new(Cell::new(u64::MAX));
-        Self { inner, context: Context::new(&SHA256), size: 0, packed, place }
+impl<R: Read> HashingReader<R> {
+    fn new(inner: R, destination: Option<File>) -> Self {
+        let compressed = Rc::new(Cell::new(u64::MAX));
+        Self { inner, context: Context::new(&SHA256), size: 0, compressed, destination }
     }
 
-    /// Reads the rest, for the digest of all.
+    /// Reads the remaining input and returns the digest.
     fn finish(mut self) -> io::Result<String> {
         io::copy(&mut self, &mut io::sink())?;
         Ok(digest_text(&self.context.finish()))
@@ -308,15 +318,17 @@ impl<R: Read> Hashing<R> {
     }
 }
 
-impl<R: Read> Read for Hashing<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.context.update(&buffer[..count]);
-        self.place.as_ref().map_or(Ok(()), |place| disk_space::take(count, place))?;
+        self.destination
+            .as_ref()
+            .map_or(Ok(()), |destination| disk_space::check(count, destination))?;
         self.size += count as u64;
-        let most = disk_space::unpacked_max(self.packed.get());
-        if self.size > most {
-            return Err(io::Error::other(format!("the extracted layer exceeds {most} bytes")));
+        let max = disk_space::extracted_max(self.compressed.get());
+        if self.size > max {
+            return Err(io::Error::other(format!("the extracted layer exceeds {max} bytes")));
         }
         Ok(count)
     }
@@ -341,33 +353,37 @@ mod tests {
             header.set_mtime(0);
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
             header.set_cksum();
-            builder.append(&header, content.as_bytes()).expect("packed");
+            builder.append(&header, content.as_bytes()).expect("archived");
         }
-        builder.into_inner().expect("packed")
+        builder.into_inner().expect("archived")
     }
 
     fn digest(content: &[u8]) -> String {
         digest_text(&ring::digest::digest(&SHA256, content))
     }
 
-    fn awaited() -> CancellationToken {
+    fn not_cancelled() -> CancellationToken {
         CancellationToken::new()
     }
 
     #[test]
-    fn layers_are_checked_by_their_plain_content() {
+    fn layers_are_verified_by_their_uncompressed_digest() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let plain = archive(&[("a/b", "hello")]);
-        let mut packed = GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        packed.write_all(&plain).expect("packed");
-        let packed = packed.finish().expect("packed");
-        let packed_by_zstd = zstd::encode_all(&plain[..], 0).expect("packed");
-        for (name, archive) in [("plain", &plain), ("gzip", &packed), ("zstd", &packed_by_zstd)] {
-            let place = work.path().join(name);
-            unpack(&archive[..], &digest(&plain), &place, true, &awaited()).expect("unpacked");
-            assert_eq!(fs::read_to_string(place.join("a/b")).expect("a file"), "hello");
+        let mut compressed = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        compressed.write_all(&plain).expect("archived");
+        let compressed = compressed.finish().expect("archived");
+        let zstd_compressed = zstd::encode_all(&plain[..], 0).expect("archived");
+        for (name, archive) in
+            [("plain", &plain), ("gzip", &compressed), ("zstd", &zstd_compressed)]
+        {
+            let destination = work.path().join(name);
+            unpack(&archive[..], &digest(&plain), &destination, true, &not_cancelled())
+                .expect("extracted");
+            assert_eq!(fs::read_to_string(destination.join("a/b")).expect("a file"), "hello");
         }
-        let error = unpack(&plain[..], &digest(b"x"), &work.path().join("wrong"), true, &awaited());
+        let error =
+            unpack(&plain[..], &digest(b"x"), &work.path().join("wrong"), true, &not_cancelled());
         assert!(error.expect_err("another digest").to_string().contains("digest mismatch"));
     }
 
@@ -395,19 +411,20 @@ mod tests {
         let names: Vec<_> = (0..500).map(|it| format!("{}{it}/f", "a/".repeat(45))).collect();
         let implicit = archive(&names.iter().map(|it| (it.as_str(), "")).collect::<Vec<_>>());
         let plain = [builder.get_ref().clone(), implicit].concat();
-        let packed = [
+        let compressed = [
             vec![0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0],
             zstd::encode_all(&plain[..], 0).expect("compressed"),
         ]
         .concat();
-        let place = work.path().join("layer");
-        unpack(&packed[..], &digest(&plain), &place, true, &awaited()).expect("extracted");
+        let destination = work.path().join("layer");
+        unpack(&compressed[..], &digest(&plain), &destination, true, &not_cancelled())
+            .expect("extracted");
         let files =
-            ["d", "d/fifo", "d/two\nlines"].map(|it| fs::metadata(place.join(it)).expect(it));
-        assert!(files[1].file_type().is_fifo() && place.join(&names[499]).exists());
+            ["d", "d/fifo", "d/two\nlines"].map(|it| fs::metadata(destination.join(it)).expect(it));
+        assert!(files[1].file_type().is_fifo() && destination.join(&names[499]).exists());
         assert_eq!(files.map(|it| it.mtime()), [5, 6, 0]);
         let mut value = [0_u8; 3];
-        if getxattr(place.join("d/two\nlines"), "user.a", &mut value)
+        if getxattr(destination.join("d/two\nlines"), "user.a", &mut value)
             == Err(rustix::io::Errno::NOTSUP)
         {
             return agent_sys::testing::skip("requires extended attributes");
@@ -416,33 +433,35 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leaves_the_layer() {
+    fn entries_cannot_escape_the_layer() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let hostile = archive(&[("../escaped", "x")]);
-        let place = work.path().join("layer");
-        let unpacked = unpack(&hostile[..], &digest(&hostile), &place, true, &awaited());
-        assert!(unpacked.expect_err("refused").to_string().contains("escapes the layer"));
+        let destination = work.path().join("layer");
+        let unpacked =
+            unpack(&hostile[..], &digest(&hostile), &destination, true, &not_cancelled());
+        assert!(unpacked.expect_err("rejected").to_string().contains("escapes the layer"));
         assert!(!work.path().join("escaped").exists());
     }
 
-    /// Needs root, and says so.
+    /// Skipped unless run as root.
     #[test]
-    fn whiteouts_are_those_of_overlayfs() {
+    fn whiteouts_are_converted_for_overlayfs() {
         if !agent_sys::testing::is_root() {
             return;
         }
         let work = tempfile::tempdir().expect("a temporary directory");
         let layer = archive(&[("etc/.wh.passwd", ""), ("opt/.wh..wh..opq", "")]);
-        let place = work.path().join("layer");
-        unpack(&layer[..], &digest(&layer), &place, true, &awaited()).expect("unpacked");
-        let hidden = fs::symlink_metadata(place.join("etc/passwd")).expect("a whiteout");
+        let destination = work.path().join("layer");
+        unpack(&layer[..], &digest(&layer), &destination, true, &not_cancelled())
+            .expect("extracted");
+        let hidden = fs::symlink_metadata(destination.join("etc/passwd")).expect("a whiteout");
         assert!(hidden.file_type().is_char_device());
-        assert_eq!(fs::read_dir(place.join("opt")).expect("a directory").count(), 0);
+        assert_eq!(fs::read_dir(destination.join("opt")).expect("a directory").count(), 0);
     }
 
-    /// Needs root, and says so.
+    /// Skipped unless run as root.
     #[test]
-    fn what_a_layer_hides_it_may_have_itself() {
+    fn a_layer_may_replace_what_it_whites_out() {
         if !agent_sys::testing::is_root() {
             return;
         }
@@ -450,14 +469,15 @@ mod tests {
         let files =
             [(".wh.srv", ""), ("srv/new", "x"), ("srv/.wh.a", ""), ("b/c", "y"), (".wh.b", "")];
         let layer = archive(&files);
-        let place = work.path().join("layer");
-        unpack(&layer[..], &digest(&layer), &place, true, &awaited()).expect("unpacked");
-        assert_eq!(fs::read_to_string(place.join("srv/new")).expect("a file"), "x");
-        assert_eq!(fs::read_to_string(place.join("b/c")).expect("a file"), "y");
+        let destination = work.path().join("layer");
+        unpack(&layer[..], &digest(&layer), &destination, true, &not_cancelled())
+            .expect("extracted");
+        assert_eq!(fs::read_to_string(destination.join("srv/new")).expect("a file"), "x");
+        assert_eq!(fs::read_to_string(destination.join("b/c")).expect("a file"), "y");
     }
 
     #[test]
-    fn only_digests_are_names() {
+    fn only_valid_digests_have_layer_names() {
         let digest = format!("sha256:{}", "Ab".repeat(32));
         assert_eq!(name(&digest), Some("ab".repeat(16)));
         for text in ["", "sha256:", "sha256:../..", &digest[1..], &digest[..70]] {

@@ -15,7 +15,7 @@ use super::{ImageError, failed};
 /// The deepest nesting of image indexes.
 pub(super) const INDEX_DEPTH: usize = 8;
 
-/// What is searched for a name.
+/// Finds an image in `directory`.
 pub(super) fn find(directory: &Path, reference: &Reference) -> Result<PulledImage, ImageError> {
     let Reference { repository, version, .. } = reference;
     let untagged = (version == "latest").then(|| format!("{repository}.tar"));
@@ -38,24 +38,24 @@ fn read_archive(archive: &Path) -> Result<PulledImage, ImageError> {
         config: String,
         layers: Vec<String>,
     }
-    let pieces = pieces(archive).map_err(failed("read", archive))?;
-    let piece = |name: &str| {
-        pieces.get(name).cloned().ok_or_else(|| {
+    let members = index_archive(archive).map_err(failed("read", archive))?;
+    let member = |name: &str| {
+        members.get(name).cloned().ok_or_else(|| {
             ImageError::Fetch(format!("cannot find {name} in {}", archive.display()))
         })
     };
-    let read = |name: &str| piece(name)?.read().map_err(failed("read", archive));
+    let read = |name: &str| member(name)?.read().map_err(failed("read", archive));
     let manifests: Vec<Manifest> = serde_json::from_slice(&read("manifest.json")?)?;
     let [manifest] = &manifests[..] else {
         let (archive, count) = (archive.display(), manifests.len());
         return Err(ImageError::Fetch(format!("{archive} contains {count} images, expected one")));
     };
-    let layers = manifest.layers.iter().map(|name| piece(name)).collect::<Result<_, _>>()?;
-    PulledImage::whole(&read(&manifest.config)?, layers)
+    let layers = manifest.layers.iter().map(|name| member(name)).collect::<Result<_, _>>()?;
+    PulledImage::complete(&read(&manifest.config)?, layers)
 }
 
-/// Where each file is in an archive. Links, by which old archives name a layer twice, lead to the same place.
-fn pieces(archive: &Path) -> std::io::Result<HashMap<String, Blob>> {
+/// Indexes the files of an archive. Links, which old archives use for repeated layers, resolve to their targets.
+fn index_archive(archive: &Path) -> std::io::Result<HashMap<String, Blob>> {
     let mut found: HashMap<String, Blob> = HashMap::new();
     let mut links = Vec::new();
     for entry in tar::Archive::new(File::open(archive)?).entries_with_seek()? {
@@ -63,7 +63,7 @@ fn pieces(archive: &Path) -> std::io::Result<HashMap<String, Blob>> {
         let path = entry.path()?.into_owned();
         if let Some(target) = entry.link_name()? {
             let target = path.parent().unwrap_or(Path::new("")).join(target);
-            links.push((path.to_string_lossy().into_owned(), normal(&target)));
+            links.push((path.to_string_lossy().into_owned(), normalize(&target)));
             continue;
         }
         let blob = Blob {
@@ -81,8 +81,8 @@ fn pieces(archive: &Path) -> std::io::Result<HashMap<String, Blob>> {
     Ok(found)
 }
 
-/// A path without `..`.
-fn normal(path: &Path) -> String {
+/// Resolves the `..` components of a path.
+fn normalize(path: &Path) -> String {
     let mut parts = Vec::new();
     for part in path.components() {
         match part {
@@ -93,7 +93,7 @@ fn normal(path: &Path) -> String {
     parts.join("/")
 }
 
-/// A part of an OCI image, by the digest of its content.
+/// An OCI content descriptor.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Descriptor {
@@ -103,7 +103,7 @@ pub(super) struct Descriptor {
     pub(super) platform: Option<Platform>,
 }
 
-/// An image, or a list of them for several kinds of machines.
+/// An image manifest or a multi-platform index.
 #[derive(Debug, Deserialize)]
 pub(super) struct Manifest {
     #[serde(default)]
@@ -114,17 +114,16 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
-    /// The one of several images that runs on this machine.
-    pub(super) fn for_this_machine(&self) -> Result<&Descriptor, ImageError> {
-        let ours = platform::architecture();
+    /// Selects the manifest for this host's platform.
+    pub(super) fn for_this_host(&self) -> Result<&Descriptor, ImageError> {
+        let architecture = platform::architecture();
         let ranked = self
             .manifests
             .iter()
             .filter_map(|it| Some((platform::rank(it.platform.as_ref())?, it)));
-        ranked
-            .min_by_key(|(rank, _)| *rank)
-            .map(|(_, it)| it)
-            .ok_or_else(|| ImageError::Fetch(format!("the image has no manifest for linux/{ours}")))
+        ranked.min_by_key(|(rank, _)| *rank).map(|(_, it)| it).ok_or_else(|| {
+            ImageError::Fetch(format!("the image has no manifest for linux/{architecture}"))
+        })
     }
 }
 
@@ -139,9 +138,9 @@ fn read_layout(layout: &Path, version: &str) -> Result<PulledImage, ImageError> 
     let index: Manifest = serde_json::from_slice(&read(&layout.join("index.json"))?)?;
     let name = "org.opencontainers.image.ref.name";
     let is_named = |it: &&Descriptor| {
-        it.digest == version || it.annotations.get(name).is_some_and(|known| known == version)
+        it.digest == version || it.annotations.get(name).is_some_and(|value| value == version)
     };
-    // Who asks for no version may have the only image there is, if that has no name.
+    // `latest` also matches a layout's only image, if that is unnamed.
     let only = match &index.manifests[..] {
         [only] if version == "latest" && !only.annotations.contains_key(name) => Some(only),
         _ => None,
@@ -154,7 +153,7 @@ fn read_layout(layout: &Path, version: &str) -> Result<PulledImage, ImageError> 
         if manifest.manifests.is_empty() {
             break;
         }
-        manifest = serde_json::from_slice(&read(&blob(manifest.for_this_machine()?)?)?)?;
+        manifest = serde_json::from_slice(&read(&blob(manifest.for_this_host()?)?)?)?;
     }
     let config = manifest.config.as_ref();
     let config = config.ok_or_else(|| ImageError::Fetch("the image has no config".to_owned()))?;
@@ -163,5 +162,5 @@ fn read_layout(layout: &Path, version: &str) -> Result<PulledImage, ImageError> 
         let size = fs::metadata(&file).map_err(failed("read", &file))?.len();
         Ok(Blob { file, offset: 0, size })
     });
-    PulledImage::whole(&read(&blob(config)?)?, layers.collect::<Result<_, ImageError>>()?)
+    PulledImage::complete(&read(&blob(config)?)?, layers.collect::<Result<_, ImageError>>()?)
 }

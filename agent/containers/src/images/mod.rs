@@ -47,21 +47,21 @@ use uuid::Uuid;
 pub(crate) use self::config::Runtime;
 use crate::download::client::HttpClient;
 
-/// Directory of what is not whole, in there.
+/// Subdirectory for pulls in progress.
 const PARTIAL: &str = "partial";
-/// How the names of directories begin that are to be removed.
+/// Name prefix of directories that are being removed.
 const OLD: &str = "old-";
-/// Images that are unpacked at the same time.
-const UNPACKED_AT_ONCE: u32 = 4;
+/// Maximum number of concurrent extractions.
+const CONCURRENT_EXTRACTIONS: u32 = 4;
 
-/// Why there is no such image.
+/// Why an image is unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
     #[error("invalid image name '{0}'")]
     Name(String),
     #[error("{0}")]
     Fetch(String),
-    /// A login might help.
+    /// The registry denied access. Credentials might help.
     #[error("{0}")]
     Closed(String),
     #[error("{doing}")]
@@ -74,17 +74,17 @@ pub enum ImageError {
     Logins(String),
 }
 
-/// Where an agent keeps the layers of its images.
+/// Returns the directory of the layer store.
 pub(crate) fn layers(work_dir: &Path) -> PathBuf {
     work_dir.join(IMAGES).join("layers")
 }
 
-/// An image that a container can be made from.
+/// A provisioned image.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Image {
-    /// Names of its layers in `layers`, the lowest first.
+    /// Directory names of its layers, lowest first.
     pub layers: Vec<String>,
-    /// Whether this is one that holds all files of the image, and hides nothing.
+    /// Whether it is a single flattened layer without whiteouts.
     #[serde(default)]
     is_flat: bool,
     pub runtime: Runtime,
@@ -93,27 +93,27 @@ pub struct Image {
     manifest_digest: Option<String>,
 }
 
-/// An image as a container asks for it.
+/// A container's request for an image.
 #[derive(Debug, Clone, Copy)]
 pub struct ImageRequest<'a> {
     pub name: &'a str,
-    /// Whether one that was fetched before will do.
-    pub may_be_old: bool,
-    /// Logins for registries, in Docker's format, which go before the agent's own.
+    /// Whether a cached image may be used.
+    pub may_be_cached: bool,
+    /// Registry credentials in Docker's config format. They take precedence over the agent's.
     pub logins: Option<&'a [u8]>,
 }
 
 impl<'a> ImageRequest<'a> {
-    /// Nothing if the image is none of Docker's.
+    /// Returns `None` unless the image is a Docker image.
     pub fn of(image: &'a v1::Image) -> Option<Self> {
         let docker = image.docker.as_ref()?;
         let logins = docker.config.as_ref().and_then(|config| config.value.as_ref());
         let logins = logins.map(|value| &value.data[..]);
-        Some(Self { name: &docker.name, may_be_old: image.cached(), logins })
+        Some(Self { name: &docker.name, may_be_cached: image.cached(), logins })
     }
 }
 
-/// What is being fetched or removed. Whatever comes of it, nothing stays there.
+/// A temporary directory that is removed when dropped.
 #[derive(Debug)]
 pub struct StagingDirectory {
     pub directory: PathBuf,
@@ -127,8 +127,8 @@ impl Drop for StagingDirectory {
     }
 }
 
-/// Begins without what an agent that was killed has not finished. It may be much, and is removed in the background.
-fn set_aside(directory: &Path) -> io::Result<()> {
+/// Moves aside the unfinished pulls of a killed agent, and removes them in the background, as they may be large.
+fn discard_unfinished_pulls(directory: &Path) -> io::Result<()> {
     let old = directory.join(format!("{OLD}{}", Uuid::new_v4()));
     match fs::rename(directory.join(PARTIAL), old) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -139,7 +139,7 @@ fn set_aside(directory: &Path) -> io::Result<()> {
         path.file_name().is_some_and(|it| it.as_bytes().starts_with(OLD.as_bytes()))
     };
     let old: Vec<_> = entries.filter(is_old).collect();
-    // Without a thread for it the next agent removes it.
+    // If no thread can be started, the next agent start removes them.
     let _ = thread::Builder::new().spawn(move || {
         for directory in old {
             drop(StagingDirectory { directory });
@@ -148,34 +148,34 @@ fn set_aside(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The images of one agent.
+/// An agent's image store.
 #[derive(Debug, Clone)]
 pub struct Images {
     directory: PathBuf,
     flags: ImageFlags,
     web: HttpClient,
-    /// Each image is fetched once, by its name. A slow registry holds up no others.
+    /// Serializes pulls per image name, so that a slow registry does not block other images.
     fetching: Arc<Queues<String>>,
     unpacking: Arc<Semaphore>,
     copying: Arc<Semaphore>,
-    /// The layers that each container is made of.
+    /// The layers in use, by container id.
     used: Arc<std::sync::Mutex<BTreeMap<String, Vec<String>>>>,
 }
 
 impl Images {
-    /// Images may hold programs that give root's rights to whoever reaches them: their directory is closed to others.
+    /// Opens the store. Only root may enter it, because images may contain setuid programs.
     pub fn new(work_dir: &Path, flags: ImageFlags, web: HttpClient) -> io::Result<Self> {
         let directory = work_dir.join(IMAGES);
         fs::create_dir_all(&directory)?;
         fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
-        set_aside(&directory)?;
+        discard_unfinished_pulls(&directory)?;
         let fetching = Arc::new(Queues::new(1));
-        let unpacking = Arc::new(Semaphore::new(UNPACKED_AT_ONCE as usize));
+        let unpacking = Arc::new(Semaphore::new(CONCURRENT_EXTRACTIONS as usize));
         let copying = Arc::new(Semaphore::new(flat::COPIES));
         Ok(Self { directory, flags, web, fetching, unpacking, copying, used: Arc::default() })
     }
 
-    /// A place of one's own for what is not whole.
+    /// Returns a unique staging directory.
     pub(crate) fn partial(&self) -> StagingDirectory {
         StagingDirectory {
             directory: self.directory.join(PARTIAL).join(Uuid::new_v4().to_string()),
@@ -186,20 +186,20 @@ impl Images {
         self.directory.join("layers")
     }
 
-    /// The image that a container wants: the one that was fetched before, if that will do.
+    /// Returns the requested image from the store if allowed, and pulls it otherwise.
     pub async fn get(
         &self,
-        wanted: ImageRequest<'_>,
+        request: ImageRequest<'_>,
         container_id: &str,
     ) -> Result<Image, ImageError> {
-        let ImageRequest { name, may_be_old, logins } = wanted;
+        let ImageRequest { name, may_be_cached, logins } = request;
         let reference = Reference::parse(name).ok_or_else(|| ImageError::Name(name.to_owned()))?;
-        let known = self.directory.join("names").join(reference.file_name());
-        if may_be_old && let Some(image) = self.known(&known, container_id) {
+        let name_file = self.directory.join("names").join(reference.file_name());
+        if may_be_cached && let Some(image) = self.cached(&name_file, container_id) {
             return Ok(image);
         }
-        let turn = self.fetching.wait(reference.file_name()).await;
-        if may_be_old && let Some(image) = self.known(&known, container_id) {
+        let pull_permit = self.fetching.wait(reference.file_name()).await;
+        if may_be_cached && let Some(image) = self.cached(&name_file, container_id) {
             return Ok(image);
         }
         let partial = self.partial();
@@ -214,12 +214,12 @@ impl Images {
             let session =
                 Box::pin(registry::Session::open(&self.flags, &reference, logins, &self.web))
                     .await?;
-            let stored = fs::read(&known)
+            let stored = fs::read(&name_file)
                 .ok()
                 .and_then(|it| serde_json::from_slice::<Image>(&it).ok()?.manifest_digest);
             if let Some(digest) = stored
                 && Box::pin(session.resolves_to(&reference.version, &digest)).await
-                && let Some(image) = self.known(&known, container_id)
+                && let Some(image) = self.cached(&name_file, container_id)
             {
                 return Ok(image);
             }
@@ -229,17 +229,17 @@ impl Images {
         };
         let unpacking = Arc::clone(&self.unpacking).acquire_owned().await;
         let (this, cancelled) = (self.clone(), CancellationToken::new());
-        let _awaited = cancelled.clone().drop_guard();
+        let _cancel_on_drop = cancelled.clone().drop_guard();
         let container_id = container_id.to_owned();
-        let kept = tokio::task::spawn_blocking(move || {
-            let _held = (turn, unpacking);
-            this.keep(&fetched, &container_id, (&known, &partial.directory), &cancelled)
+        let stored_image = tokio::task::spawn_blocking(move || {
+            let _permits = (pull_permit, unpacking);
+            this.keep(&fetched, &container_id, (&name_file, &partial.directory), &cancelled)
         });
-        kept.await.map_err(|error| ImageError::Fetch(error.to_string()))?
+        stored_image.await.map_err(|error| ImageError::Fetch(error.to_string()))?
     }
 
-    /// Those that came with the image's name, and for other registries the agent's own.
-    fn logins(&self, given: Option<&[u8]>) -> Result<Logins, ImageError> {
+    /// Merges the request's credentials over the agent's.
+    fn logins(&self, requested: Option<&[u8]>) -> Result<Logins, ImageError> {
         let parse = |text: &[u8]| Logins::parse(text).map_err(ImageError::Logins);
         let own = match &self.flags.docker_config {
             Some(DockerConfig::File(file)) => {
@@ -248,10 +248,10 @@ impl Images {
             Some(DockerConfig::Text(logins)) => logins.clone(),
             None => Logins::default(),
         };
-        Ok(own.with(given.map(parse).transpose()?.unwrap_or_default()))
+        Ok(own.with(requested.map(parse).transpose()?.unwrap_or_default()))
     }
 
-    /// Who the image wants its programs to run as, if it says so.
+    /// Resolves the image's `USER`, if it has one.
     pub fn user(&self, image: &Image) -> Result<Option<Credentials>, ImageError> {
         if image.runtime.user.is_empty() {
             return Ok(None);
@@ -260,18 +260,18 @@ impl Images {
         let (store, layers) = (self.layers(), image.layers.clone());
         let (changes, backend) = (partial.directory.clone(), self.flags.backend());
         let files = ImageRoot { store, layers, changes, backend };
-        let found = files.look(|root| passwd::look_up(&image.runtime.user, root));
+        let found = files.inspect(|root| passwd::look_up(&image.runtime.user, root));
         found.and_then(|found| found).map(Some).map_err(ImageError::Fetch)
     }
 
-    /// An image that was fetched before, if all of it is still there. It stays while the container does.
-    fn known(&self, known: &Path, container_id: &str) -> Option<Image> {
-        // Nothing is pruned meanwhile.
+    /// Returns a cached image if all its layers exist, and marks them as used by the container.
+    fn cached(&self, name_file: &Path, container_id: &str) -> Option<Image> {
+        // The lock excludes pruning.
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let image: Image = serde_json::from_slice(&fs::read(known).ok()?).ok()?;
+        let image: Image = serde_json::from_slice(&fs::read(name_file).ok()?).ok()?;
         let layers = self.layers();
-        let is_whole = image.layers.iter().all(|layer| layers.join(layer).exists());
-        (is_whole && (image.is_flat || !self.is_flat())).then(|| {
+        let is_complete = image.layers.iter().all(|layer| layers.join(layer).exists());
+        (is_complete && (image.is_flat || !self.is_flat())).then(|| {
             used.entry(container_id.to_owned()).or_default().extend(image.layers.clone());
             image
         })
@@ -294,7 +294,7 @@ mod tests {
 
     use super::*;
 
-    /// Those of an agent that looks for them in a directory which is not there.
+    /// Returns a store whose local registry directory does not exist.
     pub(super) fn images(work_dir: &Path) -> Images {
         let flags = ImageFlags {
             docker_registry: "/nowhere".to_owned(),
@@ -305,23 +305,24 @@ mod tests {
             image_provisioner_backend: None,
         };
         let web = HttpClient::new(None, Duration::from_secs(60)).expect("certificates");
-        Images::new(work_dir, flags, web).expect("made")
+        Images::new(work_dir, flags, web).expect("created")
     }
 
     #[tokio::test]
-    async fn a_registry_that_is_silent_holds_up_no_other() {
+    async fn an_unresponsive_registry_does_not_block_other_pulls() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let mut images = images(work.path());
         images.flags.docker_registry = "registry".to_owned();
         let registry = TcpListener::bind("127.0.0.1:0").expect("a port");
         let silent = format!("{}/image", registry.local_addr().expect("an address"));
-        let get =
-            |name| images.get(ImageRequest { name, may_be_old: true, logins: None }, "container");
+        let get = |name| {
+            images.get(ImageRequest { name, may_be_cached: true, logins: None }, "container")
+        };
         tokio::select! {
             biased;
             image = get(&silent) => panic!("{image:?}"),
             image = get("127.0.0.1:1/image") => {
-                let why = image.expect_err("nobody is there").to_string();
+                let why = image.expect_err("the port is closed").to_string();
                 assert!(why.contains("cannot connect to the registry"), "{why}");
             }
         }

@@ -11,18 +11,18 @@ use agent_shim::runtime_directory::RuntimeDirectory;
 use super::{Image, ImageError, Images, failed};
 
 impl Images {
-    /// An agent has started: notes what its containers are made of.
+    /// Records the layers of recovered containers.
     pub fn recover(&self, runtime_dir: &Path, containers: &BTreeSet<String>) {
         for id in containers {
             let spec = RuntimeDirectory(runtime_dir.join(id)).read_spec();
             if let Some(file_system) = spec.ok().and_then(|spec| spec.file_system) {
-                file_system.images().for_each(|image| self.use_by(id, &image.layers));
+                file_system.images().for_each(|image| self.mark_used(id, &image.layers));
             }
         }
     }
 
-    /// A container needs these layers until it is released.
-    pub(super) fn use_by(&self, container_id: &str, layers: &[String]) {
+    /// Marks layers as used by a container until it is released.
+    pub(super) fn mark_used(&self, container_id: &str, layers: &[String]) {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.entry(container_id.to_owned()).or_default().extend_from_slice(layers);
     }
@@ -31,7 +31,7 @@ impl Images {
         self.used.lock().unwrap_or_else(PoisonError::into_inner).remove(container_id);
     }
 
-    /// Removes all images but these, those that the flags exclude, and what containers are made of.
+    /// Removes all images except `kept`, those excluded by `--image-gc-config`, and those in use.
     pub(crate) async fn prune(&self, kept: &[String]) -> Result<(), ImageError> {
         let excluded = self.flags.image_gc_config.iter().flat_map(|gc| &gc.excluded);
         let kept: BTreeSet<String> = kept
@@ -41,13 +41,13 @@ impl Images {
             .map(|reference| reference.map(|it| it.file_name()))
             .collect::<Result<_, _>>()?;
         let trash = self.partial();
-        self.take_away(&kept, &trash.directory)?;
+        self.move_unused(&kept, &trash.directory)?;
         let removed = tokio::task::spawn_blocking(move || drop(trash));
         removed.await.map_err(|error| ImageError::Fetch(error.to_string()))
     }
 
-    /// Moves what is to be removed to `trash`, while no container begins to need it.
-    fn take_away(&self, kept: &BTreeSet<String>, trash: &Path) -> Result<(), ImageError> {
+    /// Moves unused layers to `trash`, under the lock that containers take to use them.
+    fn move_unused(&self, kept: &BTreeSet<String>, trash: &Path) -> Result<(), ImageError> {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         let in_use: BTreeSet<String> = used.values().flatten().cloned().collect();
         let mut needed = in_use.clone();
@@ -60,15 +60,15 @@ impl Images {
                 Some(image) if kept.contains(&*entry.file_name().to_string_lossy()) => {
                     needed.extend(image.layers);
                 }
-                // It would be fetched again, though all of it stays.
+                // Keeps the name: all its layers stay, and removing it would only force another pull.
                 Some(image) if image.layers.iter().all(|layer| in_use.contains(layer)) => {}
                 _ => fs::remove_file(entry.path()).map_err(failed("remove", &entry.path()))?,
             }
         }
         for entry in fs::read_dir(self.layers()).into_iter().flatten().flatten() {
             if !needed.contains(&*entry.file_name().to_string_lossy()) {
-                let place = trash.join(entry.file_name());
-                fs::rename(entry.path(), &place).map_err(failed("remove", &entry.path()))?;
+                let destination = trash.join(entry.file_name());
+                fs::rename(entry.path(), &destination).map_err(failed("remove", &entry.path()))?;
             }
         }
         Ok(())
@@ -83,21 +83,21 @@ mod tests {
     use crate::images::{ImageRequest, layers};
 
     #[tokio::test]
-    async fn what_is_kept_or_used_stays() {
+    async fn pruning_keeps_excluded_and_used_images() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let mut images = crate::images::tests::images(work.path());
-        let wanted = |name| ImageRequest { name, may_be_old: true, logins: None };
+        let request = |name| ImageRequest { name, may_be_cached: true, logins: None };
         let names = images.directory.join("names");
-        fs::create_dir_all(&names).expect("made");
+        fs::create_dir_all(&names).expect("created");
         for (name, layers) in [("a", ["1", "2"]), ("b", ["1", "3"]), ("c", ["1", "4"])] {
             let image = Image { layers: layers.map(str::to_owned).to_vec(), ..Image::default() };
             let file = names.join(Reference::parse(name).expect("a name").file_name());
             fs::write(file, serde_json::to_vec(&image).expect("JSON")).expect("written");
             for layer in layers {
-                fs::create_dir_all(images.layers().join(layer)).expect("made");
+                fs::create_dir_all(images.layers().join(layer)).expect("created");
             }
         }
-        images.get(wanted("c"), "container").await.expect("it is here");
+        images.get(request("c"), "container").await.expect("it is here");
         let left = || {
             let entries = fs::read_dir(layers(work.path())).expect("layers").flatten();
             let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -105,13 +105,13 @@ mod tests {
         };
         images.prune(&["a".to_owned()]).await.expect("pruned");
         assert_eq!(left(), ["1", "2", "4"].map(str::to_owned).into());
-        images.get(wanted("c"), "container").await.expect("it is still known");
+        images.get(request("c"), "container").await.expect("it is still known");
         images.release("container");
         let excluded = r#"{"excluded_images":[{"type":"DOCKER","docker":{"name":"a"}}]}"#;
         images.flags.image_gc_config = Some(parse_gc(excluded).expect("valid"));
         images.prune(&[]).await.expect("pruned");
         assert_eq!(left(), ["1", "2"].map(str::to_owned).into());
-        images.get(wanted("b"), "container").await.expect_err("it has gone");
+        images.get(request("b"), "container").await.expect_err("it has gone");
         assert!(images.prune(&["a b".to_owned()]).await.is_err());
     }
 }

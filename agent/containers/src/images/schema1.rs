@@ -27,7 +27,7 @@ struct Step {
 }
 
 impl Description {
-    /// Digests of the layers' archives, the lowest first. Steps that change no file have the same, empty one.
+    /// Returns the digests of the compressed layers, lowest first. Steps that change no file share one empty layer.
     pub(super) fn layers(&self) -> Vec<String> {
         self.fs_layers.iter().rev().map(|layer| layer.digest.clone()).collect()
     }
@@ -43,14 +43,14 @@ impl Description {
     }
 }
 
-/// What was signed of a description: its digest is of this, and signatures were put in afterwards. They are not checked.
+/// Returns the manifest without its signatures, which is what its digest covers. The signatures are not verified.
 pub(super) fn signed(text: &[u8]) -> Option<Vec<u8>> {
     let decode = |text: &Value| BASE64_URL_SAFE_NO_PAD.decode(text.as_str()?).ok();
-    let whole: Value = serde_json::from_slice(text).ok()?;
-    let how = decode(&whole["signatures"][0]["protected"])?;
-    let how: Value = serde_json::from_slice(&how).ok()?;
-    let length = usize::try_from(how["formatLength"].as_u64()?).ok()?;
-    Some([text.get(..length)?, &decode(&how["formatTail"])?].concat())
+    let manifest: Value = serde_json::from_slice(text).ok()?;
+    let protected = decode(&manifest["signatures"][0]["protected"])?;
+    let protected: Value = serde_json::from_slice(&protected).ok()?;
+    let length = usize::try_from(protected["formatLength"].as_u64()?).ok()?;
+    Some([text.get(..length)?, &decode(&protected["formatTail"])?].concat())
 }
 
 #[cfg(test)]
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_is_first() {
+    fn layers_are_listed_newest_first() {
         let text = json!({
             "schemaVersion": 1,
             "fsLayers": [{ "blobSum": "sha256:b" }, { "blobSum": "sha256:a" }],
@@ -75,13 +75,13 @@ mod tests {
     }
 
     #[test]
-    fn signatures_are_left_out() {
+    fn signatures_are_stripped() {
         let plain = "{\n   \"name\": \"a\"\n}";
-        let how = json!({ "formatLength": plain.len() - 2, "formatTail": "Cn0" }).to_string();
-        let how = BASE64_URL_SAFE_NO_PAD.encode(how);
-        let whole =
-            plain.replace("\n}", &format!(",\"signatures\":[{{\"protected\":\"{how}\"}}]}}"));
-        assert_eq!(signed(whole.as_bytes()).as_deref(), Some(plain.as_bytes()));
+        let protected = json!({ "formatLength": plain.len() - 2, "formatTail": "Cn0" }).to_string();
+        let protected = BASE64_URL_SAFE_NO_PAD.encode(protected);
+        let manifest =
+            plain.replace("\n}", &format!(",\"signatures\":[{{\"protected\":\"{protected}\"}}]}}"));
+        assert_eq!(signed(manifest.as_bytes()).as_deref(), Some(plain.as_bytes()));
         for text in ["", "{}", r#"{"signatures":[{"protected":"e30"}]}"#] {
             assert_eq!(signed(text.as_bytes()), None);
         }

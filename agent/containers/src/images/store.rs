@@ -11,24 +11,24 @@ use tokio_util::sync::CancellationToken;
 use super::config::{self, Config};
 use super::{Image, ImageError, Images, Runtime, failed, flat, layer};
 
-/// An image before its layers are unpacked.
+/// An image whose layers are not yet extracted.
 #[derive(Debug)]
 pub(super) struct PulledImage {
     pub(super) runtime: Runtime,
-    /// The lowest first, each with what it must be. What is here already need not have come.
+    /// The layers with their expected digests, lowest first. Layers that are already stored may have no blob.
     pub(super) layers: Vec<(Digest, Option<Blob>)>,
     pub(super) manifest_digest: Option<String>,
 }
 
-/// What tells a layer apart from others.
+/// The digest that identifies a layer.
 #[derive(Debug)]
 pub(super) enum Digest {
     Content(String),
-    /// That of its archive, which may be compressed: more is not known of old images.
+    /// The digest of the possibly compressed archive, which is all that schema 1 provides.
     Archive(String),
 }
 
-/// A part of an image as it came: a whole file, or a piece of one.
+/// A downloaded or local blob: a byte range of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Blob {
     pub(super) file: PathBuf,
@@ -36,22 +36,22 @@ pub(super) struct Blob {
     pub(super) size: u64,
 }
 
-/// A layer that is to be unpacked.
+/// A layer to extract.
 struct Layer<'a> {
     name: String,
-    /// Of its content.
+    /// The digest of the uncompressed content.
     digest: String,
     blob: Option<&'a Blob>,
 }
 
 impl Images {
-    /// Unpacks what is not here yet, for a container. All of it stays, or nothing: the layers of an image that has no room would
-    /// take it from others.
+    /// Extracts the missing layers for a container. Stores all of them or none, so that an image that does not fit
+    /// wastes no space.
     pub(super) fn keep(
         &self,
         fetched: &PulledImage,
         container_id: &str,
-        (known, partial): (&Path, &Path),
+        (name_file, partial): (&Path, &Path),
         cancelled: &CancellationToken,
     ) -> Result<Image, ImageError> {
         let layers = fetched
@@ -62,21 +62,21 @@ impl Images {
         let names = layers.iter().map(|layer| layer.name.clone()).collect();
         let (mut names, is_flat) = (self.hold(container_id, names), self.is_flat());
         if names.iter().any(|name| !self.has(name)) {
-            let whole = names.first().filter(|_| is_flat);
-            self.unpack(&layers, whole.map(String::as_str), partial, cancelled)?;
+            let flat_name = names.first().filter(|_| is_flat);
+            self.unpack(&layers, flat_name.map(String::as_str), partial, cancelled)?;
         }
-        let covers_all = |name: &String| {
+        let has_opaque_root = |name: &String| {
             let store = if self.has(name) { &self.layers() } else { partial };
-            layer::covers_all(&store.join(name))
+            layer::has_opaque_root(&store.join(name))
         };
-        let lowest = names.iter().rposition(covers_all).unwrap_or(0);
+        let lowest = names.iter().rposition(has_opaque_root).unwrap_or(0);
         names.drain(..lowest);
         for name in names.iter().filter(|name| !self.has(name)) {
-            let place = self.layers().join(name);
-            // Another image may have brought it meanwhile.
-            fs::rename(partial.join(name), &place)
+            let destination = self.layers().join(name);
+            // Another pull may have stored it meanwhile.
+            fs::rename(partial.join(name), &destination)
                 .or_else(|error| if self.has(name) { Ok(()) } else { Err(error) })
-                .map_err(failed("keep", &place))?;
+                .map_err(failed("keep", &destination))?;
         }
         let image = Image {
             layers: names,
@@ -86,13 +86,13 @@ impl Images {
         };
         let draft = partial.join("name");
         fs::write(&draft, serde_json::to_vec(&image)?)
-            .and_then(|()| fs::rename(&draft, known))
-            .map_err(failed("write", known))?;
+            .and_then(|()| fs::rename(&draft, name_file))
+            .map_err(failed("write", name_file))?;
         let _ = remove(partial);
         Ok(image)
     }
 
-    /// Which of the layers that have these digests have to be fetched for a container. The others stay for it.
+    /// Returns which layers must be downloaded, and protects the others from pruning.
     pub(super) fn missing(
         &self,
         digests: &[String],
@@ -100,34 +100,34 @@ impl Images {
     ) -> Result<Vec<bool>, ImageError> {
         let names = digests.iter().map(|digest| name(digest)).collect::<Result<_, _>>()?;
         let held = self.hold(container_id, names);
-        // One that is flat stands for all.
+        // A flattened image has one directory for all layers.
         Ok(held.iter().map(|name| !self.has(name)).cycle().take(digests.len()).collect())
     }
 
-    /// The directories that an image with these layers is made of. Who removes images leaves them from here on.
+    /// Returns the directory names for these layers, and protects them from pruning.
     fn hold(&self, container_id: &str, layers: Vec<String>) -> Vec<String> {
         let names = if self.is_flat() { vec![flat::name(&layers)] } else { layers };
-        self.use_by(container_id, &names);
+        self.mark_used(container_id, &names);
         names
     }
 
-    /// Makes a directory of each layer that is missing, or one of this name of the `whole` image.
+    /// Extracts each missing layer, or flattens all layers into the directory `flat_name`.
     fn unpack(
         &self,
         layers: &[Layer<'_>],
-        whole: Option<&str>,
+        flat_name: Option<&str>,
         partial: &Path,
         cancelled: &CancellationToken,
     ) -> Result<(), ImageError> {
-        for layer in layers.iter().filter(|layer| whole.is_some() || !self.has(&layer.name)) {
-            layer.unpack(partial, whole.is_none(), cancelled)?;
+        for layer in layers.iter().filter(|layer| flat_name.is_some() || !self.has(&layer.name)) {
+            layer.unpack(partial, flat_name.is_none(), cancelled)?;
         }
-        if let Some(whole) = whole {
+        if let Some(flat_name) = flat_name {
             let drafts: Vec<_> = layers.iter().map(|layer| partial.join(&layer.name)).collect();
-            let place = partial.join(whole);
-            flat::join(&drafts, &place).map_err(failed("make", &place))?;
+            let destination = partial.join(flat_name);
+            flat::join(&drafts, &destination).map_err(failed("make", &destination))?;
         }
-        // What has its name has its content, too, after a power cut.
+        // A stored layer must be complete even after a power loss.
         let synced = File::open(partial).and_then(|partial| Ok(syncfs(&partial)?));
         synced.map_err(failed("write", partial))
     }
@@ -139,11 +139,11 @@ impl Images {
 
 impl<'a> Layer<'a> {
     fn new(
-        known: &Digest,
+        expected: &Digest,
         blob: Option<&'a Blob>,
         cancelled: &CancellationToken,
     ) -> Result<Self, ImageError> {
-        let digest = match known {
+        let digest = match expected {
             Digest::Content(digest) => digest.clone(),
             Digest::Archive(digest) => open(blob)
                 .and_then(|archive| layer::digest_of(archive, digest, cancelled))
@@ -152,19 +152,19 @@ impl<'a> Layer<'a> {
         Ok(Self { name: name(&digest)?, digest, blob })
     }
 
-    /// Unpacks it, unless it came before in the same image.
+    /// Extracts the layer, unless it occurred earlier in the same image.
     fn unpack(
         &self,
         partial: &Path,
         is_stacked: bool,
         cancelled: &CancellationToken,
     ) -> Result<(), ImageError> {
-        let (digest, place) = (&self.digest, partial.join(&self.name));
-        if place.exists() {
+        let (digest, destination) = (&self.digest, partial.join(&self.name));
+        if destination.exists() {
             return Ok(());
         }
         open(self.blob)
-            .and_then(|archive| layer::unpack(archive, digest, &place, is_stacked, cancelled))
+            .and_then(|archive| layer::unpack(archive, digest, &destination, is_stacked, cancelled))
             .map_err(|source| ImageError::Layer { digest: digest.clone(), source })
     }
 }
@@ -178,7 +178,7 @@ fn open(blob: Option<&Blob>) -> io::Result<impl Read + use<>> {
 }
 
 impl PulledImage {
-    /// An image that knows its layers by their content.
+    /// Pairs the blobs with the config's uncompressed digests.
     pub(super) fn new(config: Config, layers: Vec<Option<Blob>>) -> Result<Self, ImageError> {
         if config.layers.len() != layers.len() {
             return Err(ImageError::Fetch("the image's layers do not match its config".to_owned()));
@@ -191,8 +191,8 @@ impl PulledImage {
         })
     }
 
-    /// The same with all of its parts.
-    pub(super) fn whole(config: &[u8], layers: Vec<Blob>) -> Result<Self, ImageError> {
+    /// Creates an image whose blobs are all present.
+    pub(super) fn complete(config: &[u8], layers: Vec<Blob>) -> Result<Self, ImageError> {
         Self::new(config::parse(config)?, layers.into_iter().map(Some).collect())
     }
 }
@@ -204,7 +204,7 @@ impl Blob {
         Ok(file.take(self.size))
     }
 
-    /// The whole of a small one.
+    /// Reads a small blob into memory.
     pub(super) fn read(&self) -> io::Result<Vec<u8>> {
         let mut content = Vec::new();
         self.open()?.read_to_end(&mut content)?;

@@ -21,7 +21,7 @@ fn is_kept(name: &[u8]) -> bool {
     name == b"security.capability" || name.starts_with(b"user.")
 }
 
-/// Gives a file what its entry in an archive says. This comes last: a new owner takes capabilities away.
+/// Sets the attributes of a tar entry on a file. Call it last, because `chown` clears capabilities.
 pub(super) fn set<R: Read>(entry: &mut tar::Entry<'_, R>, path: &Path) -> io::Result<()> {
     for record in entry.pax_extensions()?.into_iter().flatten() {
         let record = record?;
@@ -40,7 +40,7 @@ pub(super) fn set<R: Read>(entry: &mut tar::Entry<'_, R>, path: &Path) -> io::Re
     Ok(())
 }
 
-/// Gives a file those that another one has.
+/// Copies the attributes of one file to another.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let mut names = Vec::with_capacity(BYTES_MAX);
     match llistxattr(from, spare_capacity(&mut names)) {
@@ -57,7 +57,7 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 fn set_one(path: &Path, name: &[u8], value: &[u8]) -> io::Result<()> {
     match lsetxattr(path, OsStr::from_bytes(name), value, XattrFlags::empty()) {
-        // Some file systems have none, and only root gives capabilities. Links have none of either kind.
+        // Some filesystems have no attributes, only root may set capabilities, and symlinks support neither kind.
         Err(Errno::NOTSUP | Errno::PERM) => Ok(()),
         done => Ok(done?),
     }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_keep_what_is_theirs() {
+    fn only_user_attributes_and_capabilities_are_kept() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let [unpacked, copied] = ["unpacked", "copied"].map(|name| work.path().join(name));
         let mut builder = tar::Builder::new(Vec::new());
@@ -76,15 +76,15 @@ mod tests {
         let names = records.map(|(name, _)| format!("SCHILY.xattr.{name}"));
         let records =
             names.iter().zip(records).map(|(name, (_, value))| (&**name, value.as_bytes()));
-        builder.append_pax_extensions(records).expect("packed");
+        builder.append_pax_extensions(records).expect("archived");
         let mut header = tar::Header::new_ustar();
         header.set_size(0);
         header.set_mode(0o644);
-        builder.append_data(&mut header, "file", &[][..]).expect("packed");
-        let packed = builder.into_inner().expect("packed");
+        builder.append_data(&mut header, "file", &[][..]).expect("archived");
+        let packed = builder.into_inner().expect("archived");
         let mut archive = tar::Archive::new(&packed[..]);
         let mut entry = archive.entries().expect("entries").next().expect("one").expect("read");
-        entry.unpack(&unpacked).expect("unpacked");
+        entry.unpack(&unpacked).expect("extracted");
         set(&mut entry, &unpacked).expect("set");
         std::fs::write(&copied, "").expect("written");
         copy(&unpacked, &copied).expect("copied");

@@ -30,22 +30,22 @@ use crate::container::Container;
 #[derive(Debug)]
 pub(super) struct ExternalIsolator(PathBuf);
 
-/// What a container is to have beside what it asked for.
+/// Settings that an external isolator adds to a container.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Addition {
-    /// Variables, in place of others of their names.
+    /// Variables, which override those of the same name.
     pub(super) environment: BTreeMap<String, String>,
-    /// Files (`cgroup.procs`) by which it enters cgroups before its program starts.
+    /// The `cgroup.procs` files of cgroups to enter before the program starts.
     pub(super) cgroups: Vec<PathBuf>,
-    /// What else of the machine it finds, as by volumes of the type `HOST_PATH`.
+    /// Host paths to mount, like `HOST_PATH` volumes.
     pub(super) mounts: Vec<Mount>,
 }
 
-/// Why an answer is none.
+/// The output of `prepare` is not a valid [`Addition`].
 #[derive(Debug, thiserror::Error)]
 #[error("printed invalid output: {0}")]
-struct NoAddition(serde_json::Error);
+struct InvalidAddition(serde_json::Error);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -63,18 +63,18 @@ impl Addition {
         spec.cgroups.extend(self.cgroups);
         for mount in &self.mounts {
             let mode = if mount.read_only { Mode::Ro } else { Mode::Rw };
-            let place = MountTarget::new(&container.sandbox, &mount.target, mode);
+            let target = MountTarget::new(&container.sandbox, &mount.target, mode);
             let doing = || format!("cannot find {}", mount.source.display());
             let source = fs::canonicalize(&mount.source)
                 .map_err(|source| IsolateError::Io { doing: doing(), source })?;
-            place.mount_covered(&source, spec)?;
+            target.mount_covered(&source, spec)?;
         }
         Ok(())
     }
 }
 
 impl ExternalIsolator {
-    /// Errors say in words why it cannot be one.
+    /// Fails unless `path` is an executable file.
     pub(super) fn new(path: &Path) -> Result<Self, String> {
         match fs::metadata(path) {
             Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => {
@@ -85,17 +85,17 @@ impl ExternalIsolator {
         }
     }
 
-    /// Waits for the answer; whoever else uses this thread goes on in another.
-    fn ask(&self, word: &str, question: &Value) -> Result<Vec<u8>, IsolateError> {
+    /// Runs the program and returns its output. Other tasks of this thread move to another thread meanwhile.
+    fn ask(&self, action: &str, request: &Value) -> Result<Vec<u8>, IsolateError> {
         let mut command = Command::new(&self.0);
-        command.arg(word);
-        let question = question.to_string();
-        let answer =
-            block_in_place(|| Handle::current().block_on(ask(command, question.as_bytes())));
-        answer.map_err(|error| self.refused(&error))
+        command.arg(action);
+        let request = request.to_string();
+        let response =
+            block_in_place(|| Handle::current().block_on(ask(command, request.as_bytes())));
+        response.map_err(|error| self.rejected(&error))
     }
 
-    fn refused(&self, why: &dyn std::error::Error) -> IsolateError {
+    fn rejected(&self, why: &dyn std::error::Error) -> IsolateError {
         IsolateError::Refused(format!("{} {why}", self.0.display()))
     }
 }
@@ -111,13 +111,13 @@ impl Isolator for ExternalIsolator {
         }
     }
 
-    /// Nobody knows what it gives out.
-    fn needs_leftovers_gone(&self, _: &Container) -> bool {
+    /// The program may allocate any kind of resource.
+    fn needs_prior_cleanup(&self, _: &Container) -> bool {
         true
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let question = json!({
+        let request = json!({
             "container_id": container.id,
             "sandbox": container.sandbox,
             "user": container.user,
@@ -125,12 +125,12 @@ impl Isolator for ExternalIsolator {
             "command": container.command,
             "container": container.info,
         });
-        let answer = self.ask("prepare", &question)?;
-        if answer.trim_ascii().is_empty() {
+        let response = self.ask("prepare", &request)?;
+        if response.trim_ascii().is_empty() {
             return Ok(());
         }
-        let addition: Addition =
-            serde_json::from_slice(&answer).map_err(|error| self.refused(&NoAddition(error)))?;
+        let addition: Addition = serde_json::from_slice(&response)
+            .map_err(|error| self.rejected(&InvalidAddition(error)))?;
         addition.apply(container, spec)
     }
 

@@ -17,7 +17,7 @@ impl Isolator for LogRotation {
 
     fn prepare(&self, _: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         spec.rotations = self.0;
-        // Its program must not write to the files itself.
+        // The program must write through the shim, not directly to the files.
         spec.streams.get_or_insert(Streams::OUTPUT);
         Ok(())
     }

@@ -28,70 +28,72 @@ use protocol::v1;
 
 use crate::container::{Container, RunningParent};
 
-/// What holds a container to one promise. Every method may be called again after the agent was
-/// restarted, and must then lead to the same end.
+/// Enforces one limit or namespace. Every method must be idempotent, because it may be called again after an agent
+/// restart.
 pub trait Isolator: fmt::Debug + Send + Sync {
-    /// Its name in logs and errors.
+    /// Returns its name for logs and errors.
     fn name(&self) -> &'static str;
 
-    /// An agent has started: removes what is left of containers that it does not know.
+    /// Removes the state of containers that are not `known`, at agent startup.
     fn recover(&self, _known: &BTreeSet<String>) {}
 
-    /// Waits for what may take forever, before [`Self::prepare`], for which others may have to wait.
-    fn reach(&self, _container: &Container) -> Option<BoxFuture<'static, ()>> {
+    /// Waits for disks that may be unresponsive. It runs before [`Self::prepare`], which would block other launches.
+    fn wait_until_ready(&self, _container: &Container) -> Option<BoxFuture<'static, ()>> {
         None
     }
 
-    /// Whether the container may need what another one has until [`Self::cleanup`]. It then waits for those that have ended.
-    fn needs_leftovers_gone(&self, _container: &Container) -> bool {
+    /// Returns whether the container may need a resource that another holds until [`Self::cleanup`]. Its launch then
+    /// waits for pending cleanups.
+    fn needs_prior_cleanup(&self, _container: &Container) -> bool {
         false
     }
 
-    /// The container is about to be prepared, and nothing of it is there yet, not even its sandbox.
-    fn announce(&self, _container: &Container) {}
+    /// Registers a container before anything is created for it, including its sandbox.
+    fn register(&self, _container: &Container) {}
 
-    /// Before anything runs: makes what the container needs, and changes what will be run.
+    /// Creates what the container needs and extends its spec, before it starts.
     fn prepare(&self, _container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// All have prepared, its URIs have been fetched, and nothing runs yet. Left out if it has neither URIs nor mounts of its own.
-    fn fetched(&self, _container: &Container, _spec: &Spec) -> Result<(), IsolateError> {
+    /// Runs after all isolators have prepared and the URIs are fetched. Skipped for containers with neither URIs nor a
+    /// mount namespace.
+    fn post_fetch(&self, _container: &Container, _spec: &Spec) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// A client has something run in the container as another user: changes what that may do, which `spec` has already of
-    /// users and capabilities.
-    fn admit(&self, _spec: &mut Spec) -> Result<(), IsolateError> {
+    /// Adjusts the spec of a nested container that joins its parent as another user. The user and capabilities are
+    /// already set.
+    fn prepare_joined(&self, _spec: &mut Spec) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// The container's first process has started.
+    /// Runs after the container's init process has started.
     fn isolate(&self, _container_id: &str, _process: Process) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// Waits until the container oversteps a limit, and says which. The container is then killed.
+    /// Waits until the container exceeds a limit. The container is then killed.
     fn watch(&self, _container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
         None
     }
 
-    /// The same while its files are being fetched, before it runs.
+    /// Waits until the container exceeds a limit while its URIs are being fetched.
     fn watch_fetching(&self, _container: &Container) -> Option<BoxFuture<'static, Limitation>> {
         None
     }
 
-    /// The container has ended: says which limit it overstepped before, whoever watched it.
-    fn overstepped(&self, _container_id: &str) -> Option<Limitation> {
+    /// Returns the limit that a terminated container exceeded, even if no watch observed it.
+    fn exceeded_limit(&self, _container_id: &str) -> Option<Limitation> {
         None
     }
 
-    /// Makes what several containers share that live in this one, which has no process of its own.
+    /// Creates or resizes what the tasks of a default executor share. The executor has no process of its own.
     fn share(&self, _container_id: &str, _share: &Allocation) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// The container's resources have changed.
+    /// Applies the container's new resources.
     fn update(&self, _container_id: &str, _share: &Allocation) -> Result<(), IsolateError> {
         Ok(())
     }
@@ -99,27 +101,31 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     /// Registers a container with persistent volumes that a previous agent run launched. Must not block.
     fn adopt(&self, _container: &Container) {}
 
-    /// Takes the persistent volumes from a container that runs which are not among its resources any more.
-    fn take_volumes(&self, _container_id: &str, _host: &RunningParent) -> Result<(), IsolateError> {
+    /// Detaches the persistent volumes that are no longer among a running container's resources.
+    fn detach_volumes(
+        &self,
+        _container_id: &str,
+        _container: &RunningParent,
+    ) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// Does for a persistent volume that comes to a container that runs what [`Self::prepare`] does for the first ones.
+    /// Attaches a persistent volume to a running container.
     fn add_volume(
         &self,
         _container_id: &str,
-        _host: &RunningParent,
+        _container: &RunningParent,
         _volume: &v1::Resource,
     ) -> Result<(), IsolateError> {
         Ok(())
     }
 
-    /// The networks that the container has joined, with its addresses there.
+    /// Returns the container's networks with its addresses.
     fn networks(&self, _container_id: &str) -> Vec<v1::NetworkInfo> {
         Vec::new()
     }
 
-    /// Adds what it knows of the container's use.
+    /// Adds this isolator's usage statistics.
     fn usage(
         &self,
         _container_id: &str,
@@ -128,10 +134,10 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     ) {
     }
 
-    /// The container has ended: frees what the next one may be given before [`Self::cleanup`]. It must not block.
+    /// Frees a terminated container's resources for reuse, ahead of [`Self::cleanup`]. Must not block.
     fn release(&self, _container_id: &str) {}
 
-    /// The container has ended: undoes `prepare` and `isolate`.
+    /// Undoes `prepare` and `isolate` for a terminated container.
     fn cleanup(&self, _container_id: &str) -> Result<(), IsolateError> {
         Ok(())
     }

@@ -10,7 +10,7 @@ use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_sys::rlimit::Limit;
 
 use super::Isolator;
-use super::cgroups::Trees;
+use super::cgroups::TrackingCgroups;
 use super::cgroups::blkio::Blkio;
 use super::cgroups::cpu::Cpu;
 use super::cgroups::devices::Devices;
@@ -61,7 +61,7 @@ const ISOLATORS: &[Entry] = &[
     }),
     // First of the cgroup isolators, so that the container's cgroup exists even if a later one fails.
     Entry::IfNeeded(|it| {
-        Some(Box::new(Trees::new(Arc::clone(it.cgroups?), it.uses_linux_launcher)))
+        Some(Box::new(TrackingCgroups::new(Arc::clone(it.cgroups?), it.uses_linux_launcher)))
     }),
     Entry::Optional { kind: IsolatorKind::Cpu, requires: None },
     Entry::Optional { kind: IsolatorKind::Memory, requires: None },
@@ -145,14 +145,14 @@ pub struct IsolationError {
     pub why: String,
 }
 
-/// What an agent's containers are made with.
+/// An agent's enabled isolators.
 #[derive(Debug, Default)]
 pub struct Isolation {
-    /// In the order in which they act.
+    /// In call order.
     pub isolators: Vec<Box<dyn Isolator>>,
-    /// Those among them that need something of the kernel.
+    /// The enabled isolators that depend on kernel features.
     pub optional: Vec<IsolatorKind>,
-    /// What no task is to get at.
+    /// The directories that are hidden from tasks.
     pub hidden: AgentDirectories,
     /// Present if containers can have mount namespaces.
     pub(crate) docker: Option<DockerSupport>,
@@ -256,14 +256,14 @@ impl Isolation {
         self.optional.contains(&kind)
     }
 
-    /// Resources of which containers get no more than they are to.
+    /// Returns the names of the resources whose limits are enforced.
     pub fn limited(&self) -> Vec<&'static str> {
         let kinds = [(IsolatorKind::Cpu, "cpus"), (IsolatorKind::Memory, "mem")];
         kinds.into_iter().filter(|(kind, _)| self.has(*kind)).map(|(_, name)| name).collect()
     }
 
-    /// Whether processors and memory of containers are limited.
-    pub(crate) fn holds_limits(&self) -> bool {
+    /// Returns whether both CPU and memory are limited.
+    pub(crate) fn enforces_limits(&self) -> bool {
         self.limited().len() == 2
     }
 }
@@ -299,13 +299,13 @@ fn inherited_limits(
     cgroups: &Arc<Cgroups>,
     chosen: &[IsolatorKind],
 ) -> Option<Box<dyn Isolator>> {
-    let left = |kind, subsystem| {
+    let inherited = |kind, subsystem| {
         let has_any = || files::directories(&cgroups.top(subsystem)).is_ok_and(|it| !it.is_empty());
         (!chosen.contains(&kind) && has_any()).then(|| Arc::clone(cgroups))
     };
     let flags = &config.isolation;
-    let cpu = left(IsolatorKind::Cpu, Subsystem::Cpu).map(|it| Cpu::new(it, flags));
-    let memory = left(IsolatorKind::Memory, Subsystem::Memory);
+    let cpu = inherited(IsolatorKind::Cpu, Subsystem::Cpu).map(|it| Cpu::new(it, flags));
+    let memory = inherited(IsolatorKind::Memory, Subsystem::Memory);
     let memory = memory.map(|it| Memory::new(it, flags.cgroups_limit_swap));
     (cpu.is_some() || memory.is_some()).then(|| Box::new(InheritedLimits { cpu, memory }) as _)
 }

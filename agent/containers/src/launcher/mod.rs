@@ -14,32 +14,31 @@ use agent_shim::container::spec::{ShimCommand, Spec};
 use agent_shim::runtime_directory::RuntimeDirectory;
 use futures::future::BoxFuture;
 
-/// What starts a container's processes and keeps them together.
+/// Starts and tracks a container's processes.
 pub trait Launcher: fmt::Debug + Send + Sync {
-    /// Where it keeps what it knows of a container.
+    /// Returns the container's runtime directory.
     fn directory(&self, container_id: &str) -> RuntimeDirectory;
-    /// Starts the container; its first process, once that runs. A session belongs to who holds the other end of
-    /// `owner`.
+    /// Starts the container and returns its init process. A session lasts while the peer of `owner` is open.
     fn launch(
         &self,
         container_id: &str,
         spec: Spec,
         owner: Option<OwnedFd>,
     ) -> BoxFuture<'static, Result<Process, LauncherError>>;
-    /// Waits until a container runs that an earlier agent process was starting.
+    /// Waits for a container that a previous agent process was starting.
     fn wait_for_start(
         &self,
         container_id: &str,
     ) -> BoxFuture<'static, Result<Process, LauncherError>>;
-    /// Waits for the container's end.
+    /// Waits for the container to terminate.
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit>;
-    /// Tells its shim to do something, which that does even if the agent dies meanwhile.
+    /// Sends a command to the shim, which executes it even if the agent dies.
     fn order(&self, container_id: &str, order: ShimCommand);
-    /// The words before a command that is to run in the container, beside its program.
+    /// Returns the command prefix that executes a program in the container.
     fn beside(&self, container_id: &str) -> Vec<OsString>;
-    /// Its processes.
+    /// Returns the container's PIDs.
     fn processes(&self, container_id: &str) -> Vec<i32>;
-    /// Removes what is left of a container that has ended.
+    /// Removes the runtime directory of a terminated container.
     fn remove(&self, container_id: &str) -> std::io::Result<()>;
 }
 

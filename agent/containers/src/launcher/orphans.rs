@@ -19,59 +19,58 @@ use agent_sys::process::ProcessExt;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
-/// How long a shim may take to end its container. One that is stopped never will.
-const END_LIMIT: Duration = Duration::from_secs(15);
-/// Pause between two looks.
-const PAUSE: Duration = Duration::from_millis(1);
-/// How long a directory may be held by what a killed agent left: a child that was not yet a program of its own.
-const HELD: Duration = Duration::from_secs(2);
-/// What the kernel adds to the name of a directory that was removed.
-const REMOVED: &str = " (deleted)";
+/// Time that a shim has to terminate its container. A stopped shim never does.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How long a killed agent's child may still hold the lock, between `fork` and `exec`.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The suffix that `/proc` adds to the path of a deleted directory.
+const DELETED_SUFFIX: &str = " (deleted)";
 
-/// A process above a container, of whichever agent. It stands in the container's runtime directory.
+/// A shim of any agent. Its working directory is the container's runtime directory.
 struct Shim {
     process: Process,
     container_id: String,
-    /// Where all containers of its agent have theirs.
+    /// The runtime directory of its agent.
     runtime_dir: PathBuf,
     has_directory: bool,
 }
 
-/// Shows that the agent of a runtime directory runs, for as long as the file is open. Fails if another one does.
+/// Locks a runtime directory while the returned file is open. Fails if another agent holds it.
 pub fn hold(runtime_dir: &Path) -> io::Result<File> {
-    // Whoever can open it could have it before the next agent.
+    // Any user that can open it could take the lock before the next agent.
     fs::set_permissions(runtime_dir, Permissions::from_mode(0o700))?;
     let directory = File::open(runtime_dir)?;
     let started = Instant::now();
     while let Err(error) = directory.try_lock() {
-        if started.elapsed() > HELD {
+        if started.elapsed() > LOCK_TIMEOUT {
             return Err(io::Error::other(format!("locked by another agent: {error}")));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(directory)
 }
 
-/// Ends all that are orphans to an agent which listens at `address` and has these containers in its runtime directory, and
-/// waits until they have gone.
+/// Kills the orphans of an agent that listens on `address` and has the containers `known`, and waits for their shims to
+/// exit.
 pub fn end(address: &str, runtime_dir: &Path, known: &BTreeSet<String>) {
     let is_unknown = |shim: &Shim| {
         let directory = RuntimeDirectory(runtime_dir.join(&shim.container_id));
-        // of one whose claim somebody has removed nobody would know any more that it runs
+        // Without its claim file, a running container could not be tracked.
         let is_known = known.contains(&shim.container_id) && directory.has_claim();
         shim.runtime_dir == runtime_dir && !is_known
     };
-    let mut left: Vec<_> =
+    let mut remaining: Vec<_> =
         shims().filter(|shim| is_unknown(shim) || shim.is_orphan(address)).collect();
-    for Shim { process, container_id, .. } in &left {
+    for Shim { process, container_id, .. } in &remaining {
         tracing::warn!(container_id, pid = process.pid, "killing orphaned container");
-        // one that has ended meanwhile needs no signal
+        // The shim may have exited meanwhile.
         let _ = kill(Pid::from_raw(process.pid), Signal::SIGINT);
     }
     let started = Instant::now();
-    while !left.is_empty() {
-        if started.elapsed() > END_LIMIT {
-            for Shim { process, container_id, .. } in &left {
+    while !remaining.is_empty() {
+        if started.elapsed() > EXIT_TIMEOUT {
+            for Shim { process, container_id, .. } in &remaining {
                 tracing::warn!(
                     container_id,
                     "shim did not terminate its container; killing the shim"
@@ -80,17 +79,17 @@ pub fn end(address: &str, runtime_dir: &Path, known: &BTreeSet<String>) {
             }
             return;
         }
-        std::thread::sleep(PAUSE);
-        left.retain(|shim| shim.process.is_alive());
+        std::thread::sleep(POLL_INTERVAL);
+        remaining.retain(|shim| shim.process.is_alive());
     }
 }
 
-/// Names of all containers on this machine that a shim watches.
+/// Returns the ids of all containers on this host that have a shim.
 pub fn containers() -> BTreeSet<String> {
     shims().map(|shim| shim.container_id).collect()
 }
 
-/// The shims of this user: what others run may call itself anything.
+/// Lists the shims of this user. Other users' processes can have any command line.
 fn shims() -> impl Iterator<Item = Shim> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     processes.filter_map(|entry| {
@@ -101,9 +100,9 @@ fn shims() -> impl Iterator<Item = Shim> {
             return None;
         }
         let directory = fs::read_link(entry.path().join("cwd")).ok()?;
-        // A nursery stands at the root.
+        // A fork server's working directory is `/`.
         let name = directory.file_name()?.to_str()?;
-        let removed = name.strip_suffix(REMOVED);
+        let removed = name.strip_suffix(DELETED_SUFFIX);
         let container_id = removed.unwrap_or(name).to_owned();
         let runtime_dir = directory.parent()?.to_owned();
         let (process, has_directory) = (Process::find(pid)?, removed.is_none());
@@ -111,7 +110,7 @@ fn shims() -> impl Iterator<Item = Shim> {
     })
 }
 
-/// Whether a process is this user's in every way. What somebody else starts may have his rights for a while (setuid).
+/// Returns whether all user ids of a process are this user's, which excludes setuid programs that others started.
 fn is_own(process: &Path) -> bool {
     let status = fs::read_to_string(process.join("status")).unwrap_or_default();
     let users = status.lines().find_map(|line| line.strip_prefix("Uid:"));
@@ -124,15 +123,15 @@ impl Shim {
         !self.has_directory || self.is_replaced(address)
     }
 
-    /// Whether its agent does not run, and was reached at `address` in this network: in another that is somebody else's.
+    /// Returns whether its agent is not running and had `address` in this network namespace.
     fn is_replaced(&self, address: &str) -> bool {
         let directory = PathBuf::from(format!("/proc/{}/cwd", self.process.pid));
         let runtime_dir = File::open(directory.join(".."));
         let is_held = runtime_dir.and_then(|it| Ok(it.try_lock_shared()?)).is_err();
         let spec = RuntimeDirectory(directory).read_spec();
         let network = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
-        let is_here = network(&self.process.pid.to_string()) == network("thread-self");
-        !is_held && is_here && spec.is_ok_and(|spec| spec.agent == address)
+        let is_same_network = network(&self.process.pid.to_string()) == network("thread-self");
+        !is_held && is_same_network && spec.is_ok_and(|spec| spec.agent == address)
     }
 }
 
@@ -141,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_runtime_directory_is_one_agents() {
+    fn only_one_agent_can_lock_a_runtime_directory() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let held = hold(directory.path()).expect("free");
         let error = hold(directory.path()).expect_err("held").to_string();

@@ -15,19 +15,19 @@ use agent_sys::remove::remove;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::shim::end_orphans;
+use super::shim::kill_orphans;
 
-/// Looks at one container. After this, no late shim can start it.
+/// Classifies one container. Afterwards, a delayed shim can no longer start it.
 pub fn recover(directory: &RuntimeDirectory, is_same_boot: bool) -> io::Result<RecoveredContainer> {
     if !is_same_boot {
         let why = "The host rebooted, or the agent's runtime directory changed";
         let failure = Some(why.to_owned());
         let lost = Exit { failure, killed: Some(KillReason::Reboot), ..Exit::default() };
-        // What was durable before the power went still is true.
+        // An exit status that was persisted before the reboot is still valid.
         return Ok(RecoveredContainer::Gone(directory.exit().ok().flatten().unwrap_or(lost)));
     }
-    match take(directory) {
-        // Nobody has claimed it, which no full disk keeps this agent from seeing. Without its directory nobody will.
+    match claim_or_adopt(directory) {
+        // The container is unclaimed, which a full disk does not hide. Without its directory no shim can claim it.
         Err(error)
             if error.kind() == io::ErrorKind::StorageFull && remove(&directory.0).is_ok() =>
         {
@@ -36,28 +36,28 @@ pub fn recover(directory: &RuntimeDirectory, is_same_boot: bool) -> io::Result<R
         Err(error) if !is_shortage(&error) => {
             let failure = format!("Cannot read the container's runtime state: {error}");
             tracing::warn!(directory = %directory.0.display(), failure, "cannot isolate container; killing it");
-            end(directory);
+            kill_container(directory);
             Ok(RecoveredContainer::Gone(Exit { failure: Some(failure), ..Exit::default() }))
         }
-        taken => taken,
+        result => result,
     }
 }
 
-fn take(directory: &RuntimeDirectory) -> io::Result<RecoveredContainer> {
+fn claim_or_adopt(directory: &RuntimeDirectory) -> io::Result<RecoveredContainer> {
     if directory.0.is_dir() {
-        let myself = Process::find(std::process::id() as i32)
+        let agent = Process::find(std::process::id() as i32)
             .ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
-        // A shim that has been stopped may still hold the lock for that.
-        let is_taken = directory.has_claim() || !directory.claim(&myself, true)?;
-        // An agent before this one may have claimed it, and died before it could say so.
-        if is_taken && directory.claimant()?.is_some() {
+        // A stopped shim may still hold the claim's lock.
+        let is_claimed = directory.has_claim() || !directory.claim(&agent, true)?;
+        // A previous agent may have claimed it and died before recording that.
+        if is_claimed && directory.claimant()?.is_some() {
             return Ok(RecoveredContainer::Adopted { process: directory.started()? });
         }
     }
     Ok(RecoveredContainer::NeverRan)
 }
 
-/// Ends and removes the containers that are in the runtime directory but not in `known`.
+/// Kills and removes the containers that are in the runtime directory but not in `known`.
 pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Result<()> {
     let entries = match fs::read_dir(runtime_dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -70,16 +70,16 @@ pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Resul
             continue;
         }
         let directory = RuntimeDirectory(entry.path());
-        // Clients give names of their own. What else is there is somebody else's.
+        // Clients choose their own ids, so a control FIFO also identifies a container.
         let has_our_name = entry.file_name().to_str().is_some_and(container_id::is_one);
         if !has_our_name && !directory.control().exists() {
             tracing::warn!(directory = %entry.path().display(), "ignoring runtime directory entry that is not a container");
             continue;
         }
         tracing::warn!(directory = %entry.path().display(), "removing unknown container");
-        end(&directory);
+        kill_container(&directory);
         if let Err(error) = remove(&directory.0) {
-            // No reason for an agent not to start: it is in nobody's way.
+            // Not fatal, since the directory conflicts with nothing.
             let directory = directory.0.display();
             tracing::warn!(%directory, %error, "cannot clean up unknown container");
         }
@@ -87,14 +87,14 @@ pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Resul
     Ok(())
 }
 
-fn end(directory: &RuntimeDirectory) {
-    if let Some(shim) = directory.living_shim()
+fn kill_container(directory: &RuntimeDirectory) {
+    if let Some(shim) = directory.live_shim()
         && shim.pid != std::process::id() as i32
     {
-        // With its shim dies the container's first process; the rest of its session is ended below.
+        // The init process dies with its shim; the rest of its session is killed below.
         let _ = kill(Pid::from_raw(shim.pid), Signal::SIGKILL);
     }
-    end_orphans(directory);
+    kill_orphans(directory);
 }
 
 #[cfg(test)]
@@ -112,9 +112,9 @@ mod tests {
     #[test]
     fn a_container_that_no_shim_claimed_never_ran_and_never_will() {
         let (_temporary, directory) = directory();
-        assert_eq!(recover(&directory, true).expect("looked at"), RecoveredContainer::NeverRan);
-        fs::create_dir(&directory.0).expect("made");
-        assert_eq!(recover(&directory, true).expect("looked at"), RecoveredContainer::NeverRan);
+        assert_eq!(recover(&directory, true).expect("inspected"), RecoveredContainer::NeverRan);
+        fs::create_dir(&directory.0).expect("created");
+        assert_eq!(recover(&directory, true).expect("inspected"), RecoveredContainer::NeverRan);
         let late = Process { pid: 1, start_time_ticks: 1 };
         assert!(!directory.claim(&late, false).expect("claim"), "a late shim comes too late");
     }
@@ -122,22 +122,22 @@ mod tests {
     #[test]
     fn a_claimed_container_is_adopted() {
         let (_temporary, directory) = directory();
-        fs::create_dir(&directory.0).expect("made");
+        fs::create_dir(&directory.0).expect("created");
         let shim = Process { pid: 1, start_time_ticks: 1 };
         assert!(directory.claim(&shim, false).expect("claim"));
         let held = directory.open_claim().expect("a file");
-        held.lock().expect("as by a shim that is stopped before it lets go");
+        held.lock().expect("locked, as by a stopped shim");
         let expected = RecoveredContainer::Adopted { process: None };
-        assert_eq!(recover(&directory, true).expect("looked at"), expected);
+        assert_eq!(recover(&directory, true).expect("inspected"), expected);
     }
 
     #[test]
-    fn a_reboot_leaves_what_was_durable() {
+    fn a_persisted_exit_survives_a_reboot() {
         let (_temporary, directory) = directory();
-        fs::create_dir(&directory.0).expect("made");
+        fs::create_dir(&directory.0).expect("created");
         let exit = Exit { status: Some(0), ..Exit::default() };
         directory.record_exit(&exit).expect("written");
-        assert_eq!(recover(&directory, false).expect("looked at"), RecoveredContainer::Gone(exit));
+        assert_eq!(recover(&directory, false).expect("inspected"), RecoveredContainer::Gone(exit));
     }
 
     #[test]
@@ -151,10 +151,10 @@ mod tests {
             "docs".into(),
         ];
         for name in &names {
-            fs::create_dir(temporary.path().join(name)).expect("made");
+            fs::create_dir(temporary.path().join(name)).expect("created");
         }
         remove_unknown(temporary.path(), &BTreeSet::from([known])).expect("removed");
         let left = names.map(|name| temporary.path().join(name).exists());
-        assert_eq!(left, [true, false, false, true], "what is no container is left alone");
+        assert_eq!(left, [true, false, false, true], "other directories are kept");
     }
 }

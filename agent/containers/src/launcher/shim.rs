@@ -13,7 +13,7 @@ use std::time::Duration;
 use agent_model::exit::Exit;
 use agent_model::launch::Process;
 use agent_shim::container::spec::{ShimCommand, Spec};
-use agent_shim::entry::ANSWER;
+use agent_shim::entry::STARTED_RESPONSE;
 use agent_shim::executable::Executable;
 use agent_shim::fork_server::ForkServer;
 use agent_shim::runtime_directory::RuntimeDirectory;
@@ -33,38 +33,38 @@ use tokio::time::{sleep, timeout};
 
 use super::{Launcher, LauncherError};
 
-/// Shims that are started at the same time. More would only wait for the processors.
+/// Maximum number of shims that start concurrently. More would only wait for CPU time.
 const LAUNCHES: usize = 16;
-/// How long one counts among them: it may wait for something else.
-const LAUNCH_SHARE: Duration = Duration::from_secs(2);
+/// How long a launch holds its permit, since it may be blocked on something else.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Most that is read of what a shim says.
-const ANSWER_BYTES_MAX: usize = 512;
-/// How often a shim is asked for that does not come.
+/// Maximum length of a shim's startup response.
+const RESPONSE_BYTES_MAX: usize = 512;
+/// Number of attempts to fork a shim.
 const TRIES: u32 = 3;
-/// Pause between two looks at a container that another agent process was starting.
-const START_PAUSE: Duration = Duration::from_millis(5);
-/// Pause before something is tried again for which there were too few files.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Poll interval for a container that a previous agent process was starting.
+const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Delay before a retry after running out of file descriptors.
+const SHORTAGE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Starts each container under a shim of its own.
+/// Starts each container under its own shim.
 #[derive(Debug)]
 pub struct ShimLauncher {
     executable: Arc<Executable>,
-    nursery: Arc<ForkServer>,
+    fork_server: Arc<ForkServer>,
     runtime_dir: PathBuf,
-    /// Where the agent is reached.
+    /// The agent's address.
     agent: String,
     launches: Arc<Semaphore>,
 }
 
 impl ShimLauncher {
-    /// `executable` is this program, run as `<executable> shim`.
+    /// Starts the fork server. `executable` is this program, run as `<executable> shim`.
     pub fn new(executable: PathBuf, runtime_dir: PathBuf, agent: String) -> io::Result<Self> {
         let executable = Arc::new(Executable::new(executable));
-        let nursery = Arc::new(ForkServer::start(executable.clone())?);
+        let fork_server = Arc::new(ForkServer::start(executable.clone())?);
         let launches = Arc::new(Semaphore::new(LAUNCHES));
-        Ok(Self { executable, nursery, runtime_dir, agent, launches })
+        Ok(Self { executable, fork_server, runtime_dir, agent, launches })
     }
 }
 
@@ -81,41 +81,44 @@ impl Launcher for ShimLauncher {
     ) -> BoxFuture<'static, Result<Process, LauncherError>> {
         let directory = self.directory(container_id);
         let spec = Spec { agent: self.agent.clone(), ..spec };
-        let nursery = Arc::clone(&self.nursery);
+        let fork_server = Arc::clone(&self.fork_server);
         let launches = Arc::clone(&self.launches);
         async move {
-            // Whom another container sees that one can hold up.
+            // A parent container can see and stall the shim of a nested one, so those take no permit.
             let mut permit = match &spec {
-                Spec { host: None, ends_with: None, .. } => launches.acquire_owned().await.ok(),
+                Spec { joined_parent: None, ends_with: None, .. } => {
+                    launches.acquire_owned().await.ok()
+                }
                 _ => None,
             };
             let (mut tries, mut unwritten) = (TRIES, Some(spec));
             loop {
                 let owner = owner.as_ref().map(OwnedFd::try_clone).transpose();
-                let (owner, place) = (owner.map_err(LauncherError::Shim)?, directory.clone());
-                let (nursery, spec) = (Arc::clone(&nursery), unwritten.take());
-                let answer = run_blocking(move || {
-                    spec.map_or(Ok(()), |spec| prepare(&place, &spec))?;
-                    start(&nursery, &place.0, owner)
+                let (owner, runtime_directory) =
+                    (owner.map_err(LauncherError::Shim)?, directory.clone());
+                let (fork_server, spec) = (Arc::clone(&fork_server), unwritten.take());
+                let response = run_blocking(move || {
+                    spec.map_or(Ok(()), |spec| prepare(&runtime_directory, &spec))?;
+                    start(&fork_server, &runtime_directory.0, owner)
                 })
                 .await?;
-                let mut answer = pin!(wait_for_answer(answer));
-                let answered = timeout(LAUNCH_SHARE, &mut answer).await;
+                let mut response = pin!(read_response(response));
+                let responded = timeout(PERMIT_TIMEOUT, &mut response).await;
                 drop(permit.take());
-                let failure = match answered {
-                    Ok(answered) => answered,
-                    Err(_) => answer.await,
+                let failure = match responded {
+                    Ok(responded) => responded,
+                    Err(_) => response.await,
                 }
                 .map_err(LauncherError::Shim)?;
                 if let Ok(Some(process)) = directory.started() {
                     return Ok(process);
                 }
                 if let Some(failure) = failure {
-                    // No other is asked for, whose exit could not be told from what this one has written.
+                    // Not retried: a second shim's exit status could not be distinguished from this one's.
                     return Err(LauncherError::Program(failure));
                 }
                 tries -= 1;
-                // The nursery may have been killed, and then nobody has the container.
+                // Retries if the container is unclaimed, as when the fork server was killed.
                 if tries == 0 || directory.has_claim() {
                     return outcome(&directory).await;
                 }
@@ -134,11 +137,11 @@ impl Launcher for ShimLauncher {
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit> {
         let directory = self.directory(container_id);
         async move {
-            let claimant = patiently(|| directory.claimant()).await.ok().flatten();
+            let claimant = retry_on_shortage(|| directory.claimant()).await.ok().flatten();
             if let Some(shim) = claimant {
-                wait_for_end(shim).await;
+                wait_for_exit(shim).await;
             }
-            let exit = patiently(|| directory.exit()).await;
+            let exit = retry_on_shortage(|| directory.exit()).await;
             or_orphaned(exit, &directory)
         }
         .boxed()
@@ -148,9 +151,9 @@ impl Launcher for ShimLauncher {
         let directory = self.directory(container_id);
         match send(&directory, order) {
             Err(error) if is_shortage(&error) => {
-                tokio::spawn(async move { patiently(|| send(&directory, order)).await });
+                tokio::spawn(async move { retry_on_shortage(|| send(&directory, order)).await });
             }
-            // No reader: the shim has ended, and its end is about to be told.
+            // No reader: the shim has exited, which is about to be reported.
             Err(error) => tracing::debug!(container_id, %error, "cannot send command to shim"),
             Ok(()) => {}
         }
@@ -162,14 +165,14 @@ impl Launcher for ShimLauncher {
     }
 
     fn processes(&self, container_id: &str) -> Vec<i32> {
-        let Some(shim) = self.directory(container_id).living_shim() else { return Vec::new() };
+        let Some(shim) = self.directory(container_id).live_shim() else { return Vec::new() };
         let mut processes = vec![shim.pid];
         processes.extend(process::descendants(shim.pid));
         processes
     }
 
     fn remove(&self, container_id: &str) -> io::Result<()> {
-        // The changes of a container to its image may be in there.
+        // The directory may contain the container's writable layer.
         remove(&self.directory(container_id).0)
     }
 }
@@ -182,7 +185,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn prepare(directory: &RuntimeDirectory, spec: &Spec) -> io::Result<()> {
-    // Closed to everybody else: the environment may hold secrets, and orders kill.
+    // Private: the environment may hold secrets, and the FIFO accepts kill commands.
     DirBuilder::new().recursive(true).mode(0o700).create(&directory.0)?;
     match mkfifo(&directory.control(), Mode::S_IRUSR | Mode::S_IWUSR) {
         Ok(()) | Err(nix::Error::EEXIST) => {}
@@ -192,67 +195,71 @@ fn prepare(directory: &RuntimeDirectory, spec: &Spec) -> io::Result<()> {
     directory.write_spec(spec)
 }
 
-/// Starts a shim; it answers on the returned pipe once its container runs or has failed to.
-fn start(nursery: &ForkServer, directory: &Path, owner: Option<OwnedFd>) -> io::Result<OwnedFd> {
+/// Starts a shim, which responds on the returned pipe once its container runs or has failed.
+fn start(
+    fork_server: &ForkServer,
+    directory: &Path,
+    owner: Option<OwnedFd>,
+) -> io::Result<OwnedFd> {
     let stdin = owner.map_or_else(|| File::open("/dev/null").map(OwnedFd::from), Ok)?;
-    let (answer, stdout) = io::pipe()?;
-    nursery.fork(directory, &stdin, &stdout.into())?;
-    Ok(answer.into())
+    let (response, stdout) = io::pipe()?;
+    fork_server.fork(directory, &stdin, &stdout.into())?;
+    Ok(response.into())
 }
 
-/// Tells why the shim has failed, if it says so. Whether the container runs, or the shim has died, its directory says.
-async fn wait_for_answer(answer: OwnedFd) -> io::Result<Option<String>> {
-    let mut text = [0; ANSWER_BYTES_MAX];
-    let length = Receiver::from_owned_fd(answer)?.read(&mut text).await?;
+/// Returns the failure that the shim reports, if any. The runtime directory shows whether the container runs or the
+/// shim died.
+async fn read_response(response: OwnedFd) -> io::Result<Option<String>> {
+    let mut text = [0; RESPONSE_BYTES_MAX];
+    let length = Receiver::from_owned_fd(response)?.read(&mut text).await?;
     let text = String::from_utf8_lossy(&text[..length]);
-    Ok((!text.is_empty() && !text.starts_with(ANSWER)).then(|| text.into_owned()))
+    Ok((!text.is_empty() && !text.starts_with(STARTED_RESPONSE)).then(|| text.into_owned()))
 }
 
-/// What comes of a start whose answer goes to another agent process, or to none.
+/// Polls for the outcome of a launch whose response pipe belonged to a previous agent process.
 async fn wait_for_start(directory: RuntimeDirectory) -> Result<Process, LauncherError> {
-    let shim = patiently(|| directory.claimant()).await.map_err(LauncherError::Shim)?;
+    let shim = retry_on_shortage(|| directory.claimant()).await.map_err(LauncherError::Shim)?;
     let is_starting = || {
-        // In this order: what a shim says it says before it ends.
+        // The order matters: a shim writes its state before it exits.
         Ok(shim.as_ref().is_some_and(Process::is_alive)
             && directory.started()?.is_none()
             && directory.exit()?.is_none())
     };
-    while patiently(is_starting).await.map_err(LauncherError::Shim)? {
-        sleep(START_PAUSE).await;
+    while retry_on_shortage(is_starting).await.map_err(LauncherError::Shim)? {
+        sleep(START_POLL_INTERVAL).await;
     }
     outcome(&directory).await
 }
 
 async fn outcome(directory: &RuntimeDirectory) -> Result<Process, LauncherError> {
-    let started = patiently(|| directory.started()).await.map_err(LauncherError::Shim)?;
+    let started = retry_on_shortage(|| directory.started()).await.map_err(LauncherError::Shim)?;
     if let Some(process) = started {
         return Ok(process);
     }
-    let exit = patiently(|| directory.exit()).await.map_err(LauncherError::Shim)?;
+    let exit = retry_on_shortage(|| directory.exit()).await.map_err(LauncherError::Shim)?;
     let failure = exit.and_then(|exit| exit.failure);
     Err(LauncherError::Program(
         failure.unwrap_or_else(|| "the shim exited before the container started".to_owned()),
     ))
 }
 
-/// Waits for the end of a process, and reaps it if it is a child of ours: those that nobody else has are those of the first
-/// process of a machine.
-async fn wait_for_end(process: Process) {
-    let Ok(end) = patiently(|| kernel::watch_process(process.pid)).await else { return };
-    // Only now is it sure that the descriptor is not of a later process with the same pid.
+/// Waits for a process to exit, and reaps it if it is a child, as orphans are when the agent is PID 1.
+async fn wait_for_exit(process: Process) {
+    let Ok(end) = retry_on_shortage(|| kernel::watch_process(process.pid)).await else { return };
+    // Checked after opening the descriptor, in case the PID was reused.
     if process.is_gone() {
         return;
     }
-    // It fails only when the runtime goes down, and the agent with it.
+    // Fails only when the runtime shuts down.
     let _ = end.readable().await;
     let _ = waitpid(Pid::from_raw(process.pid), Some(WaitPidFlag::WNOHANG));
 }
 
-/// Tries again for as long as there is only too little of something: what cannot be looked at now may still run.
-async fn patiently<T>(mut work: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+/// Retries while resources are exhausted: a container that cannot be inspected may still be running.
+async fn retry_on_shortage<T>(mut work: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match work() {
-            Err(error) if is_shortage(&error) => sleep(PAUSE).await,
+            Err(error) if is_shortage(&error) => sleep(SHORTAGE_RETRY_DELAY).await,
             result => return result,
         }
     }
@@ -267,25 +274,24 @@ fn or_orphaned(exit: io::Result<Option<Exit>>, directory: &RuntimeDirectory) -> 
         }
         Err(error) => format!("cannot read the container's exit status: {error}"),
     };
-    end_orphans(directory);
+    kill_orphans(directory);
     Exit { failure: Some(failure), ..Exit::default() }
 }
 
-/// Kills what a shim that was itself killed has left: its container's cgroup, or else its session.
-pub(crate) fn end_orphans(directory: &RuntimeDirectory) {
+/// Kills the processes that a killed shim left: the container's cgroup, or else its session.
+pub(crate) fn kill_orphans(directory: &RuntimeDirectory) {
     if let Ok(Spec { tree: Some(tree), .. }) = directory.read_spec() {
         tree.end();
         return;
     }
     let Ok(Some(first)) = directory.started() else { return };
     let Ok(processes) = process::all() else { return };
-    // No process gets the pid of a session that has any: this is a later one.
+    // A PID is not reused while its session has members, so the session is gone.
     if processes.get(&first.pid).is_some_and(|now| now.process != first) {
         return;
     }
     for stat in processes.values() {
-        // The session has the first process's pid; what started before that process is of another
-        // session that had the number earlier.
+        // The session id is the init process's PID. Older processes belong to an earlier session with that id.
         let is_of_session =
             stat.session == first.pid && stat.process.start_time_ticks >= first.start_time_ticks;
         if is_of_session {
@@ -295,7 +301,7 @@ pub(crate) fn end_orphans(directory: &RuntimeDirectory) {
 }
 
 fn send(directory: &RuntimeDirectory, order: ShimCommand) -> io::Result<()> {
-    // Without O_NONBLOCK this would wait for ever for a shim that has ended.
+    // Without `O_NONBLOCK`, this would block forever if the shim has exited.
     let mut control =
         OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(directory.control())?;
     let mut line = serde_json::to_vec(&order)?;
@@ -307,7 +313,7 @@ fn send(directory: &RuntimeDirectory, order: ShimCommand) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// What an agent hears of a container whose shim, this process, was starting it for another one.
+    /// Checks the outcome of a launch that this process, acting as the shim, started for a previous agent.
     async fn check(then: impl FnOnce(&RuntimeDirectory), expected: Result<Process, &str>) {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let directory = RuntimeDirectory(temporary.path().to_owned());
@@ -319,7 +325,7 @@ mod tests {
         assert_eq!(started.map_err(|error| error.to_string()), expected.map_err(str::to_owned));
     }
 
-    /// Whether the leader of a session is killed as an orphan of a container that began so much earlier with the same pid.
+    /// Checks the signal that kills a session leader whose PID belonged to a container that started `ticks_earlier`.
     fn check_orphan(ticks_earlier: u64, expected: Signal) {
         use std::os::unix::process::ExitStatusExt;
         let temporary = tempfile::tempdir().expect("a temporary directory");
@@ -336,7 +342,7 @@ mod tests {
             .claim(&first, false)
             .and_then(|_| directory.record_started(&first))
             .expect("written");
-        end_orphans(&directory);
+        kill_orphans(&directory);
         kill(Pid::from_raw(pid), Signal::SIGTERM).expect("not reaped");
         assert_eq!(leader.wait().expect("ended").signal(), Some(expected as i32));
     }
@@ -348,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_start_is_heard_of_by_the_next_agent() {
+    async fn the_next_agent_learns_the_outcome_of_a_launch() {
         let first = Process { pid: 7, start_time_ticks: 7 };
         check(|directory| directory.record_started(&first).expect("written"), Ok(first)).await;
         let failed = Exit { failure: Some("no such program".to_owned()), ..Exit::default() };

@@ -14,12 +14,12 @@ use super::volume_paths;
 #[derive(Debug, Clone, Default)]
 pub struct AgentDirectories {
     pub work_dir: PathBuf,
-    /// Some lie in others: each may be a directory of another disk that is mounted there.
+    /// Includes nested directories, because each may be the mount point of another disk.
     pub all: Vec<PathBuf>,
 }
 
 impl AgentDirectories {
-    /// Errors say in words what is wrong with the disks for volumes.
+    /// Fails if a volume disk is invalid.
     pub fn of(config: &Config) -> Result<Self, String> {
         let work_dir = config.work_dir.clone();
         let mut all = vec![work_dir.clone(), config.runtime_dir()];
@@ -33,22 +33,24 @@ impl AgentDirectories {
         Ok(Self { work_dir, all })
     }
 
-    /// All places where they are now, or parts of them. None lies in another.
-    pub(crate) fn places(&self) -> io::Result<Vec<PathBuf>> {
+    /// Returns all paths at which the directories or their parts are mounted. None is inside another.
+    pub(crate) fn mount_points(&self) -> io::Result<Vec<PathBuf>> {
         let mounts = mountinfo::all()?;
         let others = self.all.iter().flat_map(|own| mountinfo::elsewhere(own, &mounts));
-        let others = others.filter(|(_, part)| !self.is_given_out(part));
-        let mut places: Vec<_> = others.map(|(place, _)| place).chain(self.all.clone()).collect();
-        places.sort();
-        places.dedup_by(|inner, outer| inner.starts_with(outer));
-        Ok(places)
+        let others = others.filter(|(_, part)| !self.is_shareable(part));
+        let mut mount_points: Vec<_> =
+            others.map(|(mount_point, _)| mount_point).chain(self.all.clone()).collect();
+        mount_points.sort();
+        mount_points.dedup_by(|inner, outer| inner.starts_with(outer));
+        Ok(mount_points)
     }
 
-    /// Who mounts this elsewhere, as a task does in a volume that is BIDIRECTIONAL, wants others to have it.
-    fn is_given_out(&self, part: &Path) -> bool {
+    /// Returns whether a path is inside one sandbox or volume. Mounting it elsewhere, as through a BIDIRECTIONAL
+    /// volume, shares it deliberately.
+    fn is_shareable(&self, part: &Path) -> bool {
         let roles = self.all.iter().filter(|own| own.ends_with(ROLES));
         let mut rests = roles.filter_map(|roles| part.strip_prefix(roles).ok());
-        // more than <role>/<id>
+        // Deeper than `<role>/<id>`.
         rests.any(|rest| rest.components().count() > 2)
             || sandbox_layout::is_in_one(&self.work_dir, part)
     }
@@ -59,11 +61,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_in_one_volume_or_sandbox_is_given_out() {
+    fn only_paths_inside_a_volume_or_sandbox_are_shareable() {
         let all = ["/w", "/w/volumes/roles", "/d", "/d/volumes/roles"].map(PathBuf::from).to_vec();
         let own = AgentDirectories { work_dir: "/w".into(), all };
         let check =
-            |part, expected| assert_eq!(own.is_given_out(Path::new(part)), expected, "{part}");
+            |part, expected| assert_eq!(own.is_shareable(Path::new(part)), expected, "{part}");
         for part in ["/w/volumes/roles/r/v/out", "/d/volumes/roles/r/v/out", "/w/containers/c"] {
             check(part, true);
         }

@@ -14,7 +14,7 @@ use modules::{CallError, Module, api};
 use protocol::v1::secret::Reference;
 use tokio::process::Command;
 
-/// Why a secret is not to be had. Never says what it is.
+/// Why a secret is unavailable. The message never contains the secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     #[error("--secret-resolver is not set on this agent")]
@@ -31,14 +31,14 @@ pub enum SecretError {
     Module(#[from] CallError),
 }
 
-/// What knows secrets by their names.
+/// Resolves secret references.
 pub trait SecretResolver: fmt::Debug + Send + Sync {
     fn resolve(&self, reference: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>>;
 }
 
-/// The resolver that an operator names by a path.
+/// Returns the resolver for the path in `--secret-resolver`.
 pub fn resolver(path: Option<PathBuf>) -> io::Result<Box<dyn SecretResolver>> {
-    let Some(path) = path else { return Ok(Box::new(Nobody)) };
+    let Some(path) = path else { return Ok(Box::new(Unconfigured)) };
     if fs::metadata(&path)?.is_dir() {
         Ok(Box::new(Directory(path)))
     } else {
@@ -47,13 +47,13 @@ pub fn resolver(path: Option<PathBuf>) -> io::Result<Box<dyn SecretResolver>> {
 }
 
 #[derive(Debug)]
-struct Nobody;
+struct Unconfigured;
 
 /// A file for each secret: `<name>`, or `<name>/<key>`.
 #[derive(Debug)]
 struct Directory(PathBuf);
 
-/// Run as `<program> <name> [<key>]`, it prints the secret.
+/// A program that prints the secret when run as `<program> <name> [<key>]`.
 #[derive(Debug)]
 struct Program(PathBuf);
 
@@ -64,7 +64,7 @@ impl SecretResolver for Arc<Module> {
     }
 }
 
-impl SecretResolver for Nobody {
+impl SecretResolver for Unconfigured {
     fn resolve(&self, _: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {
         async { Err(SecretError::NoResolver) }.boxed()
     }
@@ -89,7 +89,7 @@ impl SecretResolver for Directory {
 impl SecretResolver for Program {
     fn resolve(&self, reference: Reference) -> BoxFuture<'static, Result<Vec<u8>, SecretError>> {
         let words: Vec<_> = std::iter::once(reference.name).chain(reference.key).collect();
-        // A task chooses the words, and no more of what the program does.
+        // A task chooses these arguments, and must not be able to pass options.
         if words.iter().any(|word| word.starts_with('-')) {
             return async { Err(SecretError::Option) }.boxed();
         }
@@ -107,25 +107,26 @@ mod tests {
 
     async fn check(
         resolver: &dyn SecretResolver,
-        wanted: (&str, Option<&str>),
+        requested: (&str, Option<&str>),
         expected: Result<&str, &str>,
     ) {
-        let reference = Reference { name: wanted.0.to_owned(), key: wanted.1.map(str::to_owned) };
+        let reference =
+            Reference { name: requested.0.to_owned(), key: requested.1.map(str::to_owned) };
         let found = resolver.resolve(reference).await.map_err(|error| error.to_string());
         match (found, expected) {
             (Err(error), Err(text)) => assert!(error.contains(text), "{error}"),
             (found, expected) => {
                 let expected = expected.map(|secret| secret.as_bytes().to_vec());
-                assert_eq!(found, expected.map_err(str::to_owned), "{wanted:?}");
+                assert_eq!(found, expected.map_err(str::to_owned), "{requested:?}");
             }
         }
     }
 
     #[tokio::test]
-    async fn secrets_are_files() {
+    async fn a_directory_resolves_secrets_from_files() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::write(directory.path().join("plain"), "a\n").expect("written");
-        fs::create_dir(directory.path().join("of")).expect("made");
+        fs::create_dir(directory.path().join("of")).expect("created");
         fs::write(directory.path().join("of/key"), "b").expect("written");
         let large = vec![0; 2 << 20];
         fs::write(directory.path().join("large"), large).expect("written");
@@ -139,9 +140,8 @@ mod tests {
         check(&*resolver, ("large", None), Err("cannot read the secret")).await;
     }
 
-    /// gaps 72
     #[tokio::test]
-    async fn secrets_are_printed() {
+    async fn a_program_resolves_secrets_from_its_output() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let program = directory.path().join("resolve");
         let script = "#!/bin/sh\nif [ \"$1\" = moon ]; then echo no $1 >&2; exit 3; fi\nprintf '%s/%s' \"$1\" \"$2\"\n";
@@ -155,8 +155,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_knows_any() {
-        check(&*resolver(None).expect("nobody"), ("a", None), Err("--secret-resolver")).await;
+    async fn without_a_resolver_every_lookup_fails() {
+        check(&*resolver(None).expect("no resolver"), ("a", None), Err("--secret-resolver")).await;
         resolver(Some("/no/such/file".into())).expect_err("it is not there");
     }
 }

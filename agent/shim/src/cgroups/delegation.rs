@@ -21,7 +21,7 @@ pub(super) fn prepare(chain: &[&Path], has_controller: bool) -> Result<(), Strin
             continue;
         }
         if processes.lines().any(|pid| pid == agent) {
-            leaf::step_aside(directory)
+            leaf::move_processes(directory)
                 .map_err(|error| format!("cannot move the agent to a leaf of {path}: {error}"))?;
         } else {
             return Err(format!("cannot use cgroup {path}: it contains other processes"));

@@ -10,7 +10,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::leaf;
 
-/// The number that a file holds; the largest there is for `max`.
+/// Reads a file with one number. `max` becomes `u64::MAX`.
 pub fn number(directory: &Path, file: &str) -> Option<u64> {
     let text = kernel_files::read(directory.join(file)).ok()?;
     match text.trim() {
@@ -19,7 +19,7 @@ pub fn number(directory: &Path, file: &str) -> Option<u64> {
     }
 }
 
-/// A file of lines that each hold a name and a number.
+/// A file of `name value` lines.
 #[derive(Debug, Default)]
 pub struct Numbers(String);
 
@@ -30,53 +30,53 @@ impl Numbers {
 
     pub fn get(&self, name: &str) -> Option<u64> {
         self.0.lines().find_map(|line| {
-            let (known, number) = line.split_once(' ')?;
-            (known == name).then(|| number.trim().parse().ok()).flatten()
+            let (key, number) = line.split_once(' ')?;
+            (key == name).then(|| number.trim().parse().ok()).flatten()
         })
     }
 }
 
-/// For each of `kinds` a number that goes up with each such event that a file of a group stands for (v1), and when the group
-/// goes. Reading sets it back.
+/// Registers one eventfd for each of `kinds` of a v1 event file. It counts those events and the cgroup's removal;
+/// reading resets it.
 pub fn events(directory: &Path, file: &str, kinds: &[&str]) -> io::Result<Vec<EventFd>> {
     let file = fs::File::open(directory.join(file))?;
     let mut control = kernel_files::open_to_write(directory.join("cgroup.event_control"))?;
     let count = |kind| {
         let events = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        let order = format!("{} {} {kind}", events.as_raw_fd(), file.as_raw_fd());
-        control.write_all(order.as_bytes()).map(|()| events)
+        let registration = format!("{} {} {kind}", events.as_raw_fd(), file.as_raw_fd());
+        control.write_all(registration.as_bytes()).map(|()| events)
     };
     kinds.iter().map(count).collect()
 }
 
-/// Pids of the processes of a group, without those of groups below, and those that this one does not see.
+/// Returns the PIDs of a cgroup and its leaf, without child cgroups and processes outside this PID namespace.
 pub fn all_processes(directory: &Path) -> io::Result<Vec<i32>> {
-    Ok([processes(directory)?, processes(&leaf::place(directory))?].concat())
+    Ok([processes(directory)?, processes(&leaf::path(directory))?].concat())
 }
 
-/// The same, without those that have stepped aside.
+/// Returns the PIDs of a cgroup without its leaf.
 pub(super) fn processes(directory: &Path) -> io::Result<Vec<i32>> {
     match kernel_files::read(directory.join("cgroup.procs")) {
         Ok(text) => {
             let pids = text.lines().filter_map(|line| line.trim().parse().ok());
-            // Who is not seen is called 0, which would be ourselves if it were killed.
+            // Processes outside this PID namespace appear as 0, and signalling 0 would hit this process group.
             Ok(pids.filter(|pid| *pid != 0).collect())
         }
-        // removed meanwhile, before the file was opened or after
+        // The cgroup was removed before or after the file was opened.
         Err(error) if is_gone(&error) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }
 
-/// How many processes a group has, with those of all groups below.
+/// Counts the processes of a cgroup and its descendants.
 pub fn count_processes(directory: &Path) -> io::Result<u64> {
     let own = processes(directory)?.len() as u64;
-    directories(directory)?.iter().try_fold(own, |sum, below| Ok(sum + count_processes(below)?))
+    directories(directory)?.iter().try_fold(own, |sum, child| Ok(sum + count_processes(child)?))
 }
 
-/// The groups right below one, of which nothing may be left.
-pub fn directories(above: &Path) -> io::Result<Vec<PathBuf>> {
-    let entries = match fs::read_dir(above) {
+/// Lists the children of a cgroup, which may have been removed.
+pub fn directories(parent: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(parent) {
         Err(error) if is_gone(&error) => return Ok(Vec::new()),
         entries => entries?,
     };
@@ -92,7 +92,7 @@ pub fn directories(above: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Whether an error means that the directory is not there any more.
+/// Returns whether an error means that the cgroup has been removed.
 pub(crate) fn is_gone(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(libc::ENODEV)
 }

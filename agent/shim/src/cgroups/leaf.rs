@@ -13,35 +13,35 @@ use nix::unistd::Pid;
 
 use super::files;
 
-/// Their group. No container can be called that.
+/// Name of the leaf cgroup, which is not a valid container id.
 const NAME: &str = ".own";
-/// How long processes may fork faster than they are moved.
+/// How long to retry while processes fork faster than they are moved.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Where the processes of a group are that have stepped aside.
-pub(super) fn place(directory: &Path) -> PathBuf {
+/// Returns the path of a cgroup's leaf.
+pub(super) fn path(directory: &Path) -> PathBuf {
     directory.join(NAME)
 }
 
-/// Lets the groups in a directory have a controller, whatever runs there.
-pub(super) fn switch_on(directory: &Path, controller: &str) -> io::Result<()> {
+/// Enables a controller for a cgroup's children, moving its processes to the leaf first.
+pub(super) fn enable_controller(directory: &Path, controller: &str) -> io::Result<()> {
     let started = Instant::now();
     loop {
-        step_aside(directory)?;
-        match super::switch_on(directory, controller) {
-            // Some process was forked or has come meanwhile.
-            Err(error) if is_refusal(&error) && started.elapsed() < LIMIT => {}
+        move_processes(directory)?;
+        match super::enable_controller(directory, controller) {
+            // A process was forked or has joined meanwhile.
+            Err(error) if is_internal_process_error(&error) && started.elapsed() < LIMIT => {}
             result => return result,
         }
     }
 }
 
-pub(super) fn step_aside(directory: &Path) -> io::Result<()> {
-    let aside = place(directory);
+pub(super) fn move_processes(directory: &Path) -> io::Result<()> {
+    let leaf = path(directory);
     for pid in files::processes(directory)? {
-        make(&aside)?;
-        match fs::write(aside.join("cgroup.procs"), pid.to_string()) {
-            // It has ended meanwhile.
+        make(&leaf)?;
+        match fs::write(leaf.join("cgroup.procs"), pid.to_string()) {
+            // The process has exited.
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => {}
             result => result?,
         }
@@ -49,7 +49,7 @@ pub(super) fn step_aside(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a group, or finds it there. That above is not made again if it has gone.
+/// Creates a cgroup unless it exists. A removed parent is not created again.
 pub(super) fn make(directory: &Path) -> io::Result<()> {
     match fs::create_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -57,19 +57,19 @@ pub(super) fn make(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Puts a process, of which 0 is this one, into the group that has this entrance, or where the processes of that are now.
-pub(crate) fn enter(entrance: &Path, pid: Pid) -> io::Result<()> {
+/// Moves a process (0 is this one) into the cgroup with this entry file, or into its leaf.
+pub(crate) fn enter(entry_file: &Path, pid: Pid) -> io::Result<()> {
     let pid = pid.to_string();
-    match kernel_files::write(entrance, &pid) {
-        Err(error) if is_refusal(&error) => {
-            let group = entrance.parent().unwrap_or(entrance);
-            kernel_files::write(place(group).join(entrance.file_name().unwrap_or_default()), &pid)
+    match kernel_files::write(entry_file, &pid) {
+        Err(error) if is_internal_process_error(&error) => {
+            let group = entry_file.parent().unwrap_or(entry_file);
+            kernel_files::write(path(group).join(entry_file.file_name().unwrap_or_default()), &pid)
         }
         result => result,
     }
 }
 
-/// Whether the kernel says that a group cannot have both.
-pub(super) fn is_refusal(error: &io::Error) -> bool {
+/// Returns whether the kernel rejected having both processes and children with controllers.
+pub(super) fn is_internal_process_error(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EBUSY | libc::EOPNOTSUPP))
 }

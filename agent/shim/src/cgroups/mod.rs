@@ -29,10 +29,10 @@ use agent_sys::directory_id;
 
 use self::tree::Tree;
 
-/// A part of the kernel that groups hold to something.
+/// A cgroup subsystem (controller).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subsystem {
-    /// First, since what is to be removed has to be killed before.
+    /// First, because a cgroup's processes must be killed before it is removed.
     Freezer,
     Cpu,
     Cpuacct,
@@ -46,7 +46,7 @@ pub enum Subsystem {
 }
 
 impl Subsystem {
-    /// In the order in which they are declared.
+    /// In declaration order.
     pub const ALL: [Self; 10] = [
         Self::Freezer,
         Self::Cpu,
@@ -60,7 +60,7 @@ impl Subsystem {
         Self::PerfEvent,
     ];
 
-    /// What its hierarchy is called in v1.
+    /// Returns the name of its v1 hierarchy.
     fn v1_name(self) -> &'static str {
         match self {
             Self::Freezer => "freezer",
@@ -76,7 +76,7 @@ impl Subsystem {
         }
     }
 
-    /// The controller that has to be switched on in v2; nothing where every group has it.
+    /// Returns the v2 controller to enable, or `None` if every cgroup has the feature.
     fn v2_controller(self) -> Option<&'static str> {
         match self {
             Self::Freezer | Self::Cpuacct | Self::Devices | Self::PerfEvent => None,
@@ -89,8 +89,8 @@ impl Subsystem {
         }
     }
 
-    /// A file that groups have if and only if they hold to this subsystem.
-    fn mark(self, is_unified: bool) -> &'static str {
+    /// Returns a file that a cgroup has if and only if this subsystem applies to it.
+    fn marker_file(self, is_unified: bool) -> &'static str {
         match (self, is_unified) {
             (Self::Freezer, false) => "freezer.state",
             (Self::Freezer, true) => "cgroup.freeze",
@@ -105,16 +105,16 @@ impl Subsystem {
             (Self::Cpuset, _) => "cpuset.cpus",
             (Self::Blkio, false) => "blkio.throttle.io_serviced_recursive",
             (Self::Blkio, true) => "io.stat",
-            // the sizes of pages are in the names of all other files, or there are none
+            // Their other files have page sizes in their names, or do not exist.
             (Self::Hugetlb | Self::PerfEvent, _) => "cgroup.procs",
         }
     }
 }
 
-/// The hierarchies of this machine, and our place in them.
+/// The host's cgroup hierarchies and the agent's cgroup in them.
 #[derive(Debug, Clone)]
 pub struct Cgroups {
-    /// Where each subsystem's hierarchy is, in the order of [`Subsystem::ALL`].
+    /// The mount point of each subsystem, in the order of [`Subsystem::ALL`].
     hierarchies: [PathBuf; 10],
     /// `<root>/<agent>`.
     base: PathBuf,
@@ -122,7 +122,7 @@ pub struct Cgroups {
 }
 
 impl Cgroups {
-    /// Looks where cgroups are mounted. Nothing is made yet. Errors say in words what is missing.
+    /// Finds the mounted hierarchies without creating anything.
     pub fn find(mount: &Path, root: &str, work_dir: &Path) -> Result<Self, String> {
         let is_unified = mount.join("cgroup.controllers").exists();
         let has_any = is_unified
@@ -139,15 +139,15 @@ impl Cgroups {
                 return mount.to_owned();
             }
             let mount = mount.join(subsystem.v1_name());
-            // subsystems that are mounted together have links to one directory
+            // Co-mounted subsystems are symlinks to one directory.
             mount.canonicalize().unwrap_or(mount)
         };
         let hierarchies = Subsystem::ALL.map(hierarchy);
         Ok(Self { hierarchies, base: Path::new(root).join(agent), is_unified })
     }
 
-    /// Makes our place, and shows that its agent runs for as long as the file is open. Waits for an agent that is just
-    /// removing what it takes for abandoned.
+    /// Creates the agent's cgroup and locks it while the returned file is open. Waits for another agent that is
+    /// removing it as abandoned.
     pub fn hold(&self) -> io::Result<File> {
         let top = self.top(Subsystem::Freezer);
         loop {
@@ -157,8 +157,8 @@ impl Cgroups {
                 held => held?,
             };
             held.lock()?;
-            let is_there = |now: File| Ok(now.metadata()?.ino() == held.metadata()?.ino());
-            if lock_of(&top).and_then(is_there).unwrap_or(false) {
+            let is_same_file = |now: File| Ok(now.metadata()?.ino() == held.metadata()?.ino());
+            if lock_of(&top).and_then(is_same_file).unwrap_or(false) {
                 return Ok(held);
             }
         }
@@ -168,8 +168,7 @@ impl Cgroups {
         self.is_unified
     }
 
-    /// Makes our place in a subsystem's hierarchy, and proves by it that the subsystem can be used.
-    /// Errors say in words what is missing.
+    /// Creates the agent's cgroup in a subsystem's hierarchy, which also verifies that the subsystem is usable.
     pub fn open(&self, subsystem: Subsystem) -> Result<(), String> {
         let hierarchy = self.hierarchy(subsystem);
         if !hierarchy.join("cgroup.procs").exists() {
@@ -179,8 +178,10 @@ impl Cgroups {
         let base = self.top(subsystem);
         fs::create_dir_all(&base)
             .map_err(|error| format!("cannot create cgroup {}: {error}", base.display()))?;
-        let mut chain: Vec<_> =
-            base.ancestors().take_while(|above| above.starts_with(hierarchy)).collect();
+        let mut chain: Vec<_> = base
+            .ancestors()
+            .take_while(|parent_cgroup| parent_cgroup.starts_with(hierarchy))
+            .collect();
         chain.reverse();
         if self.is_unified {
             delegation::prepare(&chain, subsystem.v2_controller().is_some())?;
@@ -194,7 +195,7 @@ impl Cgroups {
             && let Some(controller) = subsystem.v2_controller()
         {
             for directory in chain {
-                switch_on(directory, controller).map_err(|error| {
+                enable_controller(directory, controller).map_err(|error| {
                     let directory = directory.display();
                     format!("cannot enable controller {controller} in {directory}: {error}")
                 })?;
@@ -203,7 +204,7 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Where all of ours is in a subsystem's hierarchy.
+    /// Returns the agent's cgroup in a subsystem's hierarchy.
     pub fn top(&self, subsystem: Subsystem) -> PathBuf {
         self.hierarchy(subsystem).join(&self.base)
     }
@@ -212,60 +213,61 @@ impl Cgroups {
         &self.hierarchies[subsystem as usize]
     }
 
-    /// The container's own directory, whether it exists or not.
+    /// Returns the path of the container's cgroup, which need not exist.
     pub fn directory(&self, subsystem: Subsystem, container_id: &str) -> PathBuf {
         let top = self.top(subsystem);
         container_id::path(container_id).fold(top, |directory, part| directory.join(part))
     }
 
-    /// The directory whose limits hold for the container: its own, or that of what it lives in if only
-    /// that has any. Nothing if there is neither.
-    pub fn place(&self, subsystem: Subsystem, container_id: &str) -> Option<PathBuf> {
+    /// Returns the cgroup whose limits apply to the container: its own, or its parent's if only that has limits.
+    pub fn limiting(&self, subsystem: Subsystem, container_id: &str) -> Option<PathBuf> {
         let own = self.own(subsystem, container_id);
         let Some(parent) = container_id::parent(container_id) else { return own };
-        let mark = subsystem.mark(self.is_unified);
-        let is_limited = |own: &PathBuf| files::number(own, mark) != Some(u64::MAX);
+        let marker_file = subsystem.marker_file(self.is_unified);
+        let is_limited = |own: &PathBuf| files::number(own, marker_file) != Some(u64::MAX);
         own.clone().filter(is_limited).or_else(|| self.own(subsystem, parent)).or(own)
     }
 
-    /// The container's own directory, if its limits may change. In v2 those of one in another never do,
-    /// and one that shares the limits of all has files for its own as soon as another there has some.
+    /// Returns the container's cgroup if its limits may change. On v2, those of nested containers never do, and one
+    /// that shares its parent's limits has the files as soon as a sibling has its own.
     pub fn resizable(&self, subsystem: Subsystem, container_id: &str) -> Option<PathBuf> {
         let is_fixed = self.is_unified && container_id::parent(container_id).is_some();
         self.own(subsystem, container_id).filter(|_| !is_fixed)
     }
 
-    /// The container's own directory, if that holds to the subsystem.
+    /// Returns the container's cgroup if the subsystem applies to it.
     pub fn own(&self, subsystem: Subsystem, container_id: &str) -> Option<PathBuf> {
         let directory = self.directory(subsystem, container_id);
-        directory.join(subsystem.mark(self.is_unified)).exists().then_some(directory)
+        directory.join(subsystem.marker_file(self.is_unified)).exists().then_some(directory)
     }
 
-    /// Makes a directory for a container that has limits of its own, so that they can be set.
+    /// Creates the cgroup of a container with its own limits, including missing parents.
     pub fn make(&self, subsystem: Subsystem, container_id: &str) -> io::Result<PathBuf> {
         match self.make_within(subsystem, container_id) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            made => return made,
+            created => return created,
         }
-        let above = container_id::parent(container_id);
-        fs::create_dir_all(above.map_or(self.top(subsystem), |it| self.directory(subsystem, it)))?;
+        let parent_cgroup = container_id::parent(container_id);
+        fs::create_dir_all(
+            parent_cgroup.map_or(self.top(subsystem), |it| self.directory(subsystem, it)),
+        )?;
         self.make_within(subsystem, container_id)
     }
 
-    /// The same in a container that has processes. One that has ended gets no new directory, which nobody would remove.
+    /// Creates a cgroup inside a running parent. A terminated parent's is not created again, since nothing would remove
+    /// it.
     pub fn make_within(&self, subsystem: Subsystem, container_id: &str) -> io::Result<PathBuf> {
         if let Some(parent) = container_id::parent(container_id).filter(|_| self.is_unified)
             && let Some(controller) = subsystem.v2_controller()
         {
-            leaf::switch_on(&self.directory(subsystem, parent), controller)?;
+            leaf::enable_controller(&self.directory(subsystem, parent), controller)?;
         }
         let directory = self.directory(subsystem, container_id);
         leaf::make(&directory)?;
         Ok(directory)
     }
 
-    /// The directory into which the processes go of a container that shares the limits of what it
-    /// lives in. In v2 it is one of its own, without limits.
+    /// Creates the cgroup for a container that shares its parent's limits. On v2 it is a child without limits.
     pub fn make_shared(&self, subsystem: Subsystem, container_id: &str) -> io::Result<PathBuf> {
         let parent = container_id::parent(container_id).unwrap_or(container_id);
         let id = if self.is_unified { container_id } else { parent };
@@ -274,51 +276,51 @@ impl Cgroups {
         Ok(directory)
     }
 
-    /// The file of a directory by which a process with one thread enters it, by writing `0`.
+    /// Returns the file to which a single-threaded process writes `0` to enter a cgroup.
     ///
-    /// In v1 that is `tasks`: a thread that moves itself alone does not have to wait until nobody
-    /// forks on the whole machine, which takes longer than all the rest of a launch.
-    pub fn entrance(&self, directory: &Path) -> PathBuf {
+    /// On v1 that is `tasks`: moving one thread avoids the host-wide fork lock, which takes longer than the rest of a
+    /// launch.
+    pub fn entry_file(&self, directory: &Path) -> PathBuf {
         directory.join(if self.is_unified { "cgroup.procs" } else { "tasks" })
     }
 
-    /// The processes of a container as one, to be killed.
+    /// Returns the cgroup through which all of a container's processes are killed.
     pub fn tree(&self, container_id: &str) -> Tree {
         Tree::new(self.directory(Subsystem::Freezer, container_id), self.is_unified)
     }
 
-    /// Removes what a container that has ended has left in all hierarchies.
+    /// Removes a terminated container's cgroups from all hierarchies.
     pub fn remove(&self, container_id: &str) -> io::Result<()> {
         Subsystem::ALL
             .iter()
             .try_for_each(|subsystem| sweep::remove(&self.directory(*subsystem, container_id)))
     }
 
-    /// Removes our place if it is empty: an agent that ends leaves its containers, and nothing else.
+    /// Removes the agent's cgroups if they are empty, so that only containers outlive the agent.
     pub fn leave(&self) {
         for top in Subsystem::ALL.map(|subsystem| self.top(subsystem)) {
-            // Not empty, or not there: either is fine.
+            // Fails harmlessly if the cgroup is in use or missing.
             let _ = fs::remove_dir(&top);
             let _ = top.parent().map(fs::remove_dir);
         }
     }
 }
 
-/// The file by which the place of an agent is held. Whoever can open it could do that, so others cannot.
+/// Opens the lock file of an agent's cgroup. It is private, because any user that can open it could lock it.
 fn lock_of(top: &Path) -> io::Result<File> {
     let lock = top.join("cgroup.procs");
     fs::set_permissions(&lock, Permissions::from_mode(0o600))?;
     File::open(lock)
 }
 
-/// Has all groups of the last directory, and that itself, begin with the processors and memory of the first (v1, where
-/// a group has none at first, and can hold no process).
+/// Makes the last cgroup of `chain` and its children inherit the CPUs and memory nodes of the first. A new v1 cpuset is
+/// empty and cannot hold processes.
 fn inherit_cpuset(chain: &[&Path]) -> io::Result<()> {
     for pair in chain.windows(2) {
-        let [above, directory] = pair else { continue };
+        let [parent_cgroup, directory] = pair else { continue };
         for file in ["cpuset.cpus", "cpuset.mems"] {
             if fs::read_to_string(directory.join(file))?.trim().is_empty() {
-                fs::write(directory.join(file), fs::read_to_string(above.join(file))?)?;
+                fs::write(directory.join(file), fs::read_to_string(parent_cgroup.join(file))?)?;
             }
         }
         fs::write(directory.join("cgroup.clone_children"), "1")?;
@@ -326,18 +328,18 @@ fn inherit_cpuset(chain: &[&Path]) -> io::Result<()> {
     Ok(())
 }
 
-/// Lets the groups in a directory have a controller (v2), and returns when they have it.
-fn switch_on(directory: &Path, controller: &str) -> io::Result<()> {
+/// Enables a v2 controller for a cgroup's children, and returns once they have its files.
+fn enable_controller(directory: &Path, controller: &str) -> io::Result<()> {
     let file = directory.join("cgroup.subtree_control");
-    let is_on = || {
-        let on = fs::read_to_string(&file).unwrap_or_default();
-        on.split_whitespace().any(|on| on == controller)
+    let is_enabled = || {
+        let enabled = fs::read_to_string(&file).unwrap_or_default();
+        enabled.split_whitespace().any(|enabled| enabled == controller)
     };
-    // Even if it is on: the kernel says so before the groups have their files, and has who writes wait
-    // for them.
+    // Writes even if it is enabled: the kernel lists the controller before the files exist, but blocks writers until
+    // then.
     match fs::write(&file, format!("+{controller}")) {
-        // Above us nothing may be ours to change.
-        Err(error) if leaf::is_refusal(&error) || !is_on() => Err(error),
+        // The agent may lack permission to change its ancestors.
+        Err(error) if leaf::is_internal_process_error(&error) || !is_enabled() => Err(error),
         _ => Ok(()),
     }
 }

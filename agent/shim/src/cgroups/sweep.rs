@@ -14,25 +14,24 @@ use nix::unistd::Pid;
 
 use super::{Cgroups, Subsystem, files, leaf, lock_of};
 
-/// How long the kernel may take to see that a group's last process has gone.
-const BUSY_LIMIT: Duration = Duration::from_secs(10);
-/// Pause between two tries.
-const PAUSE: Duration = Duration::from_millis(1);
+/// How long the kernel may take to release a cgroup after its last process has exited.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Removes a directory with those below it, from which all processes have gone. One that is not
-/// there is fine.
+/// Recursively removes a cgroup without processes. A missing cgroup is not an error.
 pub(super) fn remove(directory: &Path) -> io::Result<()> {
     let started = Instant::now();
     loop {
         match fs::remove_dir(directory) {
             Err(error) if files::is_gone(&error) => return Ok(()),
             Err(error)
-                if error.raw_os_error() == Some(libc::EBUSY) && started.elapsed() < BUSY_LIMIT =>
+                if error.raw_os_error() == Some(libc::EBUSY)
+                    && started.elapsed() < BUSY_TIMEOUT =>
             {
                 let below = files::directories(directory)?;
                 below.iter().try_for_each(|below| remove(below))?;
                 if below.is_empty() {
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(RETRY_INTERVAL);
                 }
             }
             Err(error) => {
@@ -44,39 +43,38 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether this is the cgroup of a container, or of the one that it lives in.
+/// Returns whether `directory` is the cgroup of a container's top-level ancestor.
 fn is_within(container_id: &str, directory: &Path) -> bool {
     container_id::path(container_id).next().is_some_and(|outermost| directory.ends_with(outermost))
 }
 
 impl Cgroups {
-    /// Ends and removes all that is ours but no container of `known`, in every hierarchy that there
-    /// is.
+    /// Kills and removes the agent's cgroups that belong to no `known` container, in every hierarchy.
     pub fn remove_unknown(&self, known: &BTreeSet<String>) -> io::Result<()> {
-        let wanted: BTreeSet<PathBuf> = known
+        let retained: BTreeSet<PathBuf> = known
             .iter()
             .flat_map(|id| successors(Some(id.as_str()), |id| container_id::parent(id)))
             .map(|id| container_id::path(id).collect())
             .collect();
         for subsystem in Subsystem::ALL {
             let top = self.top(subsystem);
-            self.remove_others(&wanted, &top, &top)?;
+            self.remove_others(&retained, &top, &top)?;
         }
         Ok(())
     }
 
     fn remove_others(
         &self,
-        wanted: &BTreeSet<PathBuf>,
+        retained: &BTreeSet<PathBuf>,
         top: &Path,
-        above: &Path,
+        parent_cgroup: &Path,
     ) -> io::Result<()> {
-        for directory in files::directories(above)? {
-            if directory == leaf::place(above) {
+        for directory in files::directories(parent_cgroup)? {
+            if directory == leaf::path(parent_cgroup) {
                 continue;
             }
-            if directory.strip_prefix(top).is_ok_and(|name| wanted.contains(name)) {
-                self.remove_others(wanted, top, &directory)?;
+            if directory.strip_prefix(top).is_ok_and(|name| retained.contains(name)) {
+                self.remove_others(retained, top, &directory)?;
                 continue;
             }
             tracing::warn!(cgroup = %directory.display(), "removing unknown cgroup");
@@ -86,37 +84,37 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Ends and removes what agents have left that are gone for good: places that no agent holds, and in which none of
-    /// the containers is that `living` names.
+    /// Kills and removes the cgroups of agents that are gone: those that are unlocked and contain no container that
+    /// `living` returns.
     pub fn remove_abandoned(&self, living: fn() -> BTreeSet<String>) -> io::Result<()> {
         let root = self.base.parent().unwrap_or(&self.base);
-        for place in files::directories(&self.hierarchy(Subsystem::Freezer).join(root))? {
-            let name = place.file_name().unwrap_or_default();
+        for cgroup in files::directories(&self.hierarchy(Subsystem::Freezer).join(root))? {
+            let name = cgroup.file_name().unwrap_or_default();
             if !directory_id::is_identity(&name.to_string_lossy()) {
                 continue;
             }
-            // Ours is held as well, and that of an agent which starts now is until this is over.
-            let held = lock_of(&place)?;
+            // This agent's cgroup is locked too. An agent that starts now waits for this lock.
+            let held = lock_of(&cgroup)?;
             if held.try_lock().is_err() {
                 continue;
             }
-            let places = Subsystem::ALL.map(|it| self.hierarchy(it).join(root).join(name));
-            let containers = places.iter().map(|place| files::directories(place));
+            let cgroups = Subsystem::ALL.map(|it| self.hierarchy(it).join(root).join(name));
+            let containers = cgroups.iter().map(|cgroup| files::directories(cgroup));
             let containers: Vec<_> = containers.collect::<io::Result<Vec<_>>>()?.concat();
             let living = living();
             if containers.iter().any(|it| living.iter().any(|id| is_within(id, it))) {
                 continue;
             }
-            tracing::warn!(cgroup = %place.display(), "removing cgroups abandoned by another agent");
-            for place in places {
-                self.end(&place)?;
-                remove(&place)?;
+            tracing::warn!(cgroup = %cgroup.display(), "removing cgroups abandoned by another agent");
+            for cgroup in cgroups {
+                self.end(&cgroup)?;
+                remove(&cgroup)?;
             }
         }
         Ok(())
     }
 
-    /// Ends the processes in a directory of any hierarchy and in those below it.
+    /// Kills the processes of a cgroup and its descendants, in any hierarchy.
     fn end(&self, directory: &Path) -> io::Result<()> {
         for below in files::directories(directory)? {
             self.end(&below)?;
@@ -128,14 +126,14 @@ impl Cgroups {
         let started = Instant::now();
         loop {
             let processes = files::processes(directory)?;
-            if processes.is_empty() || started.elapsed() > BUSY_LIMIT {
+            if processes.is_empty() || started.elapsed() > BUSY_TIMEOUT {
                 return Ok(());
             }
             for pid in processes {
-                // one that has ended meanwhile needs no signal
+                // The process may have exited meanwhile.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
 }

@@ -4,10 +4,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Where systemd has its cgroups, whatever else is mounted.
+/// The mount point of systemd's cgroups, regardless of `--cgroups-hierarchy`.
 const MOUNT: &str = "/sys/fs/cgroup";
 
-/// Takes a process, and all that it will fork, out of the service that it belongs to, if it belongs to one.
+/// Moves a process, and so its future children, out of its systemd service, if it is in one.
 pub(crate) fn leave(pid: u32) -> io::Result<()> {
     let mount = Path::new(MOUNT);
     let is_unified = mount.join("cgroup.controllers").exists();
@@ -16,7 +16,7 @@ pub(crate) fn leave(pid: u32) -> io::Result<()> {
     roots.try_for_each(|root| fs::write(mount.join(root).join("cgroup.procs"), pid.to_string()))
 }
 
-/// The hierarchies by which systemd knows services, as far as a process with these cgroups is in one there. In v1 there may
+/// Returns the hierarchies in which systemd tracks a process with these cgroups as part of a service. On v1 there may
 /// be two.
 fn hierarchies(cgroups: &str, is_unified: bool) -> impl Iterator<Item = PathBuf> {
     cgroups.lines().filter_map(move |line| {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Hierarchies as directories, and the agent's place below them.
+/// Returns plain directories that imitate the hierarchies, and the agent's path in them.
 fn fake(is_unified: bool) -> (tempfile::TempDir, Cgroups, String) {
     let mount = tempfile::tempdir().expect("a temporary directory");
     let tops: Vec<PathBuf> = if is_unified {
@@ -12,7 +12,7 @@ fn fake(is_unified: bool) -> (tempfile::TempDir, Cgroups, String) {
         ["cpu", "cpuacct", "memory"].map(|name| mount.path().join(name)).to_vec()
     };
     for top in tops {
-        fs::create_dir_all(&top).expect("made");
+        fs::create_dir_all(&top).expect("created");
         fs::write(top.join("cgroup.procs"), "").expect("written");
     }
     let cgroups = Cgroups::find(mount.path(), "mesos", mount.path()).expect("found");
@@ -22,7 +22,7 @@ fn fake(is_unified: bool) -> (tempfile::TempDir, Cgroups, String) {
 }
 
 #[test]
-fn each_container_has_its_place_below_that_of_its_agent() {
+fn container_cgroups_are_below_their_agents() {
     let (mount, cgroups, agent) = fake(false);
     let memory = mount.path().join("memory").join(&agent);
     assert_eq!(cgroups.directory(Subsystem::Memory, "p"), memory.join("p"));
@@ -32,53 +32,53 @@ fn each_container_has_its_place_below_that_of_its_agent() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_the_missing_subsystem() {
     let (_mount, cgroups, _) = fake(false);
     let error = cgroups.open(Subsystem::Pids).expect_err("not mounted");
     assert!(error.contains("pids is not mounted"), "{error}");
     cgroups.open(Subsystem::Memory).expect("mounted");
-    let nothing = tempfile::tempdir().expect("a temporary directory");
-    let error = Cgroups::find(nothing.path(), "mesos", nothing.path()).expect_err("no cgroups");
+    let open_null = tempfile::tempdir().expect("a temporary directory");
+    let error = Cgroups::find(open_null.path(), "mesos", open_null.path()).expect_err("no cgroups");
     assert!(error.contains("no cgroups are mounted"), "{error}");
 }
 
 #[test]
-fn those_who_share_are_where_their_parent_is() {
+fn sharing_containers_use_their_parents_cgroup() {
     let (_mount, cgroups, _) = fake(false);
-    let parent = cgroups.make(Subsystem::Memory, "p").expect("made");
-    assert_eq!(cgroups.place(Subsystem::Memory, "p.c"), None, "it holds to nothing yet");
+    let parent = cgroups.make(Subsystem::Memory, "p").expect("created");
+    assert_eq!(cgroups.limiting(Subsystem::Memory, "p.c"), None, "no limit is set yet");
     fs::write(parent.join("memory.limit_in_bytes"), "1").expect("written");
-    assert_eq!(cgroups.make_shared(Subsystem::Memory, "p.c").expect("made"), parent);
-    assert_eq!(cgroups.place(Subsystem::Memory, "p.c"), Some(parent));
-    let own = cgroups.make(Subsystem::Memory, "p.d").expect("made");
+    assert_eq!(cgroups.make_shared(Subsystem::Memory, "p.c").expect("created"), parent);
+    assert_eq!(cgroups.limiting(Subsystem::Memory, "p.c"), Some(parent));
+    let own = cgroups.make(Subsystem::Memory, "p.d").expect("created");
     fs::write(own.join("memory.limit_in_bytes"), "1").expect("written");
-    assert_eq!(cgroups.place(Subsystem::Memory, "p.d"), Some(own.clone()));
+    assert_eq!(cgroups.limiting(Subsystem::Memory, "p.d"), Some(own.clone()));
     assert_eq!(cgroups.own(Subsystem::Memory, "p.d"), Some(own));
 }
 
-/// As the kernel has it in v2 once one container in another has limits of its own.
+/// On v2, all siblings get the limit files once one has its own limits.
 #[test]
-fn those_who_share_have_no_limits_though_they_have_the_files() {
+fn unlimited_v2_children_use_their_parents_limits() {
     let (_mount, cgroups, _) = fake(true);
     let group = |id: &str, limit: &str| {
         let directory = cgroups.directory(Subsystem::Memory, id);
-        fs::create_dir_all(&directory).expect("made");
+        fs::create_dir_all(&directory).expect("created");
         fs::write(directory.join("memory.max"), limit).expect("written");
         directory
     };
     let (parent, own) = (group("p", "3"), group("p.apart", "1"));
     group("p.shares", "max");
-    assert_eq!(cgroups.place(Subsystem::Memory, "p.shares"), Some(parent.clone()));
+    assert_eq!(cgroups.limiting(Subsystem::Memory, "p.shares"), Some(parent.clone()));
     assert_eq!(cgroups.resizable(Subsystem::Memory, "p.shares"), None);
-    assert_eq!(cgroups.place(Subsystem::Memory, "p.apart"), Some(own));
+    assert_eq!(cgroups.limiting(Subsystem::Memory, "p.apart"), Some(own));
     assert_eq!(cgroups.resizable(Subsystem::Memory, "p"), Some(parent));
     let free = group("free", "max");
-    assert_eq!(cgroups.place(Subsystem::Memory, "free"), Some(free));
+    assert_eq!(cgroups.limiting(Subsystem::Memory, "free"), Some(free));
 }
 
-/// In v1 who is frozen does not die, nor does who lives in a frozen container.
+/// On v1, frozen processes cannot die, including those of nested containers.
 #[test]
-fn a_killer_that_was_killed_leaves_nobody_frozen() {
+fn a_cgroup_left_frozen_is_thawed() {
     let group = tempfile::tempdir().expect("a temporary directory");
     let state = group.path().join("freezer.state");
     fs::write(&state, "FROZEN").expect("written");
@@ -94,7 +94,7 @@ fn the_agent_leaves_a_delegated_cgroup_before_enabling_controllers() {
     fs::write(unit.join("cgroup.type"), "domain\n").expect("written");
     fs::write(unit.join("cgroup.procs"), &pid).expect("written");
     cgroups.open(Subsystem::Cpu).expect("usable");
-    assert_eq!(fs::read_to_string(leaf::place(&unit).join("cgroup.procs")).expect("a leaf"), pid);
+    assert_eq!(fs::read_to_string(leaf::path(&unit).join("cgroup.procs")).expect("a leaf"), pid);
     fs::write(mount.path().join(agent).join("cgroup.type"), "domain invalid\n").expect("written");
     assert!(cgroups.open(Subsystem::Freezer).expect_err("unusable").contains("domain invalid"));
 }

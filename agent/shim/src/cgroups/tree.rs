@@ -12,15 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{files, sweep};
 
-/// How long one round waits for processes to freeze. Those that sleep in the kernel take longer, and
-/// fork nothing meanwhile.
-const FREEZE_LIMIT: Duration = Duration::from_millis(100);
-/// Pause between two looks.
-const PAUSE: Duration = Duration::from_millis(1);
-/// How long the end of all processes is waited for.
-const END_LIMIT: Duration = Duration::from_secs(10);
+/// How long one round waits for processes to freeze. Those that sleep in the kernel take longer, but cannot fork
+/// meanwhile.
+const FREEZE_TIMEOUT: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Maximum wait for all processes to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A cgroup that all processes of one container are in.
+/// The cgroup that contains all processes of one container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tree {
     directory: PathBuf,
@@ -36,21 +35,21 @@ impl Tree {
         &self.directory
     }
 
-    /// That of a container which lives in this one, beside its processes.
+    /// Returns the child cgroup for a nested container.
     pub fn within(&self, own: &str) -> Self {
         Self { directory: self.directory.join(own), is_unified: self.is_unified }
     }
 
-    /// Whether no process is left.
+    /// Returns whether no process is left.
     pub fn is_empty(&self) -> bool {
         files::all_processes(&self.directory).is_ok_and(|processes| processes.is_empty())
     }
 
-    /// Sends SIGKILL to all processes at once. What forks just then may be left for another round.
+    /// Sends SIGKILL to all processes at once. A concurrent fork may need another round.
     pub fn kill(&self) -> io::Result<()> {
         if self.is_unified {
             match fs::write(self.directory.join("cgroup.kill"), "1") {
-                // before Linux 5.14
+                // The file exists since Linux 5.14.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 result => return result,
             }
@@ -58,7 +57,7 @@ impl Tree {
         self.kill_frozen()
     }
 
-    /// Kills processes that cannot fork meanwhile, since they are frozen.
+    /// Freezes the processes, so that they cannot fork, and kills them.
     fn kill_frozen(&self) -> io::Result<()> {
         let freezer = FreezerController::new(self.directory.clone(), self.is_unified);
         if !self.directory.exists() {
@@ -67,39 +66,39 @@ impl Tree {
         freezer.freeze().map_err(io::Error::other)?;
         let started = Instant::now();
         while matches!(freezer.state(), Ok(FreezerState::Freezing))
-            && started.elapsed() < FREEZE_LIMIT
+            && started.elapsed() < FREEZE_TIMEOUT
         {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let processes = files::all_processes(&self.directory);
         for pid in processes.iter().flatten() {
-            // one that has ended meanwhile needs no signal
+            // The process may have exited meanwhile.
             let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
         }
-        // In v1 the frozen do not even die.
+        // On v1, frozen processes do not die until they are thawed.
         freezer.thaw().map_err(io::Error::other)?;
         processes.map(drop)
     }
 
-    /// Removes it, once no process is left.
+    /// Removes the cgroup once no process is left.
     pub fn remove(&self) -> io::Result<()> {
         sweep::remove(&self.directory)
     }
 
-    /// Kills until no process is left. False if some do not end, such as those that wait for a dead
+    /// Kills until no process is left. Returns false if some do not exit, for example because they wait for a dead
     /// disk.
     pub fn end(&self) -> bool {
-        // Who was itself killed while it did this has left them frozen, and with them all that live in there.
+        // A previous killer that was itself killed may have left the cgroup and its descendants frozen.
         let _ = FreezerController::new(self.directory.clone(), self.is_unified).thaw();
         let started = Instant::now();
         while !self.is_empty() {
-            if started.elapsed() > END_LIMIT {
+            if started.elapsed() > EXIT_TIMEOUT {
                 return false;
             }
             if let Err(error) = self.kill() {
                 tracing::warn!(cgroup = %self.directory.display(), %error, "cannot kill cgroup");
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         }
         true
     }

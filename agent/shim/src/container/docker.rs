@@ -12,7 +12,7 @@ use nix::unistd::{fchownat, symlinkat};
 use serde::{Deserialize, Serialize};
 
 use super::mounts::{self, HARDENED, attach};
-use super::program::say;
+use super::program::context;
 
 /// The part of a spec that gives a container the semantics of `docker run`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ impl DockerSpec {
     pub(super) fn apply_sysctls(&self) -> Result<(), String> {
         self.sysctls.iter().try_for_each(|(file, value)| {
             kernel_files::write(file, value)
-                .map_err(say(&format!("cannot set sysctl {}", file.display())))
+                .map_err(context(&format!("cannot set sysctl {}", file.display())))
         })
     }
 
@@ -57,7 +57,7 @@ impl DockerSpec {
             Err(error) if error.raw_os_error() == Some(libc::ENODEV) => {}
             queues => queues
                 .and_then(|it| attach(&it, root.make_directory(Path::new("/dev/mqueue"))?))
-                .map_err(say("cannot mount /dev/mqueue"))?,
+                .map_err(context("cannot mount /dev/mqueue"))?,
         }
         // Best effort: the image may have these files already, or be on a read-only backend.
         let _ = root.make_file(Path::new("/.dockerenv"));
@@ -67,18 +67,18 @@ impl DockerSpec {
         for device in &self.devices {
             device
                 .create(root)
-                .map_err(say(&format!("cannot create {}", device.path.display())))?;
+                .map_err(context(&format!("cannot create {}", device.path.display())))?;
         }
         for path in &self.anonymous_volumes {
             let create = || {
                 let directory = root.make_directory(path)?;
                 if is_read_only {
-                    attach(&mounts::again(&directory, true)?, &directory)
+                    attach(&mounts::clone_tree(&directory, true)?, &directory)
                 } else {
                     Ok(())
                 }
             };
-            create().map_err(say(&format!("cannot create volume {}", path.display())))?;
+            create().map_err(context(&format!("cannot create volume {}", path.display())))?;
         }
         Ok(())
     }

@@ -20,24 +20,24 @@ use rustix::mount::MountAttrFlags;
 use serde::{Deserialize, Serialize};
 
 use super::mounts::{self, HARDENED, attach};
-use super::namespaces::mount_processes;
-use super::program::say;
+use super::namespaces::mount_proc;
+use super::program::context;
 use super::streams::ChildStreams;
 
-/// Where containers with an image find their sandbox.
+/// The default sandbox path in an image.
 pub const SANDBOX: &str = "/mnt/mesos/sandbox";
-/// Among a container's changes: the top of an overlay, or the copy of all.
+/// Subdirectories of a container's writable layer: the overlay's upper directory, and the full copy.
 const UPPER: &str = "upper";
 const COPY: &str = "copy";
-/// From the directory of layers to one more, the lowest of all images: places at which something is mounted in every
-/// container. Those that an image lacks would have to be made for each container, and removed with it.
+/// Path from the layer store to a base layer below all images. It has the mount points that every container needs,
+/// which would otherwise be created and removed per container.
 const BASE: &str = "../base";
-/// From there to where images are mounted.
+/// Path from the layer store to the mount point of images.
 const MERGED: &str = "../merged";
-/// How many layers are mounted by their own names, of 32 letters each.
+/// Maximum number of layers that are mounted by their own 32-character names.
 const NAMED_LAYERS_MAX: usize = 60;
 const NULL: (&str, (u64, u64)) = ("null", (1, 3));
-/// Devices that every container has, with their numbers.
+/// The devices of every container, with their numbers.
 const DEVICES: [(&str, (u64, u64)); 6] = [
     ("full", (1, 7)),
     NULL,
@@ -46,7 +46,7 @@ const DEVICES: [(&str, (u64, u64)); 6] = [
     ("urandom", (1, 9)),
     ("zero", (1, 5)),
 ];
-/// Links in `/dev`, and where they lead.
+/// The symlinks in `/dev` and their targets.
 const LINKS: [(&str, &str); 5] = [
     ("fd", "/proc/self/fd"),
     ("stdin", "/proc/self/fd/0"),
@@ -54,7 +54,7 @@ const LINKS: [(&str, &str); 5] = [
     ("stderr", "/proc/self/fd/2"),
     ("ptmx", "pts/ptmx"),
 ];
-/// What the kernel tells of the whole machine, and no container has to know.
+/// Host-wide kernel information that is hidden from containers.
 const MASKED: [&str; 8] = [
     "/proc/acpi",
     "/proc/kcore",
@@ -65,11 +65,11 @@ const MASKED: [&str; 8] = [
     "/proc/timer_list",
     "/sys/firmware",
 ];
-/// What containers may read of the machine, and not change.
+/// Host-wide kernel files that containers may only read.
 const READ_ONLY: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// How an image's files become those of a container.
+/// How a container's root filesystem is provisioned from an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ValueEnum)]
 pub enum Backend {
     /// Stack the layers and a writable layer with overlayfs.
@@ -81,16 +81,16 @@ pub enum Backend {
     Bind,
 }
 
-/// Makes what all images need beside the directory of their layers.
+/// Creates the layer store, the base layer and the mount point of images.
 pub fn prepare(layers: &Path) -> io::Result<()> {
     for directory in [layers, &layers.join(BASE), &layers.join(MERGED)] {
         fs::create_dir_all(directory)?;
     }
-    make_places(&layers.join(BASE))
+    create_mount_points(&layers.join(BASE))
 }
 
-/// Makes the places at which something is mounted in every container.
-pub fn make_places(root: &Path) -> io::Result<()> {
+/// Creates the mount points that every container needs.
+pub fn create_mount_points(root: &Path) -> io::Result<()> {
     let root = Root::open(root)?;
     for directory in ["/dev", "/proc", "/sys", SANDBOX] {
         root.make_directory(Path::new(directory))?;
@@ -103,32 +103,33 @@ pub fn make_places(root: &Path) -> io::Result<()> {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageRoot {
-    /// Directory of all layers.
+    /// The layer store.
     pub store: PathBuf,
-    /// Names in there, the lowest first.
+    /// Directory names in the store, lowest first.
     pub layers: Vec<String>,
-    /// The container's own directory, for what it changes.
+    /// The directory of the container's writable layer.
     pub changes: PathBuf,
     #[serde(default)]
     pub backend: Backend,
 }
 
 impl ImageRoot {
-    /// What is to be copied before it can be mounted, and where to.
+    /// Returns the source and destination of the copy that must precede mounting, if any.
     pub fn copied(&self) -> Option<(PathBuf, PathBuf)> {
-        (self.backend == Backend::Copy).then(|| (self.whole(), self.changes.join(COPY)))
+        (self.backend == Backend::Copy).then(|| (self.flattened(), self.changes.join(COPY)))
     }
 
-    /// The directory that holds all of it, if no layers are to be stacked.
-    fn whole(&self) -> PathBuf {
+    /// Returns the flattened image's directory, for backends other than overlay.
+    fn flattened(&self) -> PathBuf {
         self.store.join(self.layers.first().map_or("", String::as_str))
     }
 
-    /// Mounts it for a moment, and errors unless these files are hidden and that one can be removed.
-    pub fn try_out(self, hidden: &[&str], removed: &str) -> Result<(), String> {
-        with_own_mounts(|| {
+    /// Mounts the image temporarily, and fails unless the `hidden` files are absent and `removed` can be deleted.
+    pub fn probe(self, hidden: &[&str], removed: &str) -> Result<(), String> {
+        in_private_mount_namespace(|| {
             let merged = self.mount(Some(BASE))?;
-            fs::remove_file(merged.join(removed)).map_err(say("cannot write to the overlay"))?;
+            fs::remove_file(merged.join(removed))
+                .map_err(context("cannot write to the overlay"))?;
             let mut gone = hidden.iter().chain([&removed]);
             match gone.find(|path| merged.join(path).exists()) {
                 Some(path) => Err(format!("/{path} is still visible after its deletion")),
@@ -137,17 +138,17 @@ impl ImageRoot {
         })
     }
 
-    /// Has this look at its files as containers find them.
-    pub fn look<T: Send>(&self, look: impl FnOnce(&Root) -> T + Send) -> Result<T, String> {
-        let open = |root: &Path| Root::open(root).map_err(say("cannot open the image's root"));
+    /// Calls `read` with the root filesystem as a container sees it.
+    pub fn inspect<T: Send>(&self, read: impl FnOnce(&Root) -> T + Send) -> Result<T, String> {
+        let open = |root: &Path| Root::open(root).map_err(context("cannot open the image's root"));
         if self.backend != Backend::Overlay {
-            return open(&self.whole()).map(|root| look(&root));
+            return open(&self.flattened()).map(|root| read(&root));
         }
-        with_own_mounts(|| Ok(look(&open(&self.mount(Some(BASE))?)?)))
+        in_private_mount_namespace(|| Ok(read(&open(&self.mount(Some(BASE))?)?)))
     }
 
-    /// Makes it this process's root, with all that programs expect there, the terminal of `ends` and what `fill`
-    /// mounts. `/proc` is that of another container if there is one.
+    /// Makes the image this process's root, with the standard mounts, the terminal of `ends` and whatever `fill`
+    /// mounts. `processes` is another container's `/proc` to use instead of a new one.
     pub(crate) fn enter(
         &self,
         ends: &ChildStreams,
@@ -156,87 +157,87 @@ impl ImageRoot {
         fill: impl FnOnce(&Root) -> Result<(), String>,
     ) -> Result<(), String> {
         let merged = self.mount(Some(BASE))?;
-        let root = Root::open(&merged).map_err(say("cannot open the image's root"))?;
+        let root = Root::open(&merged).map_err(context("cannot open the image's root"))?;
         for own in ["dev", "proc", "sys"] {
-            // what is mounted there later could be led past what hides the kernel's files
+            // Through a symlink, later mounts could bypass the masking of kernel files.
             if merged.join(own).is_symlink() {
                 return Err(format!("the image has a symlink at /{own}"));
             }
         }
-        mount_processes(&place(&root, "/proc")?, processes)?;
+        mount_proc(&create_directory(&root, "/proc")?, processes)?;
         let mut attributes = HARDENED;
         attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, !is_privileged);
         let sys = mounts::new("sysfs", &[], attributes);
-        let at = place(&root, "/sys")?;
-        sys.and_then(|sys| attach(&sys, at)).map_err(say("cannot mount /sys"))?;
+        let at = create_directory(&root, "/sys")?;
+        sys.and_then(|sys| attach(&sys, at)).map_err(context("cannot mount /sys"))?;
         fill_devices(&root, ends)?;
         if !is_privileged {
-            close_kernel_files(&root)?;
+            protect_kernel_files(&root)?;
         }
         fill(&root)?;
-        // by now its path may lead elsewhere
-        fchdir(&root).map_err(say("cannot enter the image's root"))?;
-        // The old root goes on top of the new one, and away.
-        pivot_root(".", ".").map_err(say("cannot pivot to the new root"))?;
-        umount2(".", MntFlags::MNT_DETACH).map_err(say("cannot unmount the host's root"))?;
-        chdir("/").map_err(say("cannot enter the new root"))
+        // By descriptor, because its path may have been covered.
+        fchdir(&root).map_err(context("cannot enter the image's root"))?;
+        // The old root is stacked on the new one and then detached.
+        pivot_root(".", ".").map_err(context("cannot pivot to the new root"))?;
+        umount2(".", MntFlags::MNT_DETACH).map_err(context("cannot unmount the host's root"))?;
+        chdir("/").map_err(context("cannot enter the new root"))
     }
 
-    /// Mounts it at no place yet, for what is not to be the root of anything.
-    pub(crate) fn mount_nowhere(&self) -> Result<OwnedFd, String> {
+    /// Returns the image as a detached mount, for use as a volume.
+    pub(crate) fn mount_detached(&self) -> Result<OwnedFd, String> {
         let merged = self.mount(None)?;
         let cannot = "cannot clone the image mount";
-        let mounted = Root::open(&merged).and_then(|merged| mounts::again(merged, false));
-        let mounted = mounted.map_err(say(cannot))?;
-        umount2(&merged, MntFlags::MNT_DETACH).map_err(say(cannot))?;
+        let mounted = Root::open(&merged).and_then(|merged| mounts::clone_tree(merged, false));
+        let mounted = mounted.map_err(context(cannot))?;
+        umount2(&merged, MntFlags::MNT_DETACH).map_err(context(cannot))?;
         Ok(mounted)
     }
 
-    /// Mounts its files, and `lowest` below them, where this process alone finds them.
+    /// Mounts the image, above the layer `lowest`, in this process's mount namespace.
     fn mount(&self, lowest: Option<&str>) -> Result<PathBuf, String> {
-        // Nobody else sees what is mounted here: one place is enough for all.
+        // The mount is private, so all containers can use one mount point.
         let merged = self.store.join(MERGED);
         if self.backend == Backend::Overlay {
             self.stack(lowest, &merged)?;
             return Ok(merged);
         }
-        let whole = self.copied().map_or_else(|| self.whole(), |(_, copy)| copy);
+        let flattened = self.copied().map_or_else(|| self.flattened(), |(_, copy)| copy);
         let mount = || {
-            let whole = mounts::again(Root::open(&whole)?, false)?;
+            let flattened = mounts::clone_tree(Root::open(&flattened)?, false)?;
             if self.backend == Backend::Bind {
-                make_mount_read_only(&whole, false)?;
+                make_mount_read_only(&flattened, false)?;
             }
-            attach(&whole, Root::open(&merged)?)
+            attach(&flattened, Root::open(&merged)?)
         };
-        mount().map_err(say("cannot mount the image"))?;
+        mount().map_err(context("cannot mount the image"))?;
         Ok(merged)
     }
 
     fn stack(&self, lowest: Option<&str>, merged: &Path) -> Result<(), String> {
-        let (upper, work) = (self.make(UPPER)?, self.make("work")?);
+        let (upper, work) = (self.create_subdirectory(UPPER)?, self.create_subdirectory("work")?);
         let layers = self.enter_layers(lowest)?;
         let (upper, work) = (escape(&upper), escape(&work));
-        // Volatile: without this the container would end only once all files of the disk that holds its changes are
-        // written out, whoever they belong to. Nobody reads the changes after a power cut.
+        // Without `volatile`, unmounting would wait until all files on the upper directory's disk are synced. The
+        // writable layer is not needed after a power loss.
         let options = format!("volatile,lowerdir={layers},upperdir={upper},workdir={work}");
         mount(Some("overlay"), merged, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
-            .map_err(say("cannot mount the image's layers"))
+            .map_err(context("cannot mount the image's layers"))
     }
 
-    /// Makes a directory that is the container's own.
-    fn make(&self, name: &str) -> Result<PathBuf, String> {
+    /// Creates a subdirectory of the container's writable layer.
+    fn create_subdirectory(&self, name: &str) -> Result<PathBuf, String> {
         let path = self.changes.join(name);
-        fs::create_dir_all(&path).map_err(say(&format!("cannot create {}", path.display())))?;
+        fs::create_dir_all(&path).map_err(context(&format!("cannot create {}", path.display())))?;
         Ok(path)
     }
 
-    /// Goes where all layers have short names, and gives these, the highest first: a mount's options have room for 4096
-    /// bytes. If their own are too long together there are links to them.
+    /// Changes to a directory in which the layers have short names, and returns those, highest first. Mount options are
+    /// limited to 4096 bytes, so many layers get numbered symlinks.
     fn enter_layers(&self, lowest: Option<&str>) -> Result<String, String> {
-        let entered = say("cannot enter the layer directory");
+        let entered = context("cannot enter the layer directory");
         let mut layers = Vec::new();
         for layer in self.layers.iter().rev().map(String::as_str).chain(lowest) {
-            // Overlayfs takes each once. Where one comes again it covers all that it was before.
+            // overlayfs rejects duplicates. A repeated layer overrides its earlier occurrence completely.
             if !layers.contains(&layer) {
                 layers.push(layer);
             }
@@ -245,72 +246,78 @@ impl ImageRoot {
             chdir(&self.store).map_err(entered)?;
             return Ok(layers.join(":"));
         }
-        chdir(&self.make("layers")?).map_err(entered)?;
+        chdir(&self.create_subdirectory("layers")?).map_err(entered)?;
         for (number, layer) in layers.iter().enumerate() {
             symlink(self.store.join(layer), number.to_string())
-                .map_err(say("cannot create a symlink to a layer"))?;
+                .map_err(context("cannot create a symlink to a layer"))?;
         }
         Ok((0..layers.len()).map(|number| number.to_string()).collect::<Vec<_>>().join(":"))
     }
 }
 
-/// Does something that mounts what nobody else sees, and nobody later.
-fn with_own_mounts<T: Send>(work: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
+/// Runs `work` in a temporary private mount namespace.
+fn in_private_mount_namespace<T: Send>(
+    work: impl FnOnce() -> Result<T, String> + Send,
+) -> Result<T, String> {
     let work = || {
-        // They are this thread's alone, which ends at once.
-        unshare(CloneFlags::CLONE_NEWNS).map_err(say("cannot create a mount namespace"))?;
+        // Affects only this thread, which exits immediately.
+        unshare(CloneFlags::CLONE_NEWNS).map_err(context("cannot create a mount namespace"))?;
         let (slave, none) = (MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>);
-        mount(none, "/", none, slave, none).map_err(say("cannot disable mount propagation"))?;
+        mount(none, "/", none, slave, none).map_err(context("cannot disable mount propagation"))?;
         work()
     };
     let done = thread::scope(|scope| scope.spawn(work).join());
     done.unwrap_or_else(|_| Err("the thread inspecting the image panicked".to_owned()))
 }
 
-/// A path among the options of a mount, which commas part.
+/// Escapes a path for comma-separated mount options.
 fn escape(path: &Path) -> String {
     path.display().to_string().replace('\\', "\\\\").replace(',', "\\,")
 }
 
-fn place(root: &Root, path: &str) -> Result<OwnedFd, String> {
-    root.make_directory(Path::new(path)).map_err(say(&format!("cannot create {path}")))
+fn create_directory(root: &Root, path: &str) -> Result<OwnedFd, String> {
+    root.make_directory(Path::new(path)).map_err(context(&format!("cannot create {path}")))
 }
 
 fn fill_devices(root: &Root, ends: &ChildStreams) -> Result<(), String> {
     let own = [("mode", "755")];
     let flags = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NOEXEC;
-    let own = mounts::new("tmpfs", &own, flags).map_err(say("cannot mount /dev"))?;
-    attach(&own, place(root, "/dev")?).map_err(say("cannot mount /dev"))?;
-    let devices = root.find(Path::new("/dev"), OFlag::O_PATH).map_err(say("cannot open /dev"))?;
+    let own = mounts::new("tmpfs", &own, flags).map_err(context("cannot mount /dev"))?;
+    attach(&own, create_directory(root, "/dev")?).map_err(context("cannot mount /dev"))?;
+    let devices =
+        root.find(Path::new("/dev"), OFlag::O_PATH).map_err(context("cannot open /dev"))?;
     for (name, number) in DEVICES {
-        make_device(&devices, name, number).map_err(say(&format!("cannot create /dev/{name}")))?;
+        make_device(&devices, name, number)
+            .map_err(context(&format!("cannot create /dev/{name}")))?;
     }
     for (name, target) in LINKS {
-        symlinkat(target, &devices, name).map_err(say(&format!("cannot create /dev/{name}")))?;
+        symlinkat(target, &devices, name)
+            .map_err(context(&format!("cannot create /dev/{name}")))?;
     }
-    mount_terminals(ends, &place(root, "/dev/pts")?)?;
+    mount_terminals(ends, &create_directory(root, "/dev/pts")?)?;
     let Some((_, own)) = ends.terminal() else { return Ok(()) };
-    let console = root.make_file(Path::new("/dev/console")).map_err(say("cannot create a file"))?;
-    let own = mounts::again(own, false);
-    own.and_then(|own| attach(&own, console)).map_err(say("cannot mount /dev/console"))
+    let console =
+        root.make_file(Path::new("/dev/console")).map_err(context("cannot create a file"))?;
+    let own = mounts::clone_tree(own, false);
+    own.and_then(|own| attach(&own, console)).map_err(context("cannot mount /dev/console"))
 }
 
-/// Has a container find its own terminals at this place, and no others.
-pub(crate) fn mount_terminals(ends: &ChildStreams, place: &OwnedFd) -> Result<(), String> {
+/// Mounts the container's private devpts at `place`.
+pub(crate) fn mount_terminals(ends: &ChildStreams, mount_point: &OwnedFd) -> Result<(), String> {
     let mount = || match ends.terminal() {
-        Some((terminals, _)) => attach(terminals, place),
-        None => attach(&make_terminals()?, place),
+        Some((terminals, _)) => attach(terminals, mount_point),
+        None => attach(&make_terminals()?, mount_point),
     };
-    mount().map_err(say("cannot mount /dev/pts"))
+    mount().map_err(context("cannot mount /dev/pts"))
 }
 
-/// Makes the terminals of one container, which are mounted nowhere yet.
+/// Creates a detached devpts instance for one container.
 pub(crate) fn make_terminals() -> io::Result<OwnedFd> {
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NOEXEC;
     mounts::new("devpts", &[("ptmxmode", "0666"), ("mode", "0620"), ("gid", "5")], attributes)
 }
 
-/// Opens a `/dev/null` that is nobody else's.
+/// Opens a private `/dev/null` node.
 pub(crate) fn own_null() -> io::Result<OwnedFd> {
     let (name, numbers) = NULL;
     let directory = mounts::new("tmpfs", &[], MountAttrFlags::empty())?;
@@ -318,46 +325,46 @@ pub(crate) fn own_null() -> io::Result<OwnedFd> {
     Ok(openat(&directory, name, OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?)
 }
 
-/// Makes a device that everybody may use: the container's own, or the machine's where this agent may make none.
+/// Creates a world-writable device node, or bind-mounts the host's if `mknod` is not permitted.
 fn make_device(directory: &OwnedFd, name: &str, (major, minor): (u64, u64)) -> io::Result<()> {
-    let everybody = Mode::from_bits_truncate(0o666);
-    let made = mknodat(directory, name, SFlag::S_IFCHR, everybody, makedev(major, minor));
-    if made == Err(Errno::EPERM) {
+    let mode = Mode::from_bits_truncate(0o666);
+    let created = mknodat(directory, name, SFlag::S_IFCHR, mode, makedev(major, minor));
+    if created == Err(Errno::EPERM) {
         let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
-        let place = openat(directory, name, flags, Mode::S_IRUSR)?;
+        let mount_point = openat(directory, name, flags, Mode::S_IRUSR)?;
         let source = openat(AT_FDCWD, &Path::new("/dev").join(name), OFlag::O_PATH, Mode::empty());
-        return attach(&mounts::again(source?, false)?, place);
+        return attach(&mounts::clone_tree(source?, false)?, mount_point);
     }
-    made?;
-    // It was made with fewer rights if this process has a mask.
-    Ok(fchmodat(directory, name, everybody, FchmodatFlags::FollowSymlink)?)
+    created?;
+    // The umask may have cleared permission bits.
+    Ok(fchmodat(directory, name, mode, FchmodatFlags::FollowSymlink)?)
 }
 
-/// Hides and closes what the kernel shows of the machine, as far as it shows it. To be done before there are volumes, which
-/// could have something else at these paths.
-fn close_kernel_files(root: &Root) -> Result<(), String> {
+/// Masks host-wide kernel files or makes them read-only, if they exist. Call it before volumes are mounted, which could
+/// put other files at these paths.
+fn protect_kernel_files(root: &Root) -> Result<(), String> {
     let find = |path: &str| root.find(Path::new(path), OFlag::O_PATH);
-    let null = find("/dev/null").map_err(say("cannot find /dev/null"))?;
+    let null = find("/dev/null").map_err(context("cannot find /dev/null"))?;
     for path in MASKED {
-        let Ok(place) = find(path) else { continue };
+        let Ok(mount_point) = find(path) else { continue };
         let mask = || {
-            let mask = if is_directory(&place)? {
+            let mask = if is_directory(&mount_point)? {
                 mounts::new("tmpfs", &[], HARDENED | MountAttrFlags::MOUNT_ATTR_RDONLY)?
             } else {
-                mounts::again(&null, false)?
+                mounts::clone_tree(&null, false)?
             };
-            attach(&mask, &place)
+            attach(&mask, &mount_point)
         };
-        mask().map_err(say(&format!("cannot hide {path}")))?;
+        mask().map_err(context(&format!("cannot hide {path}")))?;
     }
     for path in READ_ONLY {
-        let Ok(place) = find(path) else { continue };
-        let close = || {
-            let closed = mounts::again(&place, true)?;
-            make_mount_read_only(&closed, true)?;
-            attach(&closed, &place)
+        let Ok(mount_point) = find(path) else { continue };
+        let make_read_only = || {
+            let read_only = mounts::clone_tree(&mount_point, true)?;
+            make_mount_read_only(&read_only, true)?;
+            attach(&read_only, &mount_point)
         };
-        close().map_err(say(&format!("cannot make {path} read-only")))?;
+        make_read_only().map_err(context(&format!("cannot make {path} read-only")))?;
     }
     Ok(())
 }

@@ -14,67 +14,71 @@ use nix::unistd::{Pid, chdir, setsid};
 
 use super::namespaces;
 use super::process_tree::raw_status;
-use super::program::{become_program, close_all_but, enter_cgroups, report_and_exit, say, spawn};
+use super::program::{
+    become_program, close_all_but, context, enter_cgroups, report_and_exit, spawn,
+};
 use super::spec::Spec;
 use super::streams::ChildStreams;
 
-/// Has the next process that this one forks be the first of a namespace.
-pub(crate) fn announce() -> nix::Result<()> {
+/// Makes the next child of this process the init of a new PID namespace.
+pub(crate) fn unshare_pid_namespace() -> nix::Result<()> {
     unshare(CloneFlags::CLONE_NEWPID)
 }
 
-/// Runs the program and ends after it, with its raw wait status written to `status`. What goes wrong before
-/// the program runs is written to `failures`.
+/// Runs the program, writes its raw wait status to `status`, and exits. Errors before the program starts are written to
+/// `failures`.
 #[expect(clippy::exit, reason = "a forked child must not return into the shim's own work")]
 pub(crate) fn run(spec: &Spec, ends: &ChildStreams, failures: OwnedFd, status: OwnedFd) -> ! {
     let kept = [failures.as_raw_fd(), status.as_raw_fd()].into_iter();
     let kept: Vec<_> = kept.chain(ends.descriptors()).collect();
-    let prepared = prepare(spec, ends).and_then(|()| let_go_but(&kept, ends));
+    let prepared = prepare(spec, ends).and_then(|()| drop_inherited_state(&kept, ends));
     match prepared.and_then(|()| spawn(|| become_program(spec, ends))) {
         Err(failure) => report_and_exit(&failures, &failure),
         Ok(program) => {
-            // From now on the program alone says how it does.
+            // From here on, only the program holds the pipe.
             drop(failures);
             if let Some(capabilities) = &spec.capabilities {
-                // Who may trace others could use ours. To wait takes none.
+                // A process that can trace init could use its capabilities. Waiting needs none.
                 let _ = capabilities.bound().and_then(|()| capabilities.take());
             }
-            if let Some(ended) = wait(program) {
-                // If nobody reads it the shim is dead, and so are we.
-                let _ = File::from(status).write_all(&ended.to_le_bytes());
+            if let Some(exited) = wait(program) {
+                // If there is no reader, the shim is dead and this process is about to be killed.
+                let _ = File::from(status).write_all(&exited.to_le_bytes());
             }
             std::process::exit(0)
         }
     }
 }
 
-/// Makes this process ready to be the first: in its session and cgroups, with a `/proc` that shows what it
-/// may see, and tied to its shim.
+/// Sets up the init process: its cgroups, session, namespaces and parent-death signal.
 fn prepare(spec: &Spec, ends: &ChildStreams) -> Result<(), String> {
     enter_cgroups(spec)?;
-    setsid().map_err(say("cannot create a session"))?;
+    setsid().map_err(context("cannot create a session"))?;
     namespaces::enter(spec, ends, None)?;
-    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot set the container's parent-death signal"))
+    set_pdeathsig(Signal::SIGKILL)
+        .map_err(context("cannot set the container's parent-death signal"))
 }
 
-/// Lets go of what the shim had open, and of where it was: others in the container could go to the machine's files by way
-/// of its first process (`/proc/1/fd`).
-fn let_go_but(kept: &[RawFd], ends: &ChildStreams) -> Result<(), String> {
-    chdir("/").map_err(say("cannot enter the container's root"))?;
+/// Drops the shim's descriptors and working directory, through which the container could reach host files
+/// (`/proc/1/fd`).
+#[expect(unsafe_code, reason = "closes the descriptors inherited from the shim")]
+fn drop_inherited_state(kept: &[RawFd], ends: &ChildStreams) -> Result<(), String> {
+    chdir("/").map_err(context("cannot enter the container's root"))?;
     // Images write their logs to `/proc/1/fd/1`.
     ends.take()?;
-    // Nor may root without capabilities take this program, which is the machine's, for a file of its own (`/proc/1/exe`).
-    set_dumpable(false).map_err(say("cannot make the init process non-dumpable"))?;
-    close_all_but(kept)
+    // Keeps root without capabilities from opening the host's executable through `/proc/1/exe`.
+    set_dumpable(false).map_err(context("cannot make the init process non-dumpable"))?;
+    // SAFETY: `run` is a fork that never returns, and uses only `kept` and descriptors that it opens later.
+    unsafe { close_all_but(kept) }
 }
 
-/// Reaps whoever ends, until the program does.
+/// Reaps children until the program exits.
 fn wait(program: Pid) -> Option<i32> {
     loop {
         match waitpid(None, None) {
             Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) if pid != program => {}
-            Ok(ended) => {
-                if let Some(status) = raw_status(ended) {
+            Ok(exited) => {
+                if let Some(status) = raw_status(exited) {
                     return Some(status);
                 }
             }

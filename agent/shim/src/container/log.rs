@@ -12,16 +12,16 @@ use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use serde::{Deserialize, Serialize};
 
-use super::program::say;
+use super::program::context;
 
-/// When a file is full, and how many are kept beside it.
+/// The maximum size of a log file, and the number of rotated files to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
     pub size_bytes: u64,
     pub kept: u32,
 }
 
-/// Those of a container's two files. One without grows as long as the container writes.
+/// The rotation of a container's two output files. `None` is unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Rotations {
     pub stdout: Option<Rotation>,
@@ -34,7 +34,7 @@ impl Rotations {
     }
 }
 
-/// See the module. Its sandbox may be full of links that lead elsewhere: none is followed.
+/// An output file in a sandbox. No symlink is followed, because the task controls the sandbox.
 #[derive(Debug)]
 pub struct Log {
     sandbox: OwnedFd,
@@ -46,7 +46,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Goes on with a file that is there.
+    /// Opens the file for appending.
     pub fn open(
         sandbox: &Path,
         name: &'static str,
@@ -59,25 +59,25 @@ impl Log {
         Ok(Self { sandbox, name, owner, rotation, file, size_bytes })
     }
 
-    /// Adds to it. What a full disk has no room for is lost: that is no reason to stop the program.
+    /// Appends data. Output that does not fit on a full disk is dropped, so that the program keeps running.
     pub fn write(&mut self, data: &[u8]) {
         let Some(rotation) = self.rotation else {
             let _ = self.file.write_all(data);
             return;
         };
-        for piece in data.chunks(rotation.size_bytes as usize) {
-            if self.size_bytes + piece.len() as u64 > rotation.size_bytes {
+        for chunk in data.chunks(rotation.size_bytes as usize) {
+            if self.size_bytes + chunk.len() as u64 > rotation.size_bytes {
                 self.rotate(rotation.kept);
             }
-            let _ = self.file.write_all(piece);
-            self.size_bytes += piece.len() as u64;
+            let _ = self.file.write_all(chunk);
+            self.size_bytes += chunk.len() as u64;
         }
     }
 
     fn rotate(&mut self, kept: u32) {
         let older = |number: u32| format!("{}.{number}", self.name);
         for number in (1..kept).rev() {
-            // not there yet, or put away by the task
+            // The file may not exist yet, or the task may have moved it.
             let _ = renameat(&self.sandbox, &*older(number), &self.sandbox, &*older(number + 1));
         }
         let is_kept =
@@ -87,23 +87,23 @@ impl Log {
         }
         match open(&self.sandbox, self.name, self.owner.as_ref(), OFlag::O_EXCL) {
             Ok(file) => self.file = file,
-            // Whatever the task has put there instead, this one grows no further.
+            // The task has put something else there. Truncating keeps the size bounded.
             Err(_) => drop(self.file.set_len(0)),
         }
         self.size_bytes = 0;
     }
 }
 
-/// Both files of a sandbox, for a program that writes to them itself.
+/// Opens both output files, for a program that writes to them directly.
 pub(crate) fn open_both(sandbox: &Path, owner: Option<&Credentials>) -> Result<[File; 2], String> {
     let sandbox = file::open(sandbox)?;
     let open = |name| open(&sandbox, name, None, OFlag::empty());
     let both = || Ok(open("stdout").and_then(|stdout| Ok([stdout, open("stderr")?])));
-    as_user_on_this_thread(owner, both).map_err(say("cannot open the sandbox's output files"))?
+    as_user_on_this_thread(owner, both)
+        .map_err(context("cannot open the sandbox's output files"))?
 }
 
-/// Opens a file of a sandbox to add to it, as its owner may. No link is followed, and nobody who put something else in its
-/// place is waited for.
+/// Opens a sandbox file for appending with its owner's permissions, without following symlinks or blocking on a FIFO.
 fn open(
     sandbox: &OwnedFd,
     name: &str,
@@ -114,7 +114,7 @@ fn open(
     let flags = flags | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     let open = || Ok(openat(sandbox, name, flags, Mode::from_bits_truncate(0o644))?.into());
     let file: io::Result<File> = as_user_on_this_thread(owner, open);
-    let file = file.map_err(say(&format!("cannot open the sandbox file {name}")))?;
+    let file = file.map_err(context(&format!("cannot open the sandbox file {name}")))?;
     match file.metadata() {
         Ok(metadata) if metadata.is_file() => Ok(file),
         _ => Err(format!("{name} in the sandbox is not a regular file")),
@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    /// Writes these words to a log of ten bytes, and gives back what is in its files.
+    /// Writes these words to a log of ten bytes, and checks its files.
     fn check(kept: u32, words: &[&str], expected: &[(&str, &str)]) {
         let sandbox = tempfile::tempdir().expect("a temporary directory");
         let path = sandbox.path().canonicalize().expect("a path");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_goes() {
+    fn rotation_deletes_the_oldest_file() {
         check(2, &["12345", "67890"], &[("stdout", "1234567890")]);
         check(2, &["12345678", "abc"], &[("stdout", "abc"), ("stdout.1", "12345678")]);
         let words = ["aaaaaaaaaa", "bbbbbbbbbb", "cccccccccc", "dddddddddd"];
@@ -161,12 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn what_a_task_puts_in_the_way_is_not_touched() {
+    fn rotation_does_not_follow_planted_symlinks() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let path = work.path().canonicalize().expect("a path");
         fs::write(path.join("victim"), "untouched").expect("written");
         let sandbox = path.join("sandbox");
-        fs::create_dir(&sandbox).expect("made");
+        fs::create_dir(&sandbox).expect("created");
         let rotation = Some(Rotation { size_bytes: 10, kept: 1 });
         let mut log = Log::open(&sandbox, "stdout", None, rotation).expect("opened");
         log.write(b"1234567890");
@@ -176,7 +176,7 @@ mod tests {
         assert!(sandbox.join("stdout.1").is_symlink());
         assert_eq!(fs::read_to_string(sandbox.join("stdout")).expect("text"), "abc");
         fs::remove_file(sandbox.join("stdout")).expect("removed");
-        fs::create_dir_all(sandbox.join("stdout/x")).expect("made");
+        fs::create_dir_all(sandbox.join("stdout/x")).expect("created");
         fs::remove_file(sandbox.join("stdout.1")).expect("removed");
         fs::write(sandbox.join("stdout.1"), "").expect("written");
         for _ in 0..10 {

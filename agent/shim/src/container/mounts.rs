@@ -11,27 +11,27 @@ use rustix::mount::{
 
 use super::filesystem::Tmpfs;
 
-/// For files that are nobody's programs or devices.
+/// `nosuid`, `nodev` and `noexec`.
 pub(crate) const HARDENED: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID
     .union(MountAttrFlags::MOUNT_ATTR_NODEV)
     .union(MountAttrFlags::MOUNT_ATTR_NOEXEC);
 
-/// Mounts a file system of this kind with options of its own.
+/// Creates a detached mount of a new filesystem instance.
 pub(crate) fn new(
     kind: &str,
     options: &[(&str, &str)],
     attributes: MountAttrFlags,
 ) -> io::Result<OwnedFd> {
-    let made = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
+    let context = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
     for (option, value) in options {
-        fsconfig_set_string(&made, *option, *value)?;
+        fsconfig_set_string(&context, *option, *value)?;
     }
-    fsconfig_create(&made)?;
-    Ok(fsmount(&made, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
+    fsconfig_create(&context)?;
+    Ok(fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, attributes)?)
 }
 
-/// Mounts an empty directory in memory with this mode.
-pub(crate) fn memory(mode: &str, memory: Tmpfs) -> io::Result<OwnedFd> {
+/// Creates a detached tmpfs with the default mode `mode`.
+pub(crate) fn tmpfs(mode: &str, memory: Tmpfs) -> io::Result<OwnedFd> {
     let values = [
         ("mode", Some(memory.mode.map_or_else(|| mode.to_owned(), |mode| format!("{mode:o}")))),
         ("size", memory.size_bytes.map(|size| size.to_string())),
@@ -45,18 +45,18 @@ pub(crate) fn memory(mode: &str, memory: Tmpfs) -> io::Result<OwnedFd> {
     new("tmpfs", &options, attributes)
 }
 
-/// Mounts a file or directory once more, and what is mounted in it if `with_all_below`.
-pub fn again(source: impl AsFd, with_all_below: bool) -> io::Result<OwnedFd> {
+/// Creates a detached bind mount of a file or directory.
+pub fn clone_tree(source: impl AsFd, is_recursive: bool) -> io::Result<OwnedFd> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, with_all_below);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, is_recursive);
     Ok(open_tree(source, "", flags)?)
 }
 
-/// Puts what is mounted nowhere yet at its place.
-pub fn attach(mount: &OwnedFd, place: impl AsFd) -> io::Result<()> {
+/// Attaches a detached mount at a mount point.
+pub fn attach(mount: &OwnedFd, mount_point: impl AsFd) -> io::Result<()> {
     let by_descriptor =
         MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
-    Ok(move_mount(mount, "", place, "", by_descriptor)?)
+    Ok(move_mount(mount, "", mount_point, "", by_descriptor)?)
 }

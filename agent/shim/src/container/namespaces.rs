@@ -19,24 +19,24 @@ use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
 
 use super::filesystem::{FileSystem, OpenedMounts, SHARED_MEMORY, share};
 use super::mounts::{self, HARDENED, attach};
-use super::program::say;
+use super::program::context;
 use super::spec::Spec;
 use super::streams::ChildStreams;
 
-/// The namespaces that a container makes for itself, beside that of its processes.
+/// Returns the namespaces that a container creates, other than its PID namespace.
 pub(crate) fn own(spec: &Spec) -> CloneFlags {
     let mut own = CloneFlags::empty();
     own.set(CloneFlags::CLONE_NEWNS, spec.has_own_pids || spec.file_system.is_some());
-    // It cannot see what its cgroups are called, and those above them.
+    // Hides the names of its cgroups and their ancestors.
     let has_cgroups = spec.file_system.is_some() && !spec.cgroups.is_empty();
     own.set(CloneFlags::CLONE_NEWCGROUP, has_cgroups);
-    let shares_ipc = spec.ipc.is_some() || spec.ends_with.is_some_and(|above| above.shares_ipc);
+    let shares_ipc = spec.ipc.is_some() || spec.ends_with.is_some_and(|parent| parent.shares_ipc);
     own.set(CloneFlags::CLONE_NEWIPC, spec.has_own_ipc && !shares_ipc);
     own.set(CloneFlags::CLONE_NEWUTS, spec.hostname.is_some());
     own
 }
 
-/// Puts this process into the namespaces of a container. Only what it forks from then on has process ids there.
+/// Moves this process into a container's namespaces. Only its future children are in the PID namespace.
 pub(crate) fn join(spec: &Spec, container: impl AsFd) -> Result<(), String> {
     let mut all = own(spec);
     all.set(CloneFlags::CLONE_NEWNET, spec.network.is_some());
@@ -45,18 +45,21 @@ pub(crate) fn join(spec: &Spec, container: impl AsFd) -> Result<(), String> {
     if all.is_empty() {
         return Ok(());
     }
-    let (cannot, myself) = ("cannot inspect the container's namespaces", File::open("/proc/self"));
-    let (myself, users) = (myself.map_err(say(cannot))?, fs::metadata("/proc/self/ns/user"));
-    setns(container, all).map_err(say("cannot enter the container"))?;
+    let (cannot, own_process) =
+        ("cannot inspect the container's namespaces", File::open("/proc/self"));
+    let (own_process, users) =
+        (own_process.map_err(context(cannot))?, fs::metadata("/proc/self/ns/user"));
+    setns(container, all).map_err(context("cannot enter the container"))?;
     if all.contains(CloneFlags::CLONE_NEWNS) {
-        let mounts = openat(&myself, "ns/mnt", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
-        let (mounts, users) = (mounts.map_err(say(cannot))?, users.map_err(say(cannot))?);
+        let mounts =
+            openat(&own_process, "ns/mnt", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
+        let (mounts, users) = (mounts.map_err(context(cannot))?, users.map_err(context(cannot))?);
         check_owner(&mounts, &users).map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
-/// The mount namespace of the container that has this first process.
+/// Opens the mount namespace of the container with this init process.
 pub fn mounts_of(first: Process) -> io::Result<OwnedFd> {
     let mounts = namespace_of(first, "mnt")?;
     check_owner(&mounts, &fs::metadata("/proc/self/ns/user")?).map(|()| mounts)
@@ -64,14 +67,14 @@ pub fn mounts_of(first: Process) -> io::Result<OwnedFd> {
 
 fn namespace_of(first: Process, kind: &str) -> io::Result<OwnedFd> {
     let namespace = File::open(format!("/proc/{}/ns/{kind}", first.pid));
-    // Only now is it sure whose it is.
+    // Checked after opening, in case the PID was reused.
     if !first.is_alive() {
         return Err(io::Error::other("the container has terminated"));
     }
     Ok(namespace?.into())
 }
 
-/// Who goes there with more rights would take what a user has mounted for the machine's.
+/// Fails if another user namespace owns the mounts. A privileged process would mistake a user's mounts for the host's.
 fn check_owner(mounts: &OwnedFd, users: &fs::Metadata) -> io::Result<()> {
     if File::from(kernel::owner_of_namespace(mounts)?).metadata()?.ino() != users.ino() {
         return Err(io::Error::other(
@@ -81,108 +84,115 @@ fn check_owner(mounts: &OwnedFd, users: &fs::Metadata) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts this process, and all that it will fork, into new namespaces as far as the container is to have
-/// them, and fills them. Its program will read and write at `ends`. Its `/proc` shows the `processes` of another container,
-/// or else those among which this one is.
+/// Moves this process into the container's namespaces and sets them up. `ends` are the program's streams. `processes`
+/// is another container's `/proc` to use instead of a new one.
 pub(crate) fn enter(
     spec: &Spec,
     ends: &ChildStreams,
     processes: Option<&OwnedFd>,
 ) -> Result<(), String> {
     if let Some(network) = &spec.network {
-        let namespace =
-            File::open(network).map_err(say("cannot open the container's network namespace"))?;
+        let namespace = File::open(network)
+            .map_err(context("cannot open the container's network namespace"))?;
         setns(namespace, CloneFlags::CLONE_NEWNET)
-            .map_err(say("cannot enter the network namespace"))?;
+            .map_err(context("cannot enter the network namespace"))?;
     }
     if let Some(ipc) = &spec.ipc {
-        let namespace = File::open(ipc).map_err(say("cannot open the executor's IPC namespace"))?;
+        let namespace =
+            File::open(ipc).map_err(context("cannot open the executor's IPC namespace"))?;
         setns(namespace, CloneFlags::CLONE_NEWIPC)
-            .map_err(say("cannot enter the IPC namespace"))?;
+            .map_err(context("cannot enter the IPC namespace"))?;
     }
-    let host = spec.ends_with.filter(|above| above.shares_ipc);
+    let host = spec.ends_with.filter(|parent| parent.shares_ipc);
     let memory = host.map(|host| share_ipc(host.first)).transpose();
-    let memory = memory.map_err(say(
+    let memory = memory.map_err(context(
         "cannot join the parent's IPC namespace (set ipc_mode PRIVATE for a separate one)",
     ))?;
     let own = own(spec);
     if own.is_empty() {
         return Ok(());
     }
-    unshare(own).map_err(say("cannot create namespaces"))?;
+    unshare(own).map_err(context("cannot create namespaces"))?;
     let shared =
-        spec.file_system.as_ref().map(|it| it.take_shared(spec.mounting_user())).transpose()?;
+        spec.file_system.as_ref().map(|it| it.clone_shared(spec.mounting_user())).transpose()?;
     if own.contains(CloneFlags::CLONE_NEWNS) {
-        // what the machine mounts is still seen here, and what else is mounted here is seen nowhere else
+        // Host mounts still propagate into the container, but not the reverse.
         let (slave, none) = (MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>);
-        mount(none, "/", none, slave, none).map_err(say("cannot disable mount propagation"))?;
+        mount(none, "/", none, slave, none).map_err(context("cannot disable mount propagation"))?;
     }
     if let Some(name) = &spec.hostname {
-        sethostname(name).map_err(say("cannot set the hostname"))?;
+        sethostname(name).map_err(context("cannot set the hostname"))?;
     }
     if let Some(docker) = &spec.docker {
         docker.apply_sysctls()?;
     }
-    // An image covers them, if nothing was taken from where they are shown.
-    let sees_any = spec.file_system.as_ref().is_none_or(|it| !it.is_image() || it.takes_any());
-    let shown =
-        if spec.hides_host_processes() && sees_any { find_processes() } else { Ok(Vec::new()) };
-    let shown = shown.map_err(say("cannot list the host's proc mounts"))?;
+    // An image covers the host's proc mounts, unless a volume could expose them.
+    let may_expose_proc =
+        spec.file_system.as_ref().is_none_or(|it| !it.is_image() || it.has_user_chosen_mounts());
+    let proc_mounts = if spec.hides_host_processes() && may_expose_proc {
+        find_proc_mounts()
+    } else {
+        Ok(Vec::new())
+    };
+    let proc_mounts = proc_mounts.map_err(context("cannot list the host's proc mounts"))?;
     if processes.is_none() {
-        // Before anything is taken from the machine: by its processes a container would find the files of others.
-        shown.iter().try_for_each(|(_, place)| mount_processes(place, None))?;
+        // Before host paths are cloned: the host's `/proc` would expose other containers' files.
+        proc_mounts.iter().try_for_each(|(_, mount_point)| mount_proc(mount_point, None))?;
     }
     let shared = shared.unwrap_or_default();
-    let taken = OpenedMounts { shared: &shared, processes, memory };
-    let places = spec.file_system.as_ref().map(|it| it.mount(taken, spec, ends));
-    let places = places.transpose()?.unwrap_or_default();
+    let opened = OpenedMounts { shared: &shared, processes, memory };
+    let mount_points = spec.file_system.as_ref().map(|it| it.mount(opened, spec, ends));
+    let mount_points = mount_points.transpose()?.unwrap_or_default();
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
     if spec.has_own_pids && !is_image {
         let root = Path::new("/proc");
-        mount_processes(&open(root)?, processes)?;
+        mount_proc(&open(root)?, processes)?;
         if processes.is_some() {
-            // Until now this process needed the machine's, by which it finds itself. There are no volumes that show them.
-            let cover = |(_, place): &(_, _)| {
-                attach(&mounts::again(open(root).map_err(io::Error::other)?, true)?, place)
+            // Until now this process needed the host's `/proc` to find itself. No volume exposes these mounts.
+            let cover = |(_, mount_point): &(_, _)| {
+                attach(
+                    &mounts::clone_tree(open(root).map_err(io::Error::other)?, true)?,
+                    mount_point,
+                )
             };
-            let mut elsewhere = shown.iter().filter(|(path, _)| path != root);
-            elsewhere.try_for_each(cover).map_err(say("cannot hide other processes"))?;
+            let mut elsewhere = proc_mounts.iter().filter(|(path, _)| path != root);
+            elsewhere.try_for_each(cover).map_err(context("cannot hide other processes"))?;
         }
     }
-    share(&shared, &places)
+    share(&shared, &mount_points)
 }
 
-/// Where the machine shows its processes: at `/proc`, and maybe in chroots. Parts of them may be mounted in there again.
-fn find_processes() -> io::Result<Vec<(PathBuf, OwnedFd)>> {
+/// Returns the host's outermost proc mounts: `/proc`, and those of any chroots.
+fn find_proc_mounts() -> io::Result<Vec<(PathBuf, OwnedFd)>> {
     let mounts = mountinfo::all()?.into_iter().filter(|mount| mount.kind == "proc");
-    let mut places: Vec<_> = mounts.map(|mount| mount.place).collect();
-    places.sort();
-    places.dedup_by(|inner, outer| inner.starts_with(outer));
-    // Something else may have been mounted on one, or above it.
+    let mut mount_points: Vec<_> = mounts.map(|mount| mount.mount_point).collect();
+    mount_points.sort();
+    mount_points.dedup_by(|inner, outer| inner.starts_with(outer));
+    // Another mount may cover one of them.
     let mut found = Vec::new();
-    for path in places {
-        let Ok(place) = open(&path) else { continue };
-        if fstatfs(&place)?.f_type == PROC_SUPER_MAGIC {
-            found.push((path, place));
+    for path in mount_points {
+        let Ok(mount_point) = open(&path) else { continue };
+        if fstatfs(&mount_point)?.f_type == PROC_SUPER_MAGIC {
+            found.push((path, mount_point));
         }
     }
     Ok(found)
 }
 
-/// Mounts `/proc`: this one of another container, or else a new one.
-pub(crate) fn mount_processes(place: &OwnedFd, other: Option<&OwnedFd>) -> Result<(), String> {
+/// Mounts `other`, which is another container's `/proc`, or else a new instance.
+pub(crate) fn mount_proc(mount_point: &OwnedFd, other: Option<&OwnedFd>) -> Result<(), String> {
     if let Some(other) = other {
-        return attach(other, place).map_err(say("cannot mount /proc"));
+        return attach(other, mount_point).map_err(context("cannot mount /proc"));
     }
     let own = mounts::new("proc", &[], HARDENED);
-    own.and_then(|own| attach(&own, place)).map_err(say("cannot mount /proc"))
+    own.and_then(|own| attach(&own, mount_point)).map_err(context("cannot mount /proc"))
 }
 
-/// The `/proc` of a container, mounted at no place: only who is in there could mount a new one.
-pub(crate) fn processes_of(container: &OwnedFd) -> Result<OwnedFd, String> {
+/// Clones a container's `/proc`. Only a process in its PID namespace could mount a new one.
+pub(crate) fn clone_proc_of(container: &OwnedFd) -> Result<OwnedFd, String> {
     let cannot = "cannot find the parent container's /proc";
-    let found = take_from(container, "/proc").map_err(say(cannot))?;
-    let kind = fstatfs(&found).map_err(say(cannot))?.f_type;
+    let found = clone_from_container(container, "/proc").map_err(context(cannot))?;
+    let kind = fstatfs(&found).map_err(context(cannot))?.f_type;
     if kind == PROC_SUPER_MAGIC {
         Ok(found)
     } else {
@@ -190,21 +200,21 @@ pub(crate) fn processes_of(container: &OwnedFd) -> Result<OwnedFd, String> {
     }
 }
 
-/// Puts this process into the IPC namespace of a container, and gives back that one's `/dev/shm`, mounted at no place.
+/// Joins a container's IPC namespace, and returns a detached clone of its `/dev/shm`.
 fn share_ipc(first: Process) -> io::Result<OwnedFd> {
     let (mounts, queues) = (mounts_of(first)?, namespace_of(first, "ipc")?);
     setns(queues, CloneFlags::CLONE_NEWIPC)?;
-    take_from(&mounts, SHARED_MEMORY)
+    clone_from_container(&mounts, SHARED_MEMORY)
 }
 
-/// Mounts at no place what is at a path among the mounts of another container, without what is mounted in it.
-fn take_from(container: &OwnedFd, path: &str) -> io::Result<OwnedFd> {
-    let (here, root) = (File::open("/proc/self/ns/mnt")?, File::open("/")?);
+/// Clones a mount of another container, without its submounts.
+fn clone_from_container(container: &OwnedFd, path: &str) -> io::Result<OwnedFd> {
+    let (own_namespace, root) = (File::open("/proc/self/ns/mnt")?, File::open("/")?);
     setns(container, CloneFlags::CLONE_NEWNS)?;
     let found = open(Path::new(path)).map_err(io::Error::other);
-    let found = found.and_then(|found| mounts::again(found, false));
-    setns(here, CloneFlags::CLONE_NEWNS)?;
-    // this agent's, if it was given one
+    let found = found.and_then(|found| mounts::clone_tree(found, false));
+    setns(own_namespace, CloneFlags::CLONE_NEWNS)?;
+    // Restores the agent's root, in case it runs in a chroot.
     fchdir(root).and_then(|()| chroot("."))?;
     found
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
-enum Written {
+enum StoredPath {
     Text(String),
     Bytes(Vec<u8>),
 }
@@ -16,15 +16,15 @@ enum Written {
 pub(crate) fn serialize<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
     let write = |path: &PathBuf| {
         let text = path.clone().into_os_string().into_string();
-        text.map_or_else(|other| Written::Bytes(other.into_vec()), Written::Text)
+        text.map_or_else(|other| StoredPath::Bytes(other.into_vec()), StoredPath::Text)
     };
     to.collect_seq(paths.iter().map(write))
 }
 
 pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
-    let read = |written| match written {
-        Written::Text(text) => PathBuf::from(text),
-        Written::Bytes(bytes) => OsString::from_vec(bytes).into(),
+    let read = |stored| match stored {
+        StoredPath::Text(text) => PathBuf::from(text),
+        StoredPath::Bytes(bytes) => OsString::from_vec(bytes).into(),
     };
     Ok(Vec::deserialize(from)?.into_iter().map(read).collect())
 }

@@ -10,64 +10,62 @@ use nix::unistd::Pid;
 
 use crate::cgroups::tree::Tree;
 
-/// How long the end of a killed tree is waited for. Longer only lasts a process that the kernel
-/// cannot end, such as one that waits for a dead disk; its container's end is reported all the
-/// same.
-const END_LIMIT: Duration = Duration::from_secs(10);
-/// Pause between two looks at a tree that is being killed.
-const PAUSE: Duration = Duration::from_millis(1);
+/// Maximum wait for a killed tree. Only unkillable processes, such as those waiting for a dead disk, take longer; the
+/// container's exit is reported regardless.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Sends `signal` to every process below this one.
+/// Sends `signal` to all descendants.
 pub(crate) fn signal_all(signal: Signal) {
     for pid in process::descendants(std::process::id() as i32) {
-        // One that has ended meanwhile needs no signal.
+        // The process may have exited meanwhile.
         let _ = kill(Pid::from_raw(pid), signal);
     }
 }
 
-/// Sends SIGKILL to every process below this one, and to those of `group` as one.
+/// Sends SIGKILL to all descendants and to the cgroup `group`.
 pub(crate) fn kill_all(group: Option<&Tree>) {
     signal_all(Signal::SIGKILL);
-    // What cannot be killed as one has got its signals.
+    // If killing the cgroup fails, the processes have been signalled individually.
     let _ = group.map(Tree::kill);
 }
 
-/// Kills every process below this one and reaps them, however they fork meanwhile.
+/// Kills and reaps all descendants, even if they keep forking.
 ///
-/// This process is the subreaper, so that none can leave the tree; each round stops what it sees
-/// before it kills it, so that a fork bomb runs out of parents. What is left after some rounds is
-/// killed as one by the kernel, if it knows who belongs to it: that is sure, but takes longer.
-pub(crate) fn end_all(group: Option<&Tree>) {
+/// This process is the subreaper, so none can leave the tree. Each round stops the processes before killing them, so
+/// that a fork bomb runs out of parents. After a few rounds the cgroup is killed as a whole, if there is one, which is
+/// reliable but slower.
+pub(crate) fn kill_and_reap_all(group: Option<&Tree>) {
     let started = Instant::now();
     for round in 0_u32.. {
-        // Most containers leave nobody behind.
+        // Most containers leave no processes.
         let has_ended = reap(None).is_empty_tree && group.is_none_or(Tree::is_empty);
-        if has_ended || started.elapsed() > END_LIMIT {
+        if has_ended || started.elapsed() > EXIT_TIMEOUT {
             return;
         }
         signal_all(Signal::SIGSTOP);
         signal_all(Signal::SIGKILL);
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
         if round >= PLAIN_ROUNDS {
-            // What cannot be killed as one is killed by the next round.
+            // On failure, the next round signals the processes individually.
             let _ = group.map(Tree::kill);
         }
     }
 }
 
-/// Rounds in which processes are killed one by one.
+/// Number of rounds before the cgroup is killed as a whole.
 const PLAIN_ROUNDS: u32 = 5;
 
-/// What one round of reaping found.
+/// The result of one round of reaping.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reaped {
-    /// Raw wait status of the process that was asked after, if it has ended.
+    /// The raw wait status of the requested process, if it has exited.
     pub(crate) status: Option<i32>,
-    /// No child is left at all.
+    /// Whether no child is left.
     pub(crate) is_empty_tree: bool,
 }
 
-/// How a process ended, in one number as the kernel has it; nothing if it has not ended.
+/// Converts a wait status to the kernel's encoding, or `None` if the process has not exited.
 pub(crate) fn raw_status(status: WaitStatus) -> Option<i32> {
     match status {
         WaitStatus::Exited(_, code) => Some(code << 8),
@@ -76,13 +74,13 @@ pub(crate) fn raw_status(status: WaitStatus) -> Option<i32> {
     }
 }
 
-/// Reaps every child that has ended, and says how `main` did.
+/// Reaps all exited children, and returns the status of `main`.
 pub(crate) fn reap(main: Option<Pid>) -> Reaped {
     let mut status = None;
     loop {
         match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::StillAlive) => return Reaped { status, is_empty_tree: false },
-            Ok(ended) if ended.pid() == main => status = raw_status(ended).or(status),
+            Ok(exited) if exited.pid() == main => status = raw_status(exited).or(status),
             Ok(_) | Err(Errno::EINTR) => {}
             Err(_) => return Reaped { status, is_empty_tree: true },
         }

@@ -28,42 +28,42 @@ use super::streams::ChildStreams;
 use super::{init, join, namespaces};
 use crate::cgroups::leaf;
 
-/// Where programs are looked for when the environment has no `PATH`.
+/// The search path if the environment has no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// How long the program may take to be exec'd: others with its rights can hinder it before.
-pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
-/// Longest account of a failed start that is read back from the child.
+/// Timeout for the `exec`, which other processes of the same user can delay.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum length of a startup error from the child.
 pub(crate) const FAILURE_LIMIT_BYTES: u64 = 4096;
 
-/// A container that runs.
+/// A running container.
 pub(crate) struct Started {
-    /// Its first process.
+    /// Its init process.
     pub(crate) pid: Pid,
-    /// Tells how the program ended once the first process has, if that is another.
+    /// The pipe on which a separate init process reports the program's exit status.
     pub(crate) status: Option<File>,
 }
 
-/// Starts the program of `spec`, and returns once it has been exec'd. It reads and writes at `ends`. `host` is
-/// the first process of the container that it is to live in.
+/// Starts the program of `spec` with the streams `ends`, and returns after its `exec`. `host` is the parent container's
+/// init process.
 ///
-/// Errors say which step failed; then no process is left.
+/// An error names the failed step, and leaves no process.
 pub(crate) fn start(
     spec: &Spec,
     host: Option<&OwnedFd>,
     ends: ChildStreams,
 ) -> io::Result<Started> {
-    let shares_pids = spec.ends_with.is_some_and(|above| above.shares_pids);
+    let shares_pids = spec.ends_with.is_some_and(|parent| parent.shares_pids);
     let started = match host {
-        Some(host) if spec.host.is_some() => join::start_session(spec, host, &ends),
+        Some(host) if spec.joined_parent.is_some() => join::start_session(spec, host, &ends),
         Some(host) if spec.has_own_pids && shares_pids => {
             join::start_sharing_pids(spec, host, &ends)
         }
         _ if spec.has_own_pids && spec.docker.as_ref().is_none_or(|it| it.has_init) => {
-            return start_first(spec, ends);
+            return start_init(spec, ends);
         }
         _ => {
             if spec.has_own_pids {
-                init::announce()?;
+                init::unshare_pid_namespace()?;
             }
             spawn(|| {
                 enter_cgroups(spec)?;
@@ -75,33 +75,33 @@ pub(crate) fn start(
     started.map(|pid| Started { pid, status: None }).map_err(io::Error::other)
 }
 
-/// Starts a process that `work` makes another program. If that fails, which is told, no process is left.
+/// Starts a process in which `work` executes a program. On failure, the process is reaped.
 pub(crate) fn spawn(work: impl Fn() -> Result<Infallible, String>) -> Result<Pid, String> {
-    let (mut failure, began) = (None, Instant::now());
+    let (mut failure, started) = (None, Instant::now());
     let pid = kernel::spawn_single_threaded(|_| failure = work().err());
-    let pid = pid.map_err(say("cannot start a process"))?;
-    // Its timer leaves it no last word, and it would pass for a program that ran and was killed.
-    if began.elapsed() >= START_LIMIT
+    let pid = pid.map_err(context("cannot start a process"))?;
+    // A process killed by its startup timer reports nothing, and would look like a program that ran and was killed.
+    if started.elapsed() >= START_TIMEOUT
         && process::stat(pid.as_raw()).is_some_and(|it| it.ends_as_fork)
     {
-        let seconds = START_LIMIT.as_secs();
+        let seconds = START_TIMEOUT.as_secs();
         failure.get_or_insert(format!("the program did not start within {seconds} s: the host is overloaded, or the process was \
          stopped"));
     }
     let Some(failure) = failure else { return Ok(pid) };
-    waitpid(pid, None).map_err(say("cannot reap a process"))?;
+    waitpid(pid, None).map_err(context("cannot reap a process"))?;
     Err(failure)
 }
 
-/// Starts the first process of a container that has process ids of its own.
-fn start_first(spec: &Spec, ends: ChildStreams) -> io::Result<Started> {
+/// Starts the init process of a container with a PID namespace.
+fn start_init(spec: &Spec, ends: ChildStreams) -> io::Result<Started> {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC)?;
-    let (status, told) = pipe2(OFlag::O_CLOEXEC)?;
-    init::announce()?;
+    let (status, status_writer) = pipe2(OFlag::O_CLOEXEC)?;
+    init::unshare_pid_namespace()?;
     let Some(pid) = kernel::fork_single_threaded()? else {
-        init::run(spec, &ends, writer, told);
+        init::run(spec, &ends, writer, status_writer);
     };
-    drop((writer, told, ends));
+    drop((writer, status_writer, ends));
     let mut failure = String::new();
     File::from(reader).take(FAILURE_LIMIT_BYTES).read_to_string(&mut failure)?;
     if failure.is_empty() {
@@ -113,22 +113,22 @@ fn start_first(spec: &Spec, ends: ChildStreams) -> io::Result<Started> {
 
 #[expect(clippy::exit, reason = "a forked child must not return into the shim's own work")]
 pub(crate) fn report_and_exit(writer: &OwnedFd, failure: &str) -> ! {
-    // If even this fails, the parent sees a program that was started and ended with 127.
+    // If this fails too, the parent sees a program that exited with 127.
     let _ = write(writer, failure.as_bytes());
     std::process::exit(127)
 }
 
-/// Puts this process, and all that it will fork, where it is held to its limits.
+/// Moves this process into the container's cgroups and sets its OOM score.
 pub(crate) fn enter_cgroups(spec: &Spec) -> Result<(), String> {
     put_into_cgroups(spec, Pid::from_raw(0))?;
     set_oom_score(spec)
 }
 
-/// The same for another process; 0 is this one.
+/// Moves a process into the container's cgroups; PID 0 is this one.
 pub(crate) fn put_into_cgroups(spec: &Spec, pid: Pid) -> Result<(), String> {
-    spec.cgroups.iter().try_for_each(|entrance| {
-        leaf::enter(entrance, pid).map_err(|error| {
-            format!("cannot join the cgroup through {}: {error}", entrance.display())
+    spec.cgroups.iter().try_for_each(|entry_file| {
+        leaf::enter(entry_file, pid).map_err(|error| {
+            format!("cannot join the cgroup through {}: {error}", entry_file.display())
         })
     })
 }
@@ -136,25 +136,26 @@ pub(crate) fn put_into_cgroups(spec: &Spec, pid: Pid) -> Result<(), String> {
 pub(crate) fn set_oom_score(spec: &Spec) -> Result<(), String> {
     let Some(score) = spec.oom_score else { return Ok(()) };
     fs::write("/proc/self/oom_score_adj", score.to_string())
-        .map_err(say("cannot set oom_score_adj"))
+        .map_err(context("cannot set oom_score_adj"))
 }
 
 pub(crate) fn become_program(spec: &Spec, ends: &ChildStreams) -> Result<Infallible, String> {
-    setsid().map_err(say("cannot create a session"))?;
+    setsid().map_err(context("cannot create a session"))?;
     reset_signals()?;
-    ends.take_terminal()?;
+    ends.set_controlling_terminal()?;
     ends.take()?;
     enter_directory(spec)?;
-    take_rights(spec)?;
-    // After the switch, which clears it: a shim that is killed must not leave its container behind.
-    set_pdeathsig(Signal::SIGKILL).map_err(say("cannot set the program's parent-death signal"))?;
+    drop_privileges(spec)?;
+    // After the user switch, which clears it. A killed shim must not leave its container running.
+    set_pdeathsig(Signal::SIGKILL)
+        .map_err(context("cannot set the program's parent-death signal"))?;
     execute(spec)
 }
 
 pub(crate) fn enter_directory(spec: &Spec) -> Result<(), String> {
     let directory = spec.start();
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
-    // Others of its user could put a link in its place, which would lead root to where they cannot go.
+    // Other processes of the user could replace it with a symlink to a directory that only root can enter.
     let links = if is_image {
         ResolveFlag::RESOLVE_NO_MAGICLINKS
     } else {
@@ -164,61 +165,69 @@ pub(crate) fn enter_directory(spec: &Spec) -> Result<(), String> {
     let find = || openat2(AT_FDCWD, directory, OpenHow::new().flags(flags).resolve(links));
     let enter = || {
         let found = find()?;
-        // Of its image a user gets what it names, also if that is closed to him. What volumes have there he has to reach.
-        let is_images = is_image && mount_of(&found)? == mount_of(Root::open(Path::new("/"))?)?;
-        if is_images || spec.is_sandbox(&found) {
+        // An image's working directory is entered even if the user lacks permission. One in a volume must be
+        // accessible.
+        let is_in_image = is_image && mount_of(&found)? == mount_of(Root::open(Path::new("/"))?)?;
+        if is_in_image || spec.is_sandbox(&found) {
             return Ok(fchdir(found)?);
         }
         as_user_on_this_thread(spec.user.as_ref(), || Ok(fchdir(find()?)?))
     };
-    enter().map_err(say(&format!("cannot enter {}", directory.display())))
+    enter().map_err(context(&format!("cannot enter {}", directory.display())))
 }
 
 pub(crate) fn reset_signals() -> Result<(), String> {
-    kernel::reset_signal_actions().map_err(say("cannot reset signals"))?;
+    kernel::reset_signal_actions().map_err(context("cannot reset signals"))?;
     sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None)
-        .map_err(say("cannot unblock signals"))
+        .map_err(context("cannot unblock signals"))
 }
 
-/// Closes what this process has open beside its standard streams.
-pub(crate) fn close_all_but(kept: &[RawFd]) -> Result<(), String> {
+/// Closes all descriptors except the standard streams and `kept`.
+///
+/// # Safety
+///
+/// The process must be a fork that uses no other inherited descriptor, and that calls `exec` or exits without dropping
+/// their owners.
+#[expect(unsafe_code, reason = "closes descriptors that other values own")]
+pub(crate) unsafe fn close_all_but(kept: &[RawFd]) -> Result<(), String> {
     let (mut kept, mut next) = (kept.to_vec(), libc::STDERR_FILENO + 1);
     kept.sort_unstable();
     for descriptor in kept.into_iter().chain([RawFd::MAX]) {
-        // The container may have another `/proc`, which does not say what is open.
+        // By range, because the container's `/proc` may not list this process.
         if descriptor > next {
-            kernel::close_all(next, descriptor - 1)
-                .map_err(say("cannot close file descriptors"))?;
+            // SAFETY: the caller guarantees that these descriptors are neither used nor dropped.
+            unsafe { kernel::close_all(next, descriptor - 1) }
+                .map_err(context("cannot close file descriptors"))?;
         }
         next = next.max(descriptor.saturating_add(1));
     }
     Ok(())
 }
 
-/// Becomes the container's user, with what that may do here and no more.
-pub(crate) fn take_rights(spec: &Spec) -> Result<(), String> {
+/// Applies the rlimits, user, capabilities and `no_new_privs`.
+pub(crate) fn drop_privileges(spec: &Spec) -> Result<(), String> {
     for limit in &spec.limits {
         apply(*limit)?;
     }
     if let Some(capabilities) = &spec.capabilities {
-        capabilities.bound().map_err(say("cannot drop capabilities"))?;
+        capabilities.bound().map_err(context("cannot drop capabilities"))?;
     }
     for filter in spec.seccomp.iter().filter(|_| filters_early(spec)) {
-        filter.apply_privileged().map_err(say("cannot install the seccomp filter"))?;
+        filter.apply_privileged().map_err(context("cannot install the seccomp filter"))?;
     }
     if let Some(user) = &spec.user {
-        // From here on others of that user can stop this process, for which its shim waits.
-        die_unless_it_becomes_another(START_LIMIT).map_err(say("cannot set a timer"))?;
-        switch_to(user).map_err(say("cannot switch to the task's user"))?;
+        // From here on, the user's other processes can stop this one, while the shim waits for it.
+        set_exec_deadline(START_TIMEOUT).map_err(context("cannot set a timer"))?;
+        switch_to(user).map_err(context("cannot switch to the task's user"))?;
     }
     if let Some(capabilities) = &spec.capabilities {
         let is_docker_root = spec.docker.is_some() && spec.is_root();
-        let taken =
+        let result =
             if is_docker_root { capabilities.take_uninheritable() } else { capabilities.take() };
-        taken.map_err(say("cannot set the container's capabilities"))?;
+        result.map_err(context("cannot set the container's capabilities"))?;
     }
     if spec.no_new_privileges {
-        set_no_new_privs().map_err(say("cannot set no_new_privs"))?;
+        set_no_new_privs().map_err(context("cannot set no_new_privs"))?;
     }
     Ok(())
 }
@@ -228,7 +237,7 @@ fn filters_early(spec: &Spec) -> bool {
     spec.docker.is_some() && !spec.no_new_privileges
 }
 
-pub(crate) fn say<E: Display>(what: &str) -> impl FnOnce(E) -> String {
+pub(crate) fn context<E: Display>(what: &str) -> impl FnOnce(E) -> String {
     move |error| format!("{what}: {error}")
 }
 
@@ -242,8 +251,8 @@ pub(crate) fn apply(limit: Limit) -> Result<(), String> {
     })
 }
 
-/// Has the kernel kill this process after so long, unless it runs another program by then.
-fn die_unless_it_becomes_another(limit: Duration) -> nix::Result<()> {
+/// Sets a timer that kills this process unless it calls `exec` first.
+fn set_exec_deadline(limit: Duration) -> nix::Result<()> {
     let kill = SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 };
     let mut timer = Timer::new(ClockId::CLOCK_MONOTONIC, SigEvent::new(kill))?;
     timer.set(Expiration::OneShot(limit.into()), TimerSetTimeFlags::empty())?;
@@ -258,14 +267,14 @@ fn switch_to(user: &Credentials) -> nix::Result<()> {
     setuid(Uid::from_raw(user.user))
 }
 
-/// What runs a script that does not say what is to run it.
+/// The interpreter of scripts without a `#!` line.
 const SHELL: &CStr = c"/bin/sh";
 
-/// Runs the program, which can make no other system calls than it may from here on.
+/// Installs the seccomp filters and executes the program.
 pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
     let home = home(spec);
     for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
-        filter.apply().map_err(say("cannot install the seccomp filter"))?;
+        filter.apply().map_err(context("cannot install the seccomp filter"))?;
     }
     let name = spec.program.as_ref().or(spec.arguments.first()).ok_or("no program to run")?;
     let text = |text: &str| {
@@ -279,14 +288,14 @@ pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
         .chain(&home)
         .map(|(name, value)| text(&format!("{name}={value}")))
         .collect::<Result<_, _>>()?;
-    let (mut last, mut closed) = (format!("cannot run '{name}': no such program in PATH"), None);
-    // as execvp(3), which Mesos calls
+    let (mut last, mut denied) = (format!("cannot run '{name}': no such program in PATH"), None);
+    // Searches like execvp(3), which Mesos calls.
     for candidate in candidates(name, &spec.environment) {
         let path = text(&candidate.to_string_lossy())?;
         let Err(error) = execve(&path, &arguments, &environment);
         last = format!("cannot run '{}': {}", candidate.display(), error.desc());
         match error {
-            nix::Error::EACCES if candidate.exists() => closed = Some(last.clone()),
+            nix::Error::EACCES if candidate.exists() => denied = Some(last.clone()),
             nix::Error::ENOENT | nix::Error::ENOTDIR | nix::Error::EACCES => {}
             nix::Error::ENOEXEC if is_text(&candidate) => {
                 let own = arguments.iter().skip(1).map(CString::as_c_str);
@@ -297,20 +306,21 @@ pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
             _ => return Err(last),
         }
     }
-    Err(closed.unwrap_or(last))
+    Err(denied.unwrap_or(last))
 }
 
-/// Whether a shell could make sense of a file. Of a program for another processor it would only say something confusing.
+/// Returns whether a file could be a script. For a binary of another architecture, the shell's error would be
+/// confusing.
 fn is_text(file: &Path) -> bool {
-    // By now something may be in its place that would be waited for.
+    // The file may have been replaced by a FIFO.
     let file =
         File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(file);
     let mut start = Vec::new();
     file.and_then(|file| file.take(64).read_to_end(&mut start)).is_ok() && !start.contains(&0)
 }
 
-/// The variable that programs in images count on, unless somebody has set it. This process has the image's files by now, and
-/// its user's rights.
+/// Returns the default `HOME`, which programs in images expect, unless it is set. The process is already in the image,
+/// as its user.
 fn home(spec: &Spec) -> Option<(String, String)> {
     const HOME: &str = "HOME";
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
@@ -321,7 +331,7 @@ fn home(spec: &Spec) -> Option<(String, String)> {
     Some((HOME.to_owned(), passwd::home(Uid::current().as_raw(), &root)))
 }
 
-/// The files that a program's name may mean, as a shell looks for them.
+/// Returns the paths that a shell would try for a program name.
 fn candidates(name: &str, environment: &[(String, String)]) -> Vec<PathBuf> {
     if name.contains('/') {
         return vec![PathBuf::from(name)];
@@ -331,10 +341,10 @@ fn candidates(name: &str, environment: &[(String, String)]) -> Vec<PathBuf> {
     path.split(':').map(|directory| Path::new(directory).join(name)).collect()
 }
 
-/// No container finds the agent's keys, or another's.
-pub(crate) fn forget_keys() {
-    // Where the agent may not do that, in a container of its own, no task may either.
-    let _ = kernel::forget_keys();
+/// Joins a new session keyring, so that a container cannot read the keys of the agent or of other containers.
+pub(crate) fn join_new_keyring() {
+    // If the agent's own container forbids this, it forbids keyring access for tasks too.
+    let _ = kernel::join_new_keyring();
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use seccompiler::{BpfProgram, sock_filter};
 use serde::{Deserialize, Serialize};
 
-/// A program for the kernel, one number for each instruction.
+/// A BPF program with one number per instruction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter(Vec<u64>);
 
@@ -18,7 +18,7 @@ impl Filter {
         Self(program.into_iter().map(pack).collect())
     }
 
-    /// Holds this process, and all that it will fork, to it. They gain no new privileges from here on.
+    /// Installs the filter for this process and its children, and sets `no_new_privs`.
     pub fn apply(&self) -> Result<(), seccompiler::Error> {
         seccompiler::apply_filter(&self.program())
     }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instructions_survive_the_way_to_the_shim() {
+    fn instructions_round_trip() {
         let program = vec![
             sock_filter { code: 0xffff, jt: 1, jf: 2, k: 0xdead_beef },
             sock_filter { code: 6, jt: 0xff, jf: 0, k: 0 },

@@ -22,100 +22,98 @@ use super::log::Rotations;
 use super::seccomp::Filter;
 use crate::cgroups::tree::Tree;
 
-/// What a shim is to run. Everything is resolved: the shim looks nothing up but the program in
-/// the `PATH` of `environment`.
+/// The container that a shim runs. Everything is resolved, except the program in the `PATH` of `environment`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Spec {
-    /// Where the agent is reached that launched it.
+    /// The address of the agent that launched it.
     #[serde(default)]
     pub agent: String,
-    /// What is run; the first of the arguments when unset.
+    /// The program; defaults to the first argument.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
-    /// The name by which the program calls itself, and its arguments; never empty.
+    /// The complete argv, which is never empty.
     pub arguments: Vec<String>,
-    /// The whole environment, nothing is inherited.
+    /// The complete environment. Nothing is inherited.
     pub environment: Vec<(String, String)>,
-    /// What its image has given of that.
+    /// The variables that came from the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_environment: Vec<(String, String)>,
-    /// The sandbox, as the machine has it.
+    /// The sandbox's host path.
     pub directory: PathBuf,
-    /// The device and the inode of that, as its shim finds it: in the container something else may have its name.
+    /// The sandbox's device and inode, which the shim reads first: inside the container, its path may name something
+    /// else.
     #[serde(skip)]
     pub sandbox_inode: Option<Inode>,
-    /// Where the container finds its sandbox, if that is another's, or in another's.
+    /// The sandbox path inside the container, if it differs from the default.
     #[serde(default)]
     pub sandbox_inside: Option<PathBuf>,
-    /// The first process of the container that it lives in, with whose namespaces it makes do and with which it
-    /// ends. It has its own when unset.
-    #[serde(default)]
-    pub host: Option<Process>,
-    /// The container with which it ends, though it has namespaces of its own.
+    /// The init process of the parent whose namespaces this container joins, and with which it terminates.
+    #[serde(default, rename = "host")]
+    pub joined_parent: Option<Process>,
+    /// The parent with which it terminates, if it has its own namespaces.
     #[serde(default)]
     pub ends_with: Option<ParentProcess>,
-    /// Whom its program talks to, if it does not only write to its sandbox.
+    /// Set if the shim relays the standard streams. Otherwise the program writes directly to the sandbox.
     #[serde(default)]
     pub streams: Option<Streams>,
-    /// How long the files may grow that it writes to, if it has streams.
+    /// The rotation of its output files, if it has `streams`.
     #[serde(default)]
     pub rotations: Rotations,
-    /// Where the program starts, in the container; in the sandbox when unset.
+    /// The working directory inside the container; defaults to the sandbox.
     #[serde(default)]
     pub working_directory: Option<PathBuf>,
-    /// Who the container runs as; as the agent itself when unset.
+    /// The user to run as; defaults to the agent's.
     pub user: Option<Credentials>,
-    /// Files by which the container enters its cgroups before anything of it runs, by writing `0`.
+    /// The files to which the container writes `0` to enter its cgroups before it starts.
     #[serde(default)]
     pub cgroups: Vec<PathBuf>,
-    /// All of its processes as the kernel counts them, if it does.
+    /// The cgroup that tracks all its processes, if any.
     #[serde(default)]
     pub tree: Option<Tree>,
-    /// Whether it has process ids of its own, and a first process that ends all others with it.
+    /// Whether it has a PID namespace, whose processes die with its init.
     #[serde(default)]
     pub has_own_pids: bool,
-    /// The file system that it has to itself; the machine's when unset.
+    /// Its mounts; `None` is the host's mount namespace.
     #[serde(default)]
     pub file_system: Option<FileSystem>,
     /// The persistent volumes that it starts with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<(MountedVolume, Inode)>,
-    /// The file that stands for its network namespace; the machine's network when unset.
+    /// Path of its network namespace; `None` is the host network.
     #[serde(default)]
     pub network: Option<PathBuf>,
-    /// Whether the machine does not share its queues, semaphores and shared memory of System V.
+    /// Whether its IPC namespace differs from the host's.
     #[serde(default)]
     pub has_own_ipc: bool,
-    /// The file that stands for the namespace of these, if it shares them with other containers.
+    /// Path of an IPC namespace that it shares with other containers.
     #[serde(default)]
     pub ipc: Option<PathBuf>,
-    /// What it calls the machine, if that is not the machine's name.
+    /// Its hostname, if it has a UTS namespace.
     #[serde(default)]
     pub hostname: Option<String>,
-    /// Whether no program can give it more rights than it starts with, whomever that belongs to.
+    /// Whether `no_new_privs` is set.
     #[serde(default)]
     pub no_new_privileges: bool,
-    /// What it may do beyond its user's rights; as its user has it when unset.
+    /// Its capabilities; `None` keeps its user's defaults.
     #[serde(default)]
     pub capabilities: Option<Capabilities>,
-    /// Which system calls it can make; of what they say the strictest counts.
+    /// Its seccomp filters, of which the strictest result applies.
     #[serde(default)]
     pub seccomp: Vec<Filter>,
-    /// The profile that these were made from, if the container has named one.
+    /// The name of the profile that the container requested, if any.
     #[serde(default)]
     pub seccomp_profile: Option<String>,
-    /// How soon the kernel kills it when the machine has no memory left (`oom_score_adj`); as the shim
-    /// when unset.
+    /// Its `oom_score_adj`; `None` inherits the shim's.
     #[serde(default)]
     pub oom_score: Option<i32>,
-    /// Resource limits, in the order given.
+    /// Resource limits, applied in order.
     pub limits: Vec<Limit>,
-    /// The container is killed, and its exit marked so, when it runs for longer.
+    /// The maximum run time, after which the container is killed with that reason.
     pub max_completion_ms: Option<u64>,
-    /// The signal by which its program is asked to end; all of its processes get SIGTERM when unset.
+    /// The signal that stops its program. If unset, all its processes get SIGTERM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_signal: Option<i32>,
-    /// Grace of a kill that the shim decides on by itself.
+    /// Grace period of a kill that the shim initiates.
     pub grace_ms: u64,
     /// Present for DOCKER containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -123,19 +121,19 @@ pub struct Spec {
 }
 
 impl Spec {
-    /// Whether the machine's files are read-only to it, and it has directories of its own for temporary ones.
+    /// Returns whether the host filesystem is read-only, with private temporary directories.
     pub fn is_sealed(&self) -> bool {
         self.file_system.as_ref().is_some_and(FileSystem::is_sealed)
     }
 
-    /// Where the container finds its sandbox.
+    /// Returns the sandbox path inside the container.
     pub fn sandbox(&self) -> &Path {
         let is_image = self.file_system.as_ref().is_some_and(FileSystem::is_image);
         let own = if is_image { Path::new(SANDBOX) } else { &self.directory };
         self.sandbox_inside.as_deref().unwrap_or(own)
     }
 
-    /// Looks which directory its sandbox is, before anything else can be there.
+    /// Records the sandbox's inode, before a mount can cover it.
     pub(crate) fn find_sandbox(&mut self) {
         self.sandbox_inode = open(&self.directory).ok().as_ref().and_then(inode);
     }
@@ -144,7 +142,7 @@ impl Spec {
         self.sandbox_inode.is_some() && inode(found) == self.sandbox_inode
     }
 
-    /// Where its programs start.
+    /// Returns the working directory of its programs.
     pub fn start(&self) -> &Path {
         self.working_directory.as_deref().unwrap_or(self.sandbox())
     }
@@ -172,7 +170,7 @@ impl Spec {
         self.docker.as_ref().is_some_and(|docker| docker.has_root_authority)
     }
 
-    /// Whether the container starts as root.
+    /// Returns whether the container starts as root.
     pub fn is_root(&self) -> bool {
         self.user.as_ref().map_or_else(|| geteuid().as_raw(), |user| user.user) == 0
     }
@@ -181,67 +179,67 @@ impl Spec {
 /// A persistent volume in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MountedVolume {
-    /// Where the machine has it.
+    /// Its host path.
     pub directory: PathBuf,
     /// Relative to the sandbox, or absolute.
     pub inside: String,
     pub is_read_only: bool,
 }
 
-/// The device and the number by which a file is known, whatever it is called.
+/// A file's device and inode number.
 pub type Inode = (u64, u64);
 
 pub fn inode(file: impl AsFd) -> Option<Inode> {
     fstat(file).ok().map(|found| (found.st_dev, found.st_ino))
 }
 
-/// A container in which another one has a place of its own.
+/// The parent of a nested container that has its own namespaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentProcess {
     pub first: Process,
-    /// Whether both have the same process ids.
+    /// Whether they share a PID namespace.
     pub shares_pids: bool,
-    /// Whether both have the same queues, semaphores and shared memory.
+    /// Whether they share an IPC namespace.
     #[serde(default)]
     pub shares_ipc: bool,
 }
 
-/// Standard streams that others can take part in while the program runs.
+/// Standard streams to which clients can attach while the program runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Streams {
-    /// The size of its terminal; it has pipes when unset.
+    /// The terminal's size; `None` means pipes.
     pub terminal: Option<WindowSize>,
-    /// Whether the container is for one client, who reads all that it writes: the shim's standard input is a
-    /// connection to that one, and the container ends with it. Nothing is written to its sandbox.
+    /// Whether the container is a session: the shim's standard input is the connection of a client that reads all
+    /// output, and the container terminates with it. Nothing is written to the sandbox.
     pub is_session: bool,
-    /// Whether the program finds the end of its input at once.
+    /// Whether the program's standard input is empty.
     #[serde(default)]
     pub has_no_input: bool,
 }
 
 impl Streams {
-    /// Pipes for what the program writes, and nothing else.
+    /// Pipes for the output, and no input.
     pub const OUTPUT: Self = Self { terminal: None, is_session: false, has_no_input: true };
 }
 
-/// How large a terminal is, in characters.
+/// A terminal's size in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct WindowSize {
     pub rows: u16,
     pub columns: u16,
 }
 
-/// What the agent tells a running shim.
+/// A command from the agent to a running shim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShimCommand {
-    /// SIGTERM to every process, SIGKILL when the grace is over. Repeating it never lengthens the
-    /// grace; a shorter one counts from the first kill (semantics 262).
+    /// Sends SIGTERM to every process, and SIGKILL after the grace period. A repeated command never extends the grace
+    /// period; a shorter one counts from the first command.
     Kill { grace_ms: u64 },
-    /// This signal to the program alone.
+    /// Sends this signal to the program only.
     Signal { number: i32 },
 }
 
-/// Has the kernel count its processes apart from its host's, if it counts those: they are killed alone.
+/// Gives a nested container a child of its parent's cgroup, if that has one, so that it can be killed separately.
 pub fn nest_cgroup(spec: Spec, own: &str) -> Result<Spec, IsolateError> {
     let Some(host) = &spec.tree else { return Ok(spec) };
     let tree = host.within(own);
@@ -252,9 +250,9 @@ pub fn nest_cgroup(spec: Spec, own: &str) -> Result<Spec, IsolateError> {
         }
         _ => {}
     }
-    let enter = |entrance: &PathBuf| match entrance.strip_prefix(host.directory()) {
+    let enter = |entry_file: &PathBuf| match entry_file.strip_prefix(host.directory()) {
         Ok(file) => tree.directory().join(file),
-        Err(_) => entrance.clone(),
+        Err(_) => entry_file.clone(),
     };
     let cgroups = spec.cgroups.iter().map(enter).collect();
     Ok(Spec { cgroups, tree: Some(tree), ..spec })

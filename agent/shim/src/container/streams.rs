@@ -18,64 +18,64 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use super::filesystem::FileSystem;
 use super::image_root::{make_terminals, own_null};
 use super::log;
-use super::program::say;
+use super::program::context;
 use super::spec::{Spec, WindowSize};
 
-/// What the program gets.
+/// The program's ends of its streams.
 #[derive(Debug)]
 pub(crate) struct ChildStreams {
     stdin: OwnedFd,
     stdout: OwnedFd,
     stderr: OwnedFd,
     is_terminal: bool,
-    /// All terminals of a container that does not see the machine's, to be mounted there.
+    /// The devpts instance of a container that does not see the host's.
     terminals: Option<OwnedFd>,
 }
 
-/// What its shim keeps.
+/// The shim's ends of the streams.
 #[derive(Debug)]
 pub struct ShimStreams {
-    /// What is written here the program reads.
+    /// Writes to the program's standard input.
     pub input: File,
     pub output: File,
-    /// A terminal has one output for all.
+    /// `None` for a terminal, which has a single output.
     pub error: Option<File>,
-    /// The program's end of its terminal: as long as somebody has it open, the terminal lives.
+    /// The program's end of its terminal, which keeps the terminal alive.
     pub terminal: Option<OwnedFd>,
 }
 
 impl ChildStreams {
-    /// The terminals of its container, and the program's own among them.
+    /// Returns the container's devpts mount and the program's terminal.
     pub(crate) fn terminal(&self) -> Option<(&OwnedFd, &OwnedFd)> {
         Some((self.terminals.as_ref()?, &self.stdin))
     }
 
-    /// All that is open here.
+    /// Returns all its descriptors.
     pub(crate) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
         let streams = [&self.stdin, &self.stdout, &self.stderr].into_iter();
         streams.chain(&self.terminals).map(AsRawFd::as_raw_fd)
     }
 
-    /// Has the terminal, if it is one, be that of the session which this process leads.
-    pub(crate) fn take_terminal(&self) -> Result<(), String> {
+    /// Makes the terminal, if any, the controlling terminal of this process's session.
+    pub(crate) fn set_controlling_terminal(&self) -> Result<(), String> {
         if self.is_terminal {
-            ioctl_tiocsctty(&self.stdin).map_err(say("cannot set the controlling terminal"))?;
+            ioctl_tiocsctty(&self.stdin).map_err(context("cannot set the controlling terminal"))?;
         }
         Ok(())
     }
 
-    /// Has this process read and write there, and the program that it becomes.
+    /// Makes these the standard streams of this process.
     pub(crate) fn take(&self) -> Result<(), String> {
-        dup2_stdin(&self.stdin).map_err(say("cannot redirect stdin"))?;
-        dup2_stdout(&self.stdout).map_err(say("cannot redirect stdout"))?;
-        dup2_stderr(&self.stderr).map_err(say("cannot redirect stderr"))
+        dup2_stdin(&self.stdin).map_err(context("cannot redirect stdin"))?;
+        dup2_stdout(&self.stdout).map_err(context("cannot redirect stdout"))?;
+        dup2_stderr(&self.stderr).map_err(context("cannot redirect stderr"))
     }
 
-    /// The files of its sandbox, as the machine has it: in the container something else may be mounted in its place, with
-    /// links that lead anywhere.
+    /// Opens the sandbox's output files by host path. Inside the container, that path may be covered by a mount with
+    /// arbitrary symlinks.
     pub(crate) fn to_files(spec: &Spec) -> Result<Self, String> {
         let [stdout, stderr] = log::open_both(&spec.directory, spec.user.as_ref())?.map(Into::into);
-        Ok(Self { stdin: nothing(spec)?, stdout, stderr, is_terminal: false, terminals: None })
+        Ok(Self { stdin: open_null(spec)?, stdout, stderr, is_terminal: false, terminals: None })
     }
 }
 
@@ -84,35 +84,38 @@ pub(crate) fn open(
     spec: &Spec,
     size: Option<WindowSize>,
 ) -> Result<(ChildStreams, ShimStreams), String> {
-    let (mut ends, kept) = match size {
-        Some(size) => open_terminal(spec, size).map_err(say("cannot open a terminal"))?,
-        None => open_pipes().map_err(say("cannot create pipes"))?,
+    let (mut ends, shim_ends) = match size {
+        Some(size) => open_terminal(spec, size).map_err(context("cannot open a terminal"))?,
+        None => open_pipes().map_err(context("cannot create pipes"))?,
     };
     if let Some(user) = &spec.user {
-        // so that it can open them by name, as /dev/stderr
+        // Lets the user open them by name, as `/dev/stderr`.
         for end in [&ends.stdin, &ends.stdout, &ends.stderr] {
             fchown(end, Some(user.user), None)
-                .map_err(say("cannot change the owner of the standard streams"))?;
+                .map_err(context("cannot change the owner of the standard streams"))?;
         }
     }
     if spec.streams.is_some_and(|streams| streams.has_no_input) {
-        // Scripts take a pipe for a sign that there is input.
-        ends.stdin = nothing(spec)?;
+        // Scripts treat a pipe as a sign that there is input.
+        ends.stdin = open_null(spec)?;
     }
-    for file in [Some(&kept.input), Some(&kept.output), kept.error.as_ref()].into_iter().flatten() {
+    for file in [Some(&shim_ends.input), Some(&shim_ends.output), shim_ends.error.as_ref()]
+        .into_iter()
+        .flatten()
+    {
         fcntl(file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))
-            .map_err(say("cannot set up the standard streams"))?;
+            .map_err(context("cannot set up the standard streams"))?;
     }
-    Ok((ends, kept))
+    Ok((ends, shim_ends))
 }
 
-/// The stream of who has none. Entrypoints change the owner of `/dev/stdin`: an image is not to reach the machine's by that.
-pub(crate) fn nothing(spec: &Spec) -> Result<OwnedFd, String> {
+/// Opens `/dev/null`. An image gets a private node, because entrypoints change the owner of `/dev/stdin`.
+pub(crate) fn open_null(spec: &Spec) -> Result<OwnedFd, String> {
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
-    // Where the agent may make no device, its containers may change none.
+    // If the agent cannot create devices, its containers cannot change them either.
     let own = is_image.then(own_null).and_then(Result::ok);
     own.map_or_else(|| File::options().read(true).write(true).open("/dev/null").map(Into::into), Ok)
-        .map_err(say("cannot open /dev/null"))
+        .map_err(context("cannot open /dev/null"))
 }
 
 fn open_pipes() -> io::Result<(ChildStreams, ShimStreams)> {
@@ -123,24 +126,24 @@ fn open_pipes() -> io::Result<(ChildStreams, ShimStreams)> {
     Ok((ends, ShimStreams { input, output, error: Some(error.into()), terminal: None }))
 }
 
-/// The terminal is one of those that its container sees, so that programs there find it by its name.
+/// Opens a terminal in the container's devpts, so that its programs can find it by name.
 fn open_terminal(spec: &Spec, size: WindowSize) -> io::Result<(ChildStreams, ShimStreams)> {
-    let has_own = spec.file_system.is_some() && spec.host.is_none();
+    let has_own = spec.file_system.is_some() && spec.joined_parent.is_none();
     let terminals = has_own.then(make_terminals).transpose()?;
-    let (root, name) = match (&terminals, spec.host) {
+    let (root, name) = match (&terminals, spec.joined_parent) {
         (Some(terminals), _) => (proc_fd_path(terminals), "ptmx"),
         (None, Some(host)) => (format!("/proc/{}/root", host.pid).into(), "dev/ptmx"),
         (None, None) => (PathBuf::from("/"), "dev/ptmx"),
     };
     let found = Root::open(&root)?.find(Path::new(name), OFlag::O_PATH)?;
-    // A volume may have another device there, and some act when they are opened.
+    // A volume may put another device there, and opening some devices has side effects.
     let device = fstat(&found)?;
     if device.st_rdev != makedev(5, 2) {
         return Err(io::Error::other(
             "the container's /dev/ptmx is not a pseudoterminal multiplexer",
         ));
     }
-    // Somebody in there could open the other end of one that he has mounted.
+    // A user who mounted this devpts could open the other end.
     if device.st_uid != 0 {
         return Err(io::Error::other("the container has replaced its /dev/pts"));
     }
@@ -157,7 +160,7 @@ fn open_terminal(spec: &Spec, size: WindowSize) -> io::Result<(ChildStreams, Shi
     Ok((ends, ShimStreams { input, output, error: None, terminal }))
 }
 
-/// Whoever is in the foreground of the terminal is told by SIGWINCH.
+/// Sets a terminal's size. Its foreground processes receive SIGWINCH.
 pub(crate) fn resize(terminal: impl AsFd, size: WindowSize) -> io::Result<()> {
     let (ws_row, ws_col) = (size.rows, size.columns);
     Ok(tcsetwinsize(terminal, Winsize { ws_row, ws_col, ws_xpixel: 0, ws_ypixel: 0 })?)

@@ -5,25 +5,25 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::container::spec::WindowSize;
 
-/// Most bytes that one frame may hold.
+/// Maximum payload of a frame.
 pub const FRAME_BYTES_MAX: usize = 64 << 10;
 const HEAD_BYTES: usize = 5;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// For the program to read. An empty one is the end of all input.
+    /// Data for the program's standard input. An empty payload is the end of input.
     Input(Bytes),
-    /// The program has written this.
+    /// Data from the program's standard output.
     Output(Bytes),
-    /// The program has written this to its standard error.
+    /// Data from the program's standard error.
     Error(Bytes),
-    /// The terminal is to have this size.
+    /// Sets the terminal's size.
     Resize(WindowSize),
-    /// Who says this wants to see what the program writes from now on.
+    /// Subscribes the sender to the program's output.
     Watch,
 }
 
-/// A frame that nobody writes.
+/// A frame header with an unknown type or invalid length.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid frame header {0:?}")]
 pub struct BadFrame(Vec<u8>);
@@ -44,7 +44,7 @@ impl Frame {
         into.put_slice(&data);
     }
 
-    /// Takes the next frame, once it is whole.
+    /// Removes and returns the next frame, once it is complete.
     pub fn decode(from: &mut BytesMut) -> Result<Option<Self>, BadFrame> {
         let Some(mut head) = from.get(..HEAD_BYTES) else { return Ok(None) };
         let (kind, length) = (head.get_u8(), head.get_u32_le() as usize);
@@ -95,7 +95,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_survive_being_cut_anywhere(
+        fn frames_round_trip_across_any_split(
             frames in proptest::collection::vec(frame(), 0..6),
             cut in any::<proptest::sample::Index>(),
         ) {
@@ -104,10 +104,10 @@ mod tests {
                 frame.encode(&mut sent);
             }
             let rest = sent.split_off(cut.index(sent.len() + 1));
-            let mut came = decode_all(&mut sent);
+            let mut received = decode_all(&mut sent);
             sent.unsplit(rest);
-            came.extend(decode_all(&mut sent));
-            prop_assert_eq!(came, frames);
+            received.extend(decode_all(&mut sent));
+            prop_assert_eq!(received, frames);
             prop_assert!(sent.is_empty());
         }
 
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_are_too_large_are_refused_before_they_come() {
+    fn oversized_frames_are_rejected_from_their_header() {
         let mut head = BytesMut::from(&[0][..]);
         head.put_u32_le(FRAME_BYTES_MAX as u32 + 1);
         Frame::decode(&mut head).expect_err("too large");

@@ -8,34 +8,34 @@ use bytes::{Buf, BytesMut};
 
 use super::frame::Frame;
 
-/// Bytes that are read at a time.
-pub(crate) const PIECE_BYTES: usize = 16 << 10;
+/// Size of one read.
+pub(crate) const CHUNK_BYTES: usize = 16 << 10;
 
-/// See the module. Nothing here waits.
+/// A non-blocking connection.
 #[derive(Debug)]
 pub(super) struct Peer {
     stream: UnixStream,
     received: BytesMut,
     to_send: BytesMut,
-    /// Whether it wants to see what the program writes.
+    /// Whether it has subscribed to the program's output.
     pub(super) is_watching: bool,
-    pub(super) has_typed: bool,
+    pub(super) has_sent_input: bool,
 }
 
 impl Peer {
     pub(super) fn new(stream: UnixStream) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
         let (received, to_send) = (BytesMut::new(), BytesMut::new());
-        Ok(Self { stream, received, to_send, is_watching: false, has_typed: false })
+        Ok(Self { stream, received, to_send, is_watching: false, has_sent_input: false })
     }
 
-    /// Adds what it has said to `frames`. False once it says no more: it is gone, or talks nonsense.
+    /// Appends the received frames. Returns false if the peer has disconnected or sent an invalid frame.
     pub(crate) fn receive(&mut self, frames: &mut Vec<Frame>) -> bool {
-        let mut piece = [0; PIECE_BYTES];
-        match self.stream.read(&mut piece) {
+        let mut chunk = [0; CHUNK_BYTES];
+        match self.stream.read(&mut chunk) {
             Ok(0) => return false,
-            Ok(count) => self.received.extend_from_slice(&piece[..count]),
-            Err(error) => return is_patient(&error),
+            Ok(count) => self.received.extend_from_slice(&chunk[..count]),
+            Err(error) => return is_retryable(&error),
         }
         loop {
             match Frame::decode(&mut self.received) {
@@ -46,16 +46,16 @@ impl Peer {
         }
     }
 
-    pub(crate) fn say(&mut self, frame: &Frame) {
+    pub(crate) fn enqueue(&mut self, frame: &Frame) {
         frame.encode(&mut self.to_send);
     }
 
-    /// Bytes that it has not taken yet.
-    pub(crate) fn owed(&self) -> usize {
+    /// Returns the number of unsent bytes.
+    pub(crate) fn pending_bytes(&self) -> usize {
         self.to_send.len()
     }
 
-    /// Sends as much as it takes. False if it is gone.
+    /// Sends as much as possible without blocking. Returns false if the peer has disconnected.
     pub(super) fn send(&mut self) -> bool {
         write(&mut self.stream, &mut self.to_send)
     }
@@ -67,20 +67,20 @@ impl AsFd for Peer {
     }
 }
 
-/// Writes as much as can be without waiting. False if nobody will ever read.
+/// Writes as much as possible without blocking. Returns false if the reader is gone.
 pub(crate) fn write(to: &mut impl Write, from: &mut BytesMut) -> bool {
     while !from.is_empty() {
         match to.write(from) {
             Ok(count) => from.advance(count),
-            Err(error) => return is_patient(&error),
+            Err(error) => return is_retryable(&error),
         }
     }
-    // what was much once is not kept for ever
+    // Releases the buffer, which may have grown large.
     *from = BytesMut::new();
     true
 }
 
-/// Whether the same may be tried again later.
-pub(crate) fn is_patient(error: &io::Error) -> bool {
+/// Returns whether the operation may be retried.
+pub(crate) fn is_retryable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }

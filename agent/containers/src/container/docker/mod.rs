@@ -1,5 +1,5 @@
-//! Translates a `DockerInfo` and its `docker run` parameters. Settings that `ContainerInfo` or `CommandInfo` can express
-//! are folded into those; the rest become [`DockerOptions`].
+//! Translates a `DockerInfo` and its `docker run` parameters. Settings that `ContainerInfo` or `CommandInfo` can
+//! express are merged into those; the rest become [`DockerOptions`].
 
 pub(crate) mod environment;
 mod mounts;

@@ -28,7 +28,7 @@ impl Components {
         }
         // A nested container never gains privileges over its parent's user.
         container.docker.has_root_authority = support.user == DockerUser::Image
-            && container.above().is_none()
+            && container.parent_sandbox().is_none()
             || block_in_place(|| self.users.of(container))
                 .map_err(failed)?
                 .is_none_or(|it| it.user == 0);

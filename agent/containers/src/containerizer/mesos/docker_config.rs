@@ -19,14 +19,15 @@ use super::Components;
 use crate::container::{Container, LaunchError};
 use crate::storage::sandbox;
 
-/// Where `docker login` writes, and where it once did.
+/// The current and the legacy file of `docker login`.
 const FILES: [&str; 2] = [".docker/config.json", ".dockercfg"];
-/// What comes of a URI with logins is no larger.
+/// Maximum size of a fetched URI that is searched for credentials.
 const LIMIT_BYTES: u64 = 8 << 20;
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Components {
-    /// Fetches its URIs until one has logins. Not into its sandbox: whose that is only the image can say.
+    /// Fetches the URIs until one contains credentials. The sandbox cannot be used, because its owner depends on the
+    /// image.
     pub(super) async fn fetch_logins(
         &self,
         container: &Container,
@@ -34,23 +35,24 @@ impl Components {
         for uri in container.command.uris.iter().filter(|_| container.is_docker()) {
             let user = block_in_place(|| self.users.of(container));
             let user = user.map_err(|source| LaunchError::Isolate { isolator: "user", source })?;
-            let (place, user) = (self.images.partial(), user.as_ref());
-            sandbox::make_files(&place.directory, user, user).map_err(LaunchError::Sandbox)?;
-            let (uris, given_up) = (slice::from_ref(uri), CancellationToken::new());
+            let (staging, user) = (self.images.partial(), user.as_ref());
+            sandbox::create_with_output_files(&staging.directory, user, user)
+                .map_err(LaunchError::Sandbox)?;
+            let (uris, cancellation) = (slice::from_ref(uri), CancellationToken::new());
             let fetched = {
                 let mut fetched =
-                    pin!(self.fetcher.fetch_each(uris, &place.directory, user, &given_up));
+                    pin!(self.fetcher.fetch_each(uris, &staging.directory, user, &cancellation));
                 tokio::select! {
                     fetched = &mut fetched => fetched,
-                    () = outgrown(&place.directory) => {
-                        given_up.cancel();
+                    () = wait_until_too_large(&staging.directory) => {
+                        cancellation.cancel();
                         fetched.await.or(Ok(()))
                     }
                 }
             };
             let found = block_in_place(|| {
-                let place = place;
-                FILES.iter().find_map(|file| read(&place.directory, file))
+                let staging = staging;
+                FILES.iter().find_map(|file| read(&staging.directory, file))
             });
             fetched?;
             if found.is_some() {
@@ -61,15 +63,16 @@ impl Components {
     }
 }
 
-/// No quota holds here, and logins are small.
-async fn outgrown(directory: &Path) {
-    let is_small = || du::measure(directory).is_ok_and(|it| it.is_whole && it.bytes <= LIMIT_BYTES);
+/// Waits until `directory` exceeds the size limit. No disk quota applies to it.
+async fn wait_until_too_large(directory: &Path) {
+    let is_small =
+        || du::measure(directory).is_ok_and(|it| it.is_complete && it.bytes <= LIMIT_BYTES);
     while block_in_place(is_small) {
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// No link leads out of the directory, and no pipe is waited for.
+/// Reads a file without following symlinks out of `directory` or blocking on a FIFO.
 fn read(directory: &Path, file: &str) -> Option<Vec<u8>> {
     let found = Root::open(directory).ok()?.find(Path::new(file), OFlag::O_NONBLOCK).ok()?;
     let mut text = Vec::new();

@@ -19,26 +19,26 @@ impl MesosContainerizer {
         owner: Option<OwnedFd>,
     ) -> BoxFuture<'static, Result<Process, LaunchError>> {
         let parts = Arc::clone(&self.parts);
-        // of one that had its id before
-        parts.unheld.remove(&container.id);
+        // An earlier container may have had the same id.
+        parts.failed_updates.remove(&container.id);
         let cancelled = {
             let mut containers = parts.containers();
-            let known = containers.entry(container.id.clone()).or_default();
-            known.share.clone_from(&container.share);
-            known.cancelled.clone()
+            let tracked = containers.entry(container.id.clone()).or_default();
+            tracked.share.clone_from(&container.share);
+            tracked.cancelled.clone()
         };
         async move {
             let container = tokio::select! {
                 container = parts.complete(container) => container?,
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
             };
-            let turn = tokio::select! {
+            let permit = tokio::select! {
                 biased;
                 () = cancelled.cancelled() => return Err(LaunchError::Cancelled),
-                turn = parts.reach(&container).then(|()| parts.turn(&container)) => turn,
+                permit = parts.wait_until_ready(&container).then(|()| parts.permit(&container)) => permit,
             };
             let (container, mut spec) = {
-                let _turn = turn;
+                let _permit = permit;
                 let parts = Arc::clone(&parts);
                 let prepared = tokio::task::spawn_blocking(move || parts.prepare(container));
                 prepared
@@ -55,7 +55,7 @@ impl MesosContainerizer {
                 return Err(LaunchError::Cancelled);
             }
             fetched?;
-            parts.fetched(&container, &spec)?;
+            parts.post_fetch(&container, &spec)?;
             super::docker::load_env_files(&container, &mut spec)?;
             if owner.is_some() {
                 let terminal = spec.streams.and_then(|streams| streams.terminal);

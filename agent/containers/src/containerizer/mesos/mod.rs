@@ -40,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 use super::failed_updates::FailedUpdates;
 use super::nested_isolated::{self, NestedPlan};
 use super::pending_cleanup::PendingCleanups;
-use super::unsupported::refuse_unsupported;
+use super::unsupported::reject_unsupported;
 use super::{Containerizer, ContainerizerCounters, nested};
 use crate::container::base_spec::specify;
 use crate::container::user::SwitchUser;
@@ -53,11 +53,11 @@ use crate::launcher::Launcher;
 use crate::storage::sandbox;
 use crate::storage::secret_resolver::SecretResolver;
 
-/// Containers that are prepared at the same time, and as many that join networks. More threads would only be in each other's
-/// way.
+/// Maximum number of containers that are prepared concurrently, and separately of those that join networks. More
+/// threads would only contend.
 const PREPARATIONS: usize = 32;
 
-/// Makes containers from sandboxes, isolators, fetched files and a launcher.
+/// Launches containers with a sandbox, isolators, the fetcher and a launcher.
 #[derive(Debug, Clone)]
 pub struct MesosContainerizer {
     parts: Arc<Components>,
@@ -72,21 +72,21 @@ struct Components {
     fetcher: Fetcher,
     images: Images,
     preparations: Semaphore,
-    joinings: Semaphore,
+    network_joins: Semaphore,
     containers: Mutex<HashMap<String, TrackedContainer>>,
-    unheld: FailedUpdates,
-    leftovers: PendingCleanups,
-    /// Containers of which something could not be removed.
+    failed_updates: FailedUpdates,
+    pending_cleanups: PendingCleanups,
+    /// Number of containers whose cleanup failed.
     destroy_errors: AtomicU64,
 }
 
-/// What the agent process knows of a container. Nothing here has to outlive it.
+/// In-memory state of a container. It is not needed after a restart.
 #[derive(Debug, Default)]
 struct TrackedContainer {
     cancelled: CancellationToken,
     share: Allocation,
-    /// Held while a container is prepared that has its networks.
-    joining: Arc<tokio::sync::Mutex<()>>,
+    /// Locked while a container that uses this container's networks is prepared.
+    network_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MesosContainerizer {
@@ -99,7 +99,7 @@ impl MesosContainerizer {
         images: Images,
     ) -> Self {
         let (containers, destroy_errors) = (Mutex::default(), AtomicU64::default());
-        let [preparations, joinings] = [(); 2].map(|()| Semaphore::new(PREPARATIONS));
+        let [preparations, network_joins] = [(); 2].map(|()| Semaphore::new(PREPARATIONS));
         Self {
             parts: Arc::new(Components {
                 launcher,
@@ -109,16 +109,16 @@ impl MesosContainerizer {
                 fetcher,
                 images,
                 preparations,
-                joinings,
+                network_joins,
                 containers,
-                unheld: FailedUpdates::default(),
-                leftovers: PendingCleanups::default(),
+                failed_updates: FailedUpdates::default(),
+                pending_cleanups: PendingCleanups::default(),
                 destroy_errors,
             }),
         }
     }
 
-    /// Isolates a container that an earlier agent process has launched, which may have had no time for it.
+    /// Isolates a recovered container, in case the previous agent process exited before doing so.
     pub fn isolate(&self, container_id: &str, process: Process) {
         if let Err(error) = self.parts.isolate(container_id, process) {
             tracing::warn!(
@@ -129,7 +129,7 @@ impl MesosContainerizer {
         }
     }
 
-    /// Removes what isolators keep for containers that are not known, before any is launched.
+    /// Removes the isolators' state for unknown containers. Call it before the first launch.
     pub fn recover(&self, runtime_dir: &Path, known: &BTreeSet<String>) {
         self.parts.images.recover(runtime_dir, known);
         for isolator in &self.parts.isolation.isolators {
@@ -162,24 +162,26 @@ impl Containerizer for MesosContainerizer {
 
     fn launch_guest(
         &self,
-        mut guest: NestedLaunch,
+        mut nested_launch: NestedLaunch,
     ) -> BoxFuture<'static, Result<Process, LaunchError>> {
         let this = self.clone();
         let cancelled =
-            self.parts.containers().entry(guest.id.clone()).or_default().cancelled.clone();
+            self.parts.containers().entry(nested_launch.id.clone()).or_default().cancelled.clone();
         async move {
             let parts = Arc::clone(&this.parts);
-            let resolved = secrets::resolve_variables(&mut guest.command, parts.secrets.as_ref());
+            let resolved =
+                secrets::resolve_variables(&mut nested_launch.command, parts.secrets.as_ref());
             cancelled.run_until_cancelled(resolved).await.ok_or(LaunchError::Cancelled)??;
-            let described = tokio::task::spawn_blocking(move || parts.describe(guest)).await;
-            let described =
-                described.map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))?;
-            match described.map_err(|source| LaunchError::Isolate { isolator: "mesos", source })? {
-                NestedPlan::Apart(container) => this.launch(*container).await,
+            let plan = tokio::task::spawn_blocking(move || parts.describe(nested_launch)).await;
+            let plan = plan.map_err(|error| LaunchError::Sandbox(std::io::Error::other(error)))?;
+            match plan.map_err(|source| LaunchError::Isolate { isolator: "mesos", source })? {
+                NestedPlan::Isolated(container) => this.launch(*container).await,
                 NestedPlan::Joined(..) if cancelled.is_cancelled() => Err(LaunchError::Cancelled),
-                NestedPlan::Joined(guest, spec) => {
-                    Ok(this.parts.launcher.launch(&guest.id, *spec, guest.owner).await?)
-                }
+                NestedPlan::Joined(nested_launch, spec) => Ok(this
+                    .parts
+                    .launcher
+                    .launch(&nested_launch.id, *spec, nested_launch.owner)
+                    .await?),
             }
         }
         .boxed()
@@ -223,7 +225,7 @@ impl Containerizer for MesosContainerizer {
     }
 
     fn context(&self, container: &Container) -> Option<CheckContext> {
-        // What its program has, with its secrets and what its image says.
+        // The spec has the program's environment, including secrets and the image's variables.
         let spec = self.parts.launcher.directory(&container.id).read_spec().ok()?;
         let beside = self.parts.launcher.beside(&container.id);
         let (environment, network) = (spec.environment, spec.network);
@@ -284,7 +286,7 @@ impl Containerizer for MesosContainerizer {
     }
 
     fn release(&self, container_id: &str) {
-        self.parts.leftovers.add(container_id);
+        self.parts.pending_cleanups.add(container_id);
         for isolator in &self.parts.isolation.isolators {
             isolator.release(container_id);
         }
@@ -298,18 +300,18 @@ impl Containerizer for MesosContainerizer {
                 self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
             }
         }
-        self.parts.leftovers.remove(container_id);
+        self.parts.pending_cleanups.remove(container_id);
         if let Err(error) = self.parts.launcher.remove(container_id) {
             tracing::warn!(container_id, %error, "cannot remove container runtime directory");
             self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
         }
         self.parts.images.release(container_id);
         self.parts.containers().remove(container_id);
-        self.parts.unheld.remove(container_id);
+        self.parts.failed_updates.remove(container_id);
     }
 
     fn remove_sandbox(&self, work_dir: &Path, container_id: &str, executor_sandbox: Option<&Path>) {
-        // Of itself nothing else may be left.
+        // The container's own runtime directory may already be deleted.
         let spec_of = |id: &str| self.parts.launcher.directory(id).read_spec().ok();
         let (linked, own) = match container_id::parent(container_id) {
             None => (None, Some(sandbox_layout::standalone(work_dir, container_id))),
@@ -321,8 +323,8 @@ impl Containerizer for MesosContainerizer {
                 (linked, in_executor.or_else(|| nested_isolated::place(container_id, spec_of)))
             }
         };
-        let guests = own.iter().flat_map(|own| sandbox::beside(own)).collect::<Vec<_>>();
-        for directory in linked.into_iter().chain(own).chain(guests) {
+        let descendants = own.iter().flat_map(|own| sandbox::descendants(own)).collect::<Vec<_>>();
+        for directory in linked.into_iter().chain(own).chain(descendants) {
             if let Err(error) = nested::remove_sandbox(&directory) {
                 tracing::warn!(container_id, %error, "cannot remove sandbox");
             }
@@ -331,16 +333,16 @@ impl Containerizer for MesosContainerizer {
 }
 
 impl Components {
-    async fn reach(&self, container: &Container) {
+    async fn wait_until_ready(&self, container: &Container) {
         let isolators = self.isolation.isolators.iter();
-        if isolators.clone().any(|isolator| isolator.needs_leftovers_gone(container)) {
-            self.leftovers.gone().await;
+        if isolators.clone().any(|isolator| isolator.needs_prior_cleanup(container)) {
+            self.pending_cleanups.gone().await;
         }
-        join_all(isolators.filter_map(|isolator| isolator.reach(container))).await;
+        join_all(isolators.filter_map(|isolator| isolator.wait_until_ready(container))).await;
     }
 
-    /// Has the isolators do something one after the other, until one cannot.
-    fn each(
+    /// Calls each isolator in order, and stops at the first error.
+    fn for_each_isolator(
         &self,
         mut work: impl FnMut(&dyn Isolator) -> Result<(), IsolateError>,
     ) -> Result<(), LaunchError> {
@@ -350,30 +352,33 @@ impl Components {
         })
     }
 
-    /// Waits until a container may be prepared.
-    async fn turn(&self, container: &Container) -> impl Sized + use<'_> {
+    /// Waits for a permit to prepare the container.
+    async fn permit(&self, container: &Container) -> impl Sized + use<'_> {
         let Some((id, _)) = container.networks() else {
             return (None, self.preparations.acquire().await);
         };
-        // Plugins of networks may take their time, for which nobody has to wait but the tasks that share these.
-        let shared = self.containers().get(id).map(|known| Arc::clone(&known.joining));
-        (Some(shared.unwrap_or_default().lock_owned().await), self.joinings.acquire().await)
+        // CNI plugins can be slow. Only tasks that share the networks wait for them.
+        let shared = self.containers().get(id).map(|known| Arc::clone(&known.network_lock));
+        (Some(shared.unwrap_or_default().lock_owned().await), self.network_joins.acquire().await)
     }
 
-    fn describe(&self, guest: NestedLaunch) -> Result<NestedPlan, IsolateError> {
-        let host = container_id::parent(&guest.id).unwrap_or_default();
+    fn describe(&self, nested_launch: NestedLaunch) -> Result<NestedPlan, IsolateError> {
+        let host = container_id::parent(&nested_launch.id).unwrap_or_default();
         let resources = self.containers().get(host).map(|host| host.share.resources.clone());
         let (resources, launcher) = (resources.unwrap_or_default(), self.launcher.as_ref());
-        let mut described = nested_isolated::describe(guest, resources, launcher, &self.users)?;
-        if let NestedPlan::Joined(guest, spec) = &mut described
-            && guest.command.user.is_some()
+        let mut plan = nested_isolated::describe(nested_launch, resources, launcher, &self.users)?;
+        if let NestedPlan::Joined(nested_launch, spec) = &mut plan
+            && nested_launch.command.user.is_some()
         {
-            self.isolation.isolators.iter().try_for_each(|isolator| isolator.admit(spec))?;
+            self.isolation
+                .isolators
+                .iter()
+                .try_for_each(|isolator| isolator.prepare_joined(spec))?;
         }
-        Ok(described)
+        Ok(plan)
     }
 
-    /// A panic elsewhere leaves the map whole: every change to it is one call.
+    /// Locks the map. Poisoning is harmless, because every change is a single call.
     fn containers(&self) -> MutexGuard<'_, HashMap<String, TrackedContainer>> {
         self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -384,14 +389,14 @@ impl Components {
     }
 
     fn prepare(&self, container: Container) -> Result<(Container, Spec), LaunchError> {
-        let refuse = |source| LaunchError::Isolate { isolator: "mesos", source };
-        refuse_unsupported(&container, &self.isolation).map_err(refuse)?;
-        let refuse_user = |source| LaunchError::Isolate { isolator: "user", source };
-        let user = self.users.of(&container).map_err(refuse_user)?;
-        self.isolation.isolators.iter().for_each(|isolator| isolator.announce(&container));
+        let reject = |source| LaunchError::Isolate { isolator: "mesos", source };
+        reject_unsupported(&container, &self.isolation).map_err(reject)?;
+        let reject_user = |source| LaunchError::Isolate { isolator: "user", source };
+        let user = self.users.of(&container).map_err(reject_user)?;
+        self.isolation.isolators.iter().for_each(|isolator| isolator.register(&container));
         self.make_sandbox(&container, user.as_ref())?;
-        let mut spec = Spec { user, ..specify(&container).map_err(refuse)? };
-        self.each(|isolator| isolator.prepare(&container, &mut spec))?;
+        let mut spec = Spec { user, ..specify(&container).map_err(reject)? };
+        self.for_each_isolator(|isolator| isolator.prepare(&container, &mut spec))?;
         self.catch_up(&container);
         Ok((container, spec))
     }
@@ -402,25 +407,25 @@ impl Components {
         owner: Option<&Credentials>,
     ) -> Result<(), LaunchError> {
         let sandbox = &container.sandbox;
-        let made = match &container.parent {
+        let created = match &container.parent {
             None if container.is_standalone => {
                 let link = |host| nested_isolated::link(host, &container.id, sandbox);
-                sandbox::make_files(sandbox, owner, owner)
-                    .and_then(|()| container.host.as_ref().map_or(Ok(()), link))
+                sandbox::create_with_output_files(sandbox, owner, owner)
+                    .and_then(|()| container.running_parent.as_ref().map_or(Ok(()), link))
             }
-            None => sandbox::make(sandbox, owner),
+            None => sandbox::create(sandbox, owner),
             Some(parent) => {
-                let refuse = |source| LaunchError::Isolate { isolator: "user", source };
-                let parent_owner = self.users.credentials(&parent.user).map_err(refuse)?;
-                sandbox::make_nested(sandbox, owner, parent, parent_owner.as_ref())
+                let reject = |source| LaunchError::Isolate { isolator: "user", source };
+                let parent_owner = self.users.credentials(&parent.user).map_err(reject)?;
+                sandbox::create_nested(sandbox, owner, parent, parent_owner.as_ref())
             }
         };
-        made.map_err(LaunchError::Sandbox)
+        created.map_err(LaunchError::Sandbox)
     }
 
-    /// A container that cannot be held to its promises must not run on.
+    /// Isolates the container, and kills it if its limits cannot be enforced.
     fn isolate(&self, container_id: &str, process: Process) -> Result<(), LaunchError> {
-        self.each(|isolator| isolator.isolate(container_id, process))
+        self.for_each_isolator(|isolator| isolator.isolate(container_id, process))
             .inspect_err(|_| self.kill(container_id, Duration::ZERO))
     }
 
@@ -428,8 +433,8 @@ impl Components {
         let mut end = self.launcher.wait(container_id);
         let isolators = self.isolation.isolators.iter();
         let watched = isolators.filter_map(|isolator| isolator.watch(container_id));
-        let watched = watched.chain([self.unheld.watch(container_id)]);
-        let (exit, seen) = tokio::select! {
+        let watched = watched.chain([self.failed_updates.watch(container_id)]);
+        let (exit, observed) = tokio::select! {
             biased;
             exit = &mut end => (exit, None),
             (limitation, _, _) = select_all(watched) => {
@@ -440,12 +445,12 @@ impl Components {
                 (end.await, Some(limitation))
             }
         };
-        // What ended it may be what nobody watched: the agent was dead, or is too slow.
+        // A limit may have been exceeded unobserved, while the agent was down or before it reacted.
         let mut isolators = self.isolation.isolators.iter();
-        let limitation =
-            seen.or_else(|| isolators.find_map(|isolator| isolator.overstepped(container_id)));
-        let written = || self.launcher.directory(container_id).limitation().ok().flatten();
-        let limitation = limitation.or_else(written);
+        let limitation = observed
+            .or_else(|| isolators.find_map(|isolator| isolator.exceeded_limit(container_id)));
+        let persisted = || self.launcher.directory(container_id).limitation().ok().flatten();
+        let limitation = limitation.or_else(persisted);
         Exit { limitation, ..exit }
     }
 

@@ -20,7 +20,7 @@ use crate::images::{Image, ImageError, ImageRequest};
 use crate::isolators::volume::image;
 
 impl Components {
-    /// Gets what the container names and does not hold.
+    /// Resolves the container's secrets, and provisions its images and Docker volumes.
     pub(super) async fn complete(
         &self,
         mut container: Container,
@@ -36,23 +36,23 @@ impl Components {
     async fn get_image_volumes(&self, container: &mut Container) -> Result<(), LaunchError> {
         let volumes = container.info.iter().flat_map(|info| &info.volumes).enumerate();
         for (number, volume) in volumes {
-            let Some(wanted) = image::named_by(volume) else { continue };
-            let image = self.get_image(wanted, &container.id).await?;
+            let Some(request) = image::named_by(volume) else { continue };
+            let image = self.get_image(request, &container.id).await?;
             container.image_volumes.push(ImageVolume { number, image });
         }
         Ok(())
     }
 
-    /// Gets the image that the container names, if it names one that can be mounted here.
+    /// Provisions the container's root filesystem image, if it requests one.
     async fn with_image(&self, container: Container) -> Result<Container, LaunchError> {
-        let Some(wanted) = container.wanted_image() else { return Ok(container) };
-        let failed = |source| LaunchError::Image { name: wanted.name.to_owned(), source };
-        let mut image = self.get_image(wanted, &container.id).await;
+        let Some(request) = container.requested_image() else { return Ok(container) };
+        let failed = |source| LaunchError::Image { name: request.name.to_owned(), source };
+        let mut image = self.get_image(request, &container.id).await;
         if let Err(LaunchError::Image { source: ImageError::Closed(_), .. }) = image
             && let Some(logins) = self.fetch_logins(&container).await?
         {
             image = self
-                .get_image(ImageRequest { logins: Some(&logins), ..wanted }, &container.id)
+                .get_image(ImageRequest { logins: Some(&logins), ..request }, &container.id)
                 .await;
         }
         let image = image?;
@@ -66,17 +66,17 @@ impl Components {
         Ok(Container { image: Some(image), image_user, ..container })
     }
 
-    async fn get_image(&self, wanted: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
+    async fn get_image(&self, request: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
         if !self.isolation.has(IsolatorKind::FileSystem) {
             let why = "images require the isolator filesystem/linux or --containerizers=docker,mesos, and a root agent".to_owned();
             let source = IsolateError::Refused(why);
             return Err(LaunchError::Isolate { isolator: "mesos", source });
         }
-        let failed = |source| LaunchError::Image { name: wanted.name.to_owned(), source };
-        self.images.get(wanted, id).await.map_err(failed)
+        let failed = |source| LaunchError::Image { name: request.name.to_owned(), source };
+        self.images.get(request, id).await.map_err(failed)
     }
 
-    /// Makes the copies that a container is to have of its images, if it is to have any.
+    /// Copies the container's images if the copy backend is used.
     pub(super) async fn copy_images(
         &self,
         spec: &Spec,
@@ -93,14 +93,14 @@ impl Components {
         })
     }
 
-    pub(super) fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), LaunchError> {
+    pub(super) fn post_fetch(&self, container: &Container, spec: &Spec) -> Result<(), LaunchError> {
         if container.command.uris.is_empty() && spec.file_system.is_none() {
             return Ok(());
         }
-        block_in_place(|| self.each(|isolator| isolator.fetched(container, spec)))
+        block_in_place(|| self.for_each_isolator(|isolator| isolator.post_fetch(container, spec)))
     }
 
-    /// Fetches what the command names, as long as there is room for it in what the container asked for.
+    /// Fetches the command's URIs, and fails if they exceed the container's disk limit.
     pub(super) async fn fetch(
         &self,
         container: &Container,
@@ -119,7 +119,7 @@ impl Components {
             fetched = &mut fetched => Ok(fetched?),
             (limitation, ..) = select_all(watched) => {
                 fetching.cancel();
-                // it removes what has come
+                // The fetcher removes the partial files.
                 let _ = fetched.await;
                 Err(LaunchError::LimitExceeded(limitation.message))
             }

@@ -10,7 +10,7 @@ use crate::container::Container;
 use crate::isolators::Isolator;
 
 impl Components {
-    /// Notes what a container is to have, and has each isolator see to it.
+    /// Records the container's new resources and applies them with each isolator.
     pub(super) fn set_share(
         &self,
         container_id: &str,
@@ -21,30 +21,30 @@ impl Components {
         self.resize(container_id, set);
     }
 
-    /// Gives a container what it was to have meanwhile, while there was nothing of it to be changed.
+    /// Applies resource updates that arrived while the container was being prepared.
     pub(super) fn catch_up(&self, container: &Container) {
-        let (id, mut given) = (&container.id, container.share.clone());
+        let (id, mut applied) = (&container.id, container.share.clone());
         loop {
-            let share = self.containers().get(id).map(|known| known.share.clone());
-            let Some(share) = share.filter(|share| *share != given) else { return };
+            let share = self.containers().get(id).map(|tracked| tracked.share.clone());
+            let Some(share) = share.filter(|share| *share != applied) else { return };
             self.resize(id, |isolator| isolator.update(id, &share));
-            given = share;
+            applied = share;
         }
     }
 
-    /// If one cannot, the container ends: it might use more than its tasks asked for.
+    /// Applies an update. A failure kills the container, which could otherwise exceed its resources.
     fn resize(&self, container_id: &str, set: impl Fn(&dyn Isolator) -> Result<(), IsolateError>) {
         for isolator in &self.isolation.isolators {
             if let Err(error) = set(isolator.as_ref()) {
-                // With too few files nothing can be changed, and what held it before still does.
-                let is_short =
+                // Without file descriptors nothing can be changed, and the previous limits still apply.
+                let is_out_of_descriptors =
                     matches!(&error, IsolateError::Io { source, .. } if is_shortage(source));
                 let (isolator, error) = (isolator.name(), error_chain(&error));
                 tracing::warn!(container_id, isolator, error, "cannot update container resources");
-                if is_short {
+                if is_out_of_descriptors {
                     continue;
                 }
-                self.unheld.add(container_id, format!("{isolator}: {error}"));
+                self.failed_updates.add(container_id, format!("{isolator}: {error}"));
             }
         }
     }

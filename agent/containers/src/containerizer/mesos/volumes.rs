@@ -22,8 +22,10 @@ impl Components {
         staying: Vec<v1::Resource>,
         new: Vec<v1::Resource>,
     ) -> Vec<VolumeOutcome> {
-        let taken = self.in_running(&id, staying, |it, id, host| it.take_volumes(id, host)).await;
-        if let Err(error) = taken {
+        let detached = self
+            .with_running_container(&id, staying, |it, id, host| it.detach_volumes(id, host))
+            .await;
+        if let Err(error) = detached {
             tracing::warn!(
                 container_id = id,
                 error = error_chain(&error),
@@ -34,8 +36,11 @@ impl Components {
         for volume in new {
             let share = Allocation { resources: vec![volume.clone()], ..Allocation::default() };
             let container = Container { id: id.clone(), share, ..Container::default() };
-            join_all(self.isolation.isolators.iter().filter_map(|it| it.reach(&container))).await;
-            // Its task may have been killed meanwhile, and the volume be another's, or destroyed.
+            join_all(
+                self.isolation.isolators.iter().filter_map(|it| it.wait_until_ready(&container)),
+            )
+            .await;
+            // Its task may have been killed meanwhile, and the volume reassigned or destroyed.
             if !self.containers().get(&id).is_some_and(|it| it.share.resources.contains(&volume)) {
                 continue;
             }
@@ -43,14 +48,17 @@ impl Components {
             let add = move |it: &dyn Isolator, id: &str, host: &RunningParent| {
                 it.add_volume(id, host, &one)
             };
-            outcomes
-                .push((volume, self.in_running(&id, Vec::new(), add).await.map_err(Into::into)));
+            outcomes.push((
+                volume,
+                self.with_running_container(&id, Vec::new(), add).await.map_err(Into::into),
+            ));
         }
         outcomes
     }
 
-    /// Has each isolator do something for a container that runs. If that has ended, its end says more than any error.
-    async fn in_running(
+    /// Calls each isolator for a running container. Errors are ignored if the container has terminated, since its exit
+    /// is the better explanation.
+    async fn with_running_container(
         self: &Arc<Self>,
         id: &str,
         resources: Vec<v1::Resource>,
@@ -64,7 +72,7 @@ impl Components {
             };
             let done = directory.read_spec().map_err(LaunchError::Sandbox).and_then(|spec| {
                 let host = RunningParent { first, spec, resources };
-                parts.each(|isolator| work(isolator, &id, &host))
+                parts.for_each_isolator(|isolator| work(isolator, &id, &host))
             });
             if first.is_gone() { Ok(()) } else { done }
         });

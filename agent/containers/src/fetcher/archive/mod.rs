@@ -2,7 +2,7 @@
 //!
 //! Every entry name is validated, and a symlink is followed only to a directory inside the sandbox.
 
-mod zipped;
+mod zip_file;
 
 use std::borrow::Cow;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -24,14 +24,14 @@ use liblzma::stream::{CONCATENATED, Stream};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use tokio_util::sync::CancellationToken;
 
-use self::zipped::{ZIP_LIST_BYTES, unpack_zip};
+use self::zip_file::{CENTRAL_DIRECTORY_BYTES_MAX, unpack_zip};
 
-/// Entries of one archive, and directories on the way to them.
+/// Maximum number of entries in an archive, including implied parent directories.
 const ENTRY_LIMIT: usize = 1_000_000;
-/// Memory for one that is packed by xz, which asks for as much as it wants: what the highest level needs, and as much again.
+/// Memory limit of the xz decoder, which an archive could otherwise choose: twice what the highest level needs.
 const XZ_MEMORY_BYTES: u64 = 128 << 20;
 
-/// Why an archive was not unpacked.
+/// Why an archive could not be extracted.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     #[error("cannot read the archive")]
@@ -44,8 +44,8 @@ pub enum ArchiveError {
     TooMany,
     #[error("the extracted archive exceeds {0} bytes")]
     TooLarge(u64),
-    #[error("the zip central directory exceeds {ZIP_LIST_BYTES} bytes")]
-    ListTooLarge,
+    #[error("the zip central directory exceeds {CENTRAL_DIRECTORY_BYTES_MAX} bytes")]
+    CentralDirectoryTooLarge,
     #[error("cannot extract entry '{name}'")]
     Entry { name: String, source: io::Error },
 }
@@ -54,27 +54,27 @@ pub enum ArchiveError {
 enum Kind {
     Tar,
     Zip,
-    /// One file without a name of its own.
+    /// A single compressed file.
     File,
 }
 
-/// Where entries go, and what may still come.
+/// The extraction directory and the remaining limits.
 struct Target<'a> {
     sandbox: PathBuf,
     entries_left: usize,
     bytes_left: u64,
     bytes_max: u64,
-    /// A directory on the same disk.
+    /// A directory on the same filesystem.
     disk: File,
     cancelled: &'a CancellationToken,
 }
 
-/// Whether a file's name says that it is an archive.
-pub(super) fn is_one(name: &Path) -> bool {
+/// Returns whether a file name has an archive extension.
+pub(super) fn has_archive_extension(name: &Path) -> bool {
     format(name).is_some()
 }
 
-/// Unpacks a file into `sandbox`, as its name says, with the rights that `owner` has.
+/// Extracts a file into `sandbox` with the permissions of `owner`. Its name determines the format.
 pub(super) fn unpack(
     name: &Path,
     file: File,
@@ -82,12 +82,12 @@ pub(super) fn unpack(
     owner: Option<&Credentials>,
     cancelled: &CancellationToken,
 ) -> Result<(), ArchiveError> {
-    // A sandbox that has a quota would tell of that instead.
+    // A sandbox with a project quota would report the quota instead of the free space.
     let disk = File::open(sandbox.parent().unwrap_or(sandbox))?;
-    // Its owner may not know the way to it.
+    // The owner may lack permission to traverse the sandbox's parents.
     let open = OwnedFd::from(File::open(sandbox)?);
     let sandbox = proc_fd_path(&open).join(".");
-    let bytes_max = disk_space::unpacked_max(file.metadata()?.len());
+    let bytes_max = disk_space::extracted_max(file.metadata()?.len());
     let (entries_left, bytes_left) = (ENTRY_LIMIT, bytes_max);
     let mut target = Target { sandbox, entries_left, bytes_left, bytes_max, disk, cancelled };
     as_user(owner, || Ok(unpack_into(&mut target, name, file)))?
@@ -99,7 +99,7 @@ fn unpack_into(target: &mut Target<'_>, name: &Path, file: File) -> Result<(), A
     if kind == Kind::Zip {
         return unpack_zip(file, target);
     }
-    // Names lie about this, and some servers unpack what they send.
+    // The extension may be wrong, and some servers decompress the response.
     let content: Box<dyn Read> = match file.fill_buf()? {
         [] => return Err(io::Error::other("the archive is empty").into()),
         start if kind == Kind::File || start.starts_with(b"\x1f\x8b") => {
@@ -132,25 +132,24 @@ fn unpack_tar(content: impl Read, target: &mut Target<'_>) -> Result<(), Archive
         let path = entry.path()?.into_owned();
         let mode = entry.header().mode().unwrap_or(0o644);
         let seconds = entry.header().mtime().ok().map(Duration::from_secs);
-        let changed = seconds.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(seconds));
+        let modified = seconds.and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(seconds));
         let link = || entry.link_name().map(|to| to.map(Cow::into_owned).unwrap_or_default());
         match entry.header().entry_type() {
-            tar::EntryType::Directory => target.make_directory(&path, mode),
+            tar::EntryType::Directory => target.extract_directory(&path, mode),
             tar::EntryType::Symlink => target.link(&path, &link()?),
-            tar::EntryType::Link => target.copy_entry(&path, &link()?, mode, changed),
+            tar::EntryType::Link => target.copy_entry(&path, &link()?, mode, modified),
             tar::EntryType::Regular | tar::EntryType::Continuous | tar::EntryType::GNUSparse => {
-                target.write_file(&path, entry, mode, changed)
+                target.write_file(&path, entry, mode, modified)
             }
-            // Devices and fifos have no place in a sandbox; headers describe other entries.
+            // Skips devices, FIFOs and headers that describe other entries.
             _ => Ok(()),
         }
     })
 }
 
 impl Target<'_> {
-    /// The place of an entry, its directories made; refused when any of them is not a directory of
-    /// the sandbox.
-    fn place(&mut self, entry: &Path) -> Result<PathBuf, ArchiveError> {
+    /// Returns an entry's path and creates its parents. Fails if a parent is not a directory inside the sandbox.
+    fn entry_path(&mut self, entry: &Path) -> Result<PathBuf, ArchiveError> {
         self.count(entry)?;
         let escapes = || ArchiveError::Escapes(entry.display().to_string());
         let mut parts = Vec::new();
@@ -164,20 +163,20 @@ impl Target<'_> {
         let Some((name, directories)) = parts.split_last() else {
             return Ok(self.sandbox.clone());
         };
-        let mut place = self.sandbox.clone();
+        let mut entry_path = self.sandbox.clone();
         for directory in directories {
-            place.push(directory);
-            match place.symlink_metadata() {
+            entry_path.push(directory);
+            match entry_path.symlink_metadata() {
                 Ok(metadata) if metadata.is_dir() => {}
-                Ok(_) => place = self.resolve(&place).ok_or_else(escapes)?,
+                Ok(_) => entry_path = self.resolve(&entry_path).ok_or_else(escapes)?,
                 Err(_) => {
                     self.count(entry)?;
-                    create_directory(&place, entry)?;
+                    create_directory(&entry_path, entry)?;
                 }
             }
         }
-        place.push(name);
-        Ok(place)
+        entry_path.push(name);
+        Ok(entry_path)
     }
 
     /// Resolves a symlink to a directory, unless any step leaves the sandbox.
@@ -195,56 +194,55 @@ impl Target<'_> {
         Some(self.sandbox.join(target.strip_prefix(top).ok()?))
     }
 
-    /// For an entry there is to be one thing more on the disk.
+    /// Counts one inode against the entry limit and the free disk space.
     fn count(&mut self, entry: &Path) -> Result<(), ArchiveError> {
         self.entries_left = self.entries_left.checked_sub(1).ok_or(ArchiveError::TooMany)?;
-        let goes_on = cancellable::check(self.cancelled);
-        let has_room = goes_on.and_then(|()| disk_space::take(BLOCK_BYTES, &self.disk));
-        has_room.map_err(|error| failed(entry, error))
+        let not_cancelled = cancellable::check(self.cancelled);
+        let reserved = not_cancelled.and_then(|()| disk_space::check(BLOCK_BYTES, &self.disk));
+        reserved.map_err(|error| failed(entry, error))
     }
 
-    fn make_directory(&mut self, entry: &Path, mode: u32) -> Result<(), ArchiveError> {
-        let place = self.place(entry)?;
-        match place.symlink_metadata() {
-            // the sandbox itself, and what another entry has made
+    fn extract_directory(&mut self, entry: &Path, mode: u32) -> Result<(), ArchiveError> {
+        let entry_path = self.entry_path(entry)?;
+        match entry_path.symlink_metadata() {
+            // The sandbox itself, or a directory that an earlier entry created.
             Ok(metadata) if metadata.is_dir() => Ok(()),
-            Ok(_) if self.resolve(&place).is_some() => Ok(()),
+            Ok(_) if self.resolve(&entry_path).is_some() => Ok(()),
             Ok(_) => Err(ArchiveError::Escapes(entry.display().to_string())),
             Err(_) => {
-                create_directory(&place, entry)?;
-                // More may come that is to be in it.
+                create_directory(&entry_path, entry)?;
+                // Stays writable for later entries.
                 let mode = fs::Permissions::from_mode(mode & 0o777 | 0o700);
-                fs::set_permissions(&place, mode).map_err(|error| failed(entry, error))
+                fs::set_permissions(&entry_path, mode).map_err(|error| failed(entry, error))
             }
         }
     }
 
     fn link(&mut self, entry: &Path, to: &Path) -> Result<(), ArchiveError> {
-        // A link may point anywhere, as it may when the task makes it; only the agent must not walk
-        // through it.
-        let place = self.vacant(entry)?;
-        symlink(to, place).map_err(|error| failed(entry, error))
+        // A symlink may point anywhere, as if the task had created it. The agent only must not follow it.
+        let entry_path = self.cleared_path(entry)?;
+        symlink(to, entry_path).map_err(|error| failed(entry, error))
     }
 
-    /// A hard link becomes a copy: a link could make the container's user own somebody else's file.
+    /// Extracts a hard link as a copy: a link could give the container's user another user's file.
     fn copy_entry(
         &mut self,
         entry: &Path,
         to: &Path,
         mode: u32,
-        changed: Option<SystemTime>,
+        modified: Option<SystemTime>,
     ) -> Result<(), ArchiveError> {
-        let original = self.place(to)?;
+        let original = self.entry_path(to)?;
         if let Ok(to) = original.read_link() {
             return self.link(entry, &to);
         }
         let source = OpenOptions::new()
             .read(true)
-            // nor is anybody waited for who has put something else there
+            // Does not block if the file was replaced by a FIFO.
             .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
             .open(original)
             .map_err(|error| failed(entry, error))?;
-        self.write_file(entry, source, mode, changed)
+        self.write_file(entry, source, mode, modified)
     }
 
     fn write_file(
@@ -252,13 +250,13 @@ impl Target<'_> {
         entry: &Path,
         content: impl Read,
         mode: u32,
-        changed: Option<SystemTime>,
+        modified: Option<SystemTime>,
     ) -> Result<(), ArchiveError> {
-        let place = self.vacant(entry)?;
+        let entry_path = self.cleared_path(entry)?;
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
-            .open(place)
+            .open(entry_path)
             .map_err(|error| failed(entry, error))?;
         let limit = self.bytes_left.saturating_add(1);
         let mut content = Cancellable { content: content.take(limit), cancelled: self.cancelled };
@@ -266,25 +264,25 @@ impl Target<'_> {
             .map_err(|error| failed(entry, error))?;
         self.bytes_left =
             self.bytes_left.checked_sub(written).ok_or(ArchiveError::TooLarge(self.bytes_max))?;
-        // `make` and its like go by this. Not every disk takes every time.
-        let _ = changed.map(|changed| file.set_modified(changed));
-        // No bit that lends the owner's rights to others.
+        // Tools such as `make` rely on mtimes. Some filesystems reject some times.
+        let _ = modified.map(|modified| file.set_modified(modified));
+        // Clears the setuid and setgid bits.
         file.set_permissions(fs::Permissions::from_mode(mode & 0o777))
             .map_err(|error| failed(entry, error))
     }
 
-    /// The place of an entry with nothing at it: what was there is replaced, links included.
-    fn vacant(&mut self, entry: &Path) -> Result<PathBuf, ArchiveError> {
-        let place = self.place(entry)?;
-        match fs::remove_file(&place) {
+    /// Returns an entry's path after removing any file or symlink there.
+    fn cleared_path(&mut self, entry: &Path) -> Result<PathBuf, ArchiveError> {
+        let entry_path = self.entry_path(entry)?;
+        match fs::remove_file(&entry_path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(entry, error)),
-            _ => Ok(place),
+            _ => Ok(entry_path),
         }
     }
 }
 
-fn create_directory(place: &Path, entry: &Path) -> Result<(), ArchiveError> {
-    DirBuilder::new().mode(0o755).create(place).map_err(|error| failed(entry, error))
+fn create_directory(entry_path: &Path, entry: &Path) -> Result<(), ArchiveError> {
+    DirBuilder::new().mode(0o755).create(entry_path).map_err(|error| failed(entry, error))
 }
 
 fn failed(entry: &Path, source: io::Error) -> ArchiveError {
@@ -295,27 +293,27 @@ fn failed(entry: &Path, source: io::Error) -> ArchiveError {
 mod tests {
     use super::*;
 
-    /// Unpacks a file where it is.
+    /// Extracts a file into its own directory.
     fn unpack_file(file: &Path) -> Result<(), ArchiveError> {
         let name = Path::new(file.file_name().expect("a name"));
         let sandbox = file.parent().expect("a directory");
         unpack(name, File::open(file).expect("opened"), sandbox, None, &CancellationToken::new())
     }
 
-    /// Unpacks a tar of these (name, link target or content) into a sandbox beside a file `victim`.
+    /// Extracts a tar of (name, type, link target or content) into a sandbox next to a file `victim`.
     fn unpack_entries(
         entries: &[(&str, tar::EntryType, &str)],
     ) -> (tempfile::TempDir, Result<(), ArchiveError>) {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let sandbox = directory.path().join("sandbox");
-        fs::create_dir(&sandbox).expect("made");
+        fs::create_dir(&sandbox).expect("created");
         fs::write(directory.path().join("victim"), "untouched").expect("written");
         let mut builder = tar::Builder::new(Vec::new());
         for (name, kind, content) in entries {
             let mut header = tar::Header::new_old();
             header.set_entry_type(*kind);
             header.set_mode(0o4755);
-            // Written by hand: the builder itself would refuse some of these names.
+            // The builder would reject some of these names.
             header.as_mut_bytes()[..name.len()].copy_from_slice(name.as_bytes());
             let body = if *kind == tar::EntryType::Regular { *content } else { "" };
             header.as_mut_bytes()[157..157 + content.len() - body.len()]
@@ -331,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn files_and_directories_come_out() {
+    fn files_and_directories_are_extracted() {
         let regular = tar::EntryType::Regular;
         let (directory, result) = unpack_entries(&[
             ("d/", tar::EntryType::Directory, ""),
@@ -341,7 +339,7 @@ mod tests {
             ("link", tar::EntryType::Symlink, "copy"),
             ("second", tar::EntryType::Link, "link"),
         ]);
-        result.expect("unpacked");
+        result.expect("extracted");
         let read = |name: &str| fs::read_to_string(directory.path().join("sandbox").join(name));
         assert_eq!(read("d/e/f").expect("read"), "content");
         assert_eq!(read("copy").expect("read"), "content");
@@ -352,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leaves_the_sandbox() {
+    fn entries_cannot_escape_the_sandbox() {
         let (regular, link) = (tar::EntryType::Regular, tar::EntryType::Symlink);
         for entries in [
             vec![("../victim", regular, "x")],
@@ -368,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_unpacked_that_nobody_waits_for() {
+    fn extraction_can_be_cancelled() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let cancelled = CancellationToken::new();
         cancelled.cancel();
@@ -383,17 +381,17 @@ mod tests {
     }
 
     #[test]
-    fn a_link_in_a_files_place_is_replaced() {
+    fn a_file_replaces_a_symlink() {
         let entries =
             [("f", tar::EntryType::Symlink, "../victim"), ("f", tar::EntryType::Regular, "x")];
         let (directory, result) = unpack_entries(&entries);
-        result.expect("unpacked");
+        result.expect("extracted");
         let victim = fs::read_to_string(directory.path().join("victim")).expect("there");
         assert_eq!(victim, "untouched");
     }
 
     #[test]
-    fn damaged_archives_are_errors() {
+    fn corrupt_archives_are_errors() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         for name in ["a.tar.gz", "a.zip", "a.gz", "a.tar.bz2", "a.txz"] {
             let file = directory.path().join(name);
@@ -407,14 +405,14 @@ mod tests {
         unpack_file(&plain).expect("not an archive");
     }
 
-    /// The end of a zip whose list has so many files, and is at the beginning.
+    /// Returns the end record of a zip whose central directory has `files` entries at offset 0.
     fn zip_end(files: u16) -> Vec<u8> {
         let count = files.to_le_bytes();
         [&b"PK\x05\x06\0\0\0\0"[..], &count, &count, &[0; 10]].concat()
     }
 
     #[test]
-    fn a_zips_list_is_not_looked_for_again_and_again() {
+    fn the_search_for_a_central_directory_is_bounded() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("a.zip");
         let entry = [&b"PK\x01\x02"[..], &[0; 24], &[1, 0], &[0; 16], b"x"].concat();
@@ -426,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zip_that_lies_about_its_list_is_refused() {
+    fn an_understated_central_directory_is_rejected() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("a.zip");
         let count = 1_000_000_u64.to_le_bytes();
@@ -434,11 +432,11 @@ mod tests {
         let locator = [&b"PK\x06\x07"[..], &[0; 12], &[1, 0, 0, 0]].concat();
         fs::write(&file, [large, locator, zip_end(u16::MAX)].concat()).expect("written");
         let error = unpack_file(&file).expect_err("it has many files");
-        assert!(matches!(error, ArchiveError::ListTooLarge), "{error}");
+        assert!(matches!(error, ArchiveError::CentralDirectoryTooLarge), "{error}");
     }
 
     #[test]
-    fn every_packing_is_undone_whatever_it_is_called() {
+    fn compression_is_detected_from_the_content() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::write(directory.path().join("inside"), "content").expect("written");
         for (flag, name) in [("", "a.tgz"), ("z", "a.tar"), ("j", "a.tar.bz2"), ("J", "a.tar.xz")] {
@@ -453,39 +451,39 @@ mod tests {
             fs::write(directory.path().join("inside"), "overwritten").expect("written");
             unpack_file(&directory.path().join(name)).expect(name);
             let content = fs::read_to_string(directory.path().join("inside"));
-            assert_eq!(content.expect("unpacked"), "content", "{name}");
-            check_age(&directory.path().join("inside"), 86_400);
+            assert_eq!(content.expect("extracted"), "content", "{name}");
+            assert_mtime(&directory.path().join("inside"), 86_400);
         }
     }
 
-    fn check_age(file: &Path, seconds: u64) {
-        let changed = fs::metadata(file).and_then(|it| it.modified()).expect("a file");
-        assert_eq!(changed, SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+    fn assert_mtime(file: &Path, seconds: u64) {
+        let modified = fs::metadata(file).and_then(|it| it.modified()).expect("a file");
+        assert_eq!(modified, SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
     }
 
     #[test]
-    fn a_zip_may_be_packed_with_bzip2() {
+    fn zip_entries_may_use_bzip2() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("a.zip");
-        let mut zip = zip::ZipWriter::new(File::create(&file).expect("made"));
+        let mut zip = zip::ZipWriter::new(File::create(&file).expect("created"));
         let options = zip::write::SimpleFileOptions::default();
         zip.start_file("inside", options.compression_method(zip::CompressionMethod::Bzip2))
             .expect("begun");
         io::Write::write_all(&mut zip, b"words").expect("written");
         zip.finish().expect("written");
-        unpack_file(&file).expect("unpacked");
+        unpack_file(&file).expect("extracted");
         assert_eq!(fs::read(directory.path().join("inside")).expect("read"), b"words");
     }
 
     #[test]
-    fn files_of_a_zip_are_as_old_as_it_says() {
+    fn zip_entries_keep_their_mtime() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("a.zip");
-        let mut zip = zip::ZipWriter::new(File::create(&file).expect("made"));
+        let mut zip = zip::ZipWriter::new(File::create(&file).expect("created"));
         let time = zip::DateTime::from_date_and_time(2001, 9, 9, 1, 46, 40).expect("a time");
         let options = zip::write::SimpleFileOptions::default().last_modified_time(time);
         zip.start_file("inside", options).and_then(|()| zip.finish()).expect("written");
-        unpack_file(&file).expect("unpacked");
-        check_age(&directory.path().join("inside"), 1_000_000_000);
+        unpack_file(&file).expect("extracted");
+        assert_mtime(&directory.path().join("inside"), 1_000_000_000);
     }
 }

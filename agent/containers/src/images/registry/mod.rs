@@ -32,7 +32,7 @@ pub(super) async fn fetch(
     let mut manifest: Manifest = serde_json::from_slice(&text)?;
     for _ in 0..INDEX_DEPTH {
         if !manifest.manifests.is_empty() {
-            text = document(session, "manifests", &manifest.for_this_machine()?.digest).await?;
+            text = document(session, "manifests", &manifest.for_this_host()?.digest).await?;
             manifest = serde_json::from_slice(&text)?;
         }
     }

@@ -122,7 +122,7 @@ impl Session {
                 return Err(DownloadError::TooLarge(LAYER_BYTES).into());
             }
             let written =
-                disk_space::take(data.len(), file).and_then(|()| file.write_all_at(&data, *size));
+                disk_space::check(data.len(), file).and_then(|()| file.write_all_at(&data, *size));
             written.map_err(failed("write", path))?;
             *size += data.len() as u64;
         }

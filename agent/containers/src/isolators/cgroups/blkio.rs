@@ -23,7 +23,7 @@ pub(crate) struct Blkio {
 }
 
 impl Blkio {
-    /// Errors say in words what is missing.
+    /// Fails if the controller is unavailable.
     pub(crate) fn new(cgroups: Arc<Cgroups>) -> Result<Self, String> {
         let group = CgroupMembership::new(Arc::clone(&cgroups), Subsystem::Blkio, "cgroups/blkio")?;
         Ok(Self { cgroups, group })
@@ -45,7 +45,7 @@ impl Isolator for Blkio {
 
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
         let Some(directory) = self.cgroups.own(Subsystem::Blkio, container_id) else { return };
-        // One that was removed meanwhile has nothing to tell.
+        // The cgroup may have been removed meanwhile.
         let read = |file: &str| fs::read_to_string(directory.join(file)).unwrap_or_default();
         let throttling = if self.cgroups.is_unified() {
             by_device(&read("io.stat"))
@@ -54,8 +54,8 @@ impl Isolator for Blkio {
                 .map(|name| read(&format!("blkio.throttle.{name}_recursive")));
             by_operation(&count, &bytes)
         };
-        let told = blkio::Statistics { throttling, ..blkio::Statistics::default() };
-        statistics.blkio_statistics = Some(told);
+        let entry = blkio::Statistics { throttling, ..blkio::Statistics::default() };
+        statistics.blkio_statistics = Some(entry);
     }
 }
 
@@ -71,7 +71,7 @@ fn value(operation: Operation, value: u64) -> Value {
     Value { op: Some(operation.into()), value: Some(value) }
 }
 
-/// Lines of v2: `8:0 rbytes=4096 wbytes=0 rios=1 wios=0 …`.
+/// Parses cgroups v2 lines: `8:0 rbytes=4096 wbytes=0 rios=1 wios=0 …`.
 fn by_device(text: &str) -> Vec<Statistics> {
     let read = |line: &str| {
         let (number, rest) = line.split_once(' ')?;
@@ -98,7 +98,7 @@ fn by_device(text: &str) -> Vec<Statistics> {
     text.lines().filter_map(read).collect()
 }
 
-/// Lines of v1: `8:0 Read 4096`, in a file for counts and in one for bytes.
+/// Parses cgroups v1 lines such as `8:0 Read 4096`, from one file for counts and one for bytes.
 fn by_operation(count: &str, bytes: &str) -> Vec<Statistics> {
     let mut found: BTreeMap<&str, Statistics> = BTreeMap::new();
     for (text, is_bytes) in [(count, false), (bytes, true)] {
@@ -111,9 +111,9 @@ fn by_operation(count: &str, bytes: &str) -> Vec<Statistics> {
             else {
                 continue;
             };
-            let told = found.entry(number).or_default();
-            told.device = Some(device);
-            let list = if is_bytes { &mut told.io_service_bytes } else { &mut told.io_serviced };
+            let entry = found.entry(number).or_default();
+            entry.device = Some(device);
+            let list = if is_bytes { &mut entry.io_service_bytes } else { &mut entry.io_serviced };
             list.push(value(operation, amount));
         }
     }
@@ -125,18 +125,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_cgroups_tell_the_same() {
+    fn cgroups_v1_and_v2_report_the_same_statistics() {
         let count = "8:0 Read 1\n8:0 Write 2\n8:0 Total 3\nTotal 3\n";
         let bytes = "8:0 Read 4096\n8:0 Write 8192\n8:0 Total 12288\nTotal 12288\n";
         let old = by_operation(count, bytes);
         let new = by_device("8:0 rbytes=4096 wbytes=8192 rios=1 wios=2 dbytes=0 dios=0\n");
         assert_eq!(old, new);
-        let [told] = &new[..] else { panic!("one device") };
-        assert_eq!(told.io_service_bytes[2], value(Operation::Total, 12288));
+        let [entry] = &new[..] else { panic!("one device") };
+        assert_eq!(entry.io_service_bytes[2], value(Operation::Total, 12288));
     }
 
     #[test]
-    fn nonsense_is_left_out() {
+    fn malformed_lines_are_skipped() {
         assert_eq!(by_device("8:0\nx rbytes=1 wbytes=1 rios=1 wios=1\n\n"), []);
         assert_eq!(by_operation("8:0 Read\nx Read 1\n8:0 Moon 1\n", ""), []);
     }

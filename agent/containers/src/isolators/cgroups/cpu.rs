@@ -16,29 +16,29 @@ use super::{not_set, prepare};
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// Weight of one processor that was asked for.
+/// `cpu.shares` per CPU.
 const SHARES: f64 = 1024.0;
-/// Weight of one processor that may be taken back.
+/// `cpu.shares` per revocable CPU.
 const REVOCABLE_SHARES: f64 = 10.0;
-/// Least weight that the kernel takes in v1.
-const LEAST_SHARES: f64 = 2.0;
-/// The same in v2, where a group that says nothing has 100.
+/// The kernel's minimum for `cpu.shares`.
+const SHARES_MIN: f64 = 2.0;
+/// `cpu.weight` per CPU on cgroups v2, where the default is 100.
 const UNIFIED_SHARES: f64 = 100.0;
 const REVOCABLE_UNIFIED_SHARES: f64 = 1.0;
 const UNIFIED_BOUNDS: (f64, f64) = (1.0, 10_000.0);
-/// Time over which a limit counts, in microseconds: what the kernel has when it is told nothing.
+/// The kernel's default CFS period.
 const PERIOD_US: f64 = 100_000.0;
-/// Least quota that the kernel takes, in microseconds.
-const LEAST_QUOTA_US: f64 = 1_000.0;
-/// The most that it takes: beyond it a limit is none.
-const MOST_QUOTA_US: f64 = ((1_u64 << 44) - 1) as f64;
+/// The kernel's minimum CFS quota.
+const QUOTA_US_MIN: f64 = 1_000.0;
+/// The kernel's maximum CFS quota. A larger limit is treated as unlimited.
+const QUOTA_US_MAX: f64 = ((1_u64 << 44) - 1) as f64;
 const MICROSECONDS: f64 = 1e6;
 const NANOSECONDS: f64 = 1e9;
 
 #[derive(Debug)]
 pub(crate) struct Cpu {
     cgroups: Arc<Cgroups>,
-    /// Whether what was asked for is a limit too, if none was named.
+    /// Whether the request is also the limit if the task sets none.
     limits_requests: bool,
     deprioritizes_revocable: bool,
 }
@@ -66,16 +66,16 @@ impl Cpu {
         let mut quota = quota_us(limit);
         if !is_unified
             && quota > 0
-            && let Some(most) = directory.parent().and_then(quota_of)
+            && let Some(max) = directory.parent().and_then(quota_of)
         {
-            quota = quota.min(most);
+            quota = quota.min(max);
         }
-        // Each change has the kernel look at all groups that there are.
+        // Each write makes the kernel validate all cgroups.
         if controller.cfs_quota().is_ok_and(|now| now == quota) {
             return Ok(());
         }
         if !is_unified && quota > 0 {
-            lower_below(directory, quota).map_err(&failed)?;
+            lower_child_quotas(directory, quota).map_err(&failed)?;
         }
         controller.set_cfs_quota(quota).map_err(&failed)
     }
@@ -96,8 +96,8 @@ impl Isolator for Cpu {
 
     fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
         let directory = self.cgroups.directory(Subsystem::Cpu, container_id);
-        let made = self.cgroups.make(Subsystem::Cpu, container_id);
-        made.map_err(super::failed(&directory))?;
+        let created = self.cgroups.make(Subsystem::Cpu, container_id);
+        created.map_err(super::failed(&directory))?;
         self.apply(&directory, share)
     }
 
@@ -118,17 +118,17 @@ impl Isolator for Cpu {
     }
 }
 
-/// The quota of a group, if it has one (v1).
+/// Returns the quota of a v1 cgroup, if it has one.
 fn quota_of(directory: &Path) -> Option<i64> {
     let quota = CpuController::new(directory.to_owned(), false).cfs_quota();
     quota.ok().filter(|quota| *quota > 0)
 }
 
-/// Sees to it that no group right below one has a larger quota, which v1 does not allow, though it would be of no use.
-fn lower_below(directory: &Path, quota: i64) -> cgroups_rs::error::Result<()> {
-    let below = files::directories(directory).unwrap_or_default();
-    let above_it = below.into_iter().filter(|it| quota_of(it).is_some_and(|own| own > quota));
-    above_it.into_iter().try_for_each(|it| CpuController::new(it, false).set_cfs_quota(quota))
+/// Lowers the quotas of child cgroups to `quota`: cgroups v1 rejects a parent quota below a child's.
+fn lower_child_quotas(directory: &Path, quota: i64) -> cgroups_rs::error::Result<()> {
+    let children = files::directories(directory).unwrap_or_default();
+    let too_high = children.into_iter().filter(|it| quota_of(it).is_some_and(|own| own > quota));
+    too_high.into_iter().try_for_each(|it| CpuController::new(it, false).set_cfs_quota(quota))
 }
 
 fn read_times(directory: &Path, is_unified: bool, statistics: &mut v1::ResourceStatistics) {
@@ -160,23 +160,24 @@ fn read_throttling(directory: &Path, is_unified: bool, statistics: &mut v1::Reso
     statistics.cpus_limit = limit;
 }
 
-/// What the resources weigh against those of others.
+/// Returns the CPU shares or weight for the resources.
 fn weight(resources: &[v1::Resource], is_unified: bool) -> u64 {
-    let (revocable, firm): (Vec<_>, Vec<_>) =
+    let (revocable, non_revocable): (Vec<_>, Vec<_>) =
         resources.iter().cloned().partition(|resource| resource.revocable.is_some());
-    let (each, each_revocable, least, most) = if is_unified {
+    let (each, each_revocable, min, max) = if is_unified {
         (UNIFIED_SHARES, REVOCABLE_UNIFIED_SHARES, UNIFIED_BOUNDS.0, UNIFIED_BOUNDS.1)
     } else {
-        (SHARES, REVOCABLE_SHARES, LEAST_SHARES, f64::MAX)
+        (SHARES, REVOCABLE_SHARES, SHARES_MIN, f64::MAX)
     };
-    let weight = scalar(&firm, "cpus") * each + scalar(&revocable, "cpus") * each_revocable;
-    weight.clamp(least, most) as u64
+    let weight =
+        scalar(&non_revocable, "cpus") * each + scalar(&revocable, "cpus") * each_revocable;
+    weight.clamp(min, max) as u64
 }
 
-/// Time in a period that a group may use; -1 for any.
+/// Returns the CFS quota for a limit, or -1 for unlimited.
 fn quota_us(limit: Option<f64>) -> i64 {
     match limit.map(|limit| limit * PERIOD_US) {
-        Some(quota) if quota <= MOST_QUOTA_US => quota.max(LEAST_QUOTA_US) as i64,
+        Some(quota) if quota <= QUOTA_US_MAX => quota.max(QUOTA_US_MIN) as i64,
         _ => -1,
     }
 }
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn processors_weigh_what_they_weigh_in_mesos() {
+    fn cpu_weights_match_mesos() {
         check(1.0, false, (1024, 100));
         check(0.1, false, (102, 10));
         check(0.0, false, (2, 1));
@@ -205,7 +206,7 @@ mod tests {
     #[test]
     fn limits_are_quotas() {
         assert_eq!(quota_us(Some(0.5)), 50_000);
-        assert_eq!(quota_us(Some(0.001)), 1_000, "the least that the kernel takes");
+        assert_eq!(quota_us(Some(0.001)), 1_000, "the kernel's minimum");
         assert_eq!((quota_us(None), quota_us(Some(f64::INFINITY))), (-1, -1));
     }
 }

@@ -10,33 +10,33 @@ use agent_shim::container::docker::DeviceNode;
 use nix::sys::stat::{major, minor};
 use protocol::v1::DeviceAccess;
 
-/// Ways to use a device, as bits of the kernel's (`BPF_DEVCG_ACC_*`), with their letters.
-const WAYS: [(u32, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MAKE_NODE, 'm')];
+/// The access bits (`BPF_DEVCG_ACC_*`) and their letters.
+const ACCESS_LETTERS: [(u32, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MAKE_NODE, 'm')];
 const MAKE_NODE: u32 = 1;
 const READ: u32 = 2;
 const WRITE: u32 = 4;
-const ALL_WAYS: u32 = MAKE_NODE | READ | WRITE;
+const ALL_ACCESS: u32 = MAKE_NODE | READ | WRITE;
 
-/// Devices of one kind that may be used in some ways.
+/// Allows some kinds of access to block or character devices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rule {
     is_block: bool,
-    /// Any when unset.
+    /// `None` matches any.
     major: Option<u32>,
-    /// Any when unset.
+    /// `None` matches any.
     minor: Option<u32>,
-    ways: u32,
+    modes: u32,
 }
 
 const fn usable(major: u32, minor: Option<u32>) -> Rule {
-    Rule { is_block: false, major: Some(major), minor, ways: ALL_WAYS }
+    Rule { is_block: false, major: Some(major), minor, modes: ALL_ACCESS }
 }
 
 const fn nodes(is_block: bool) -> Rule {
-    Rule { is_block, major: None, minor: None, ways: MAKE_NODE }
+    Rule { is_block, major: None, minor: None, modes: MAKE_NODE }
 }
 
-/// What every container may do: make nodes of any device, which opens none, and use these.
+/// The default rules: `mknod` of any device, which does not open it, and full access to these.
 pub(super) const HARMLESS: [Rule; 14] = [
     nodes(false),
     nodes(true),
@@ -56,17 +56,17 @@ pub(super) const HARMLESS: [Rule; 14] = [
 
 /// Unrestricted access, for privileged containers.
 pub(super) const EVERYTHING: [Rule; 2] =
-    [Rule { ways: ALL_WAYS, ..nodes(false) }, Rule { ways: ALL_WAYS, ..nodes(true) }];
+    [Rule { modes: ALL_ACCESS, ..nodes(false) }, Rule { modes: ALL_ACCESS, ..nodes(true) }];
 
 impl Rule {
     /// Creates the rule for a node. `access` is a subset of `rwm`.
     pub(super) fn of_node(node: &DeviceNode, access: &str) -> Self {
         Self {
             is_block: node.mode & libc::S_IFMT == libc::S_IFBLK,
-            ways: WAYS
+            modes: ACCESS_LETTERS
                 .iter()
                 .filter(|(_, letter)| access.contains(*letter))
-                .map(|(way, _)| way)
+                .map(|(mode, _)| mode)
                 .sum(),
             ..usable(major(node.number) as u32, Some(minor(node.number) as u32))
         }
@@ -74,92 +74,96 @@ impl Rule {
 
     /// Returns whether this rule is for the same device, and allows all reads and writes that `other` does.
     pub(super) fn covers(&self, other: &Self) -> bool {
-        Self { ways: other.ways, ..*self } == *other && other.ways & !(self.ways | MAKE_NODE) == 0
+        Self { modes: other.modes, ..*self } == *other
+            && other.modes & !(self.modes | MAKE_NODE) == 0
     }
 
     pub(super) fn is_console(&self) -> bool {
         matches!((self.major, self.minor), (Some(4), _) | (Some(5), Some(1)))
     }
 
-    /// All use of one device.
+    /// Creates the rule for full access to a character device.
     pub(super) fn of_device(path: &Path) -> io::Result<Self> {
         let device = fs::metadata(path)?.rdev();
         Ok(usable(major(device) as u32, Some(minor(device) as u32)))
     }
 
-    /// A device by its number. Errors say in words what is wrong with it.
+    /// Creates the rule for an entry of `--allowed-devices`.
     pub(super) fn of(allowed: &DeviceAccess) -> Result<Self, String> {
         let path = allowed.device.path();
-        let wrong = |why: &str| format!("'{path}' in --allowed-devices {why}");
+        let invalid = |why: &str| format!("'{path}' in --allowed-devices {why}");
         let device =
-            fs::metadata(path).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
+            fs::metadata(path).map_err(|error| invalid(&format!("cannot be read: {error}")))?;
         let kind = device.file_type();
         if !kind.is_block_device() && !kind.is_char_device() {
-            return Err(wrong("is not a device"));
+            return Err(invalid("is not a device"));
         }
         let access = &allowed.access;
-        let ways = [(access.read(), READ), (access.write(), WRITE), (access.mknod(), MAKE_NODE)];
-        let ways = ways.iter().filter(|(is_allowed, _)| *is_allowed).map(|(_, way)| way).sum();
-        if ways == 0 {
-            return Err(wrong("has no access mode"));
+        let modes = [(access.read(), READ), (access.write(), WRITE), (access.mknod(), MAKE_NODE)];
+        let modes = modes.iter().filter(|(is_allowed, _)| *is_allowed).map(|(_, mode)| mode).sum();
+        if modes == 0 {
+            return Err(invalid("has no access mode"));
         }
         let number = |part: u64| Some(part as u32);
         let (major, minor) = (number(major(device.rdev())), number(minor(device.rdev())));
-        Ok(Self { is_block: kind.is_block_device(), major, minor, ways })
+        Ok(Self { is_block: kind.is_block_device(), major, minor, modes })
     }
 }
 
-/// As `devices.allow` wants it.
+/// The format of `devices.allow`.
 impl fmt::Display for Rule {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.is_block { 'b' } else { 'c' };
         let number = |part: Option<u32>| part.map_or("*".to_owned(), |part| part.to_string());
-        let ways = WAYS.iter().filter(|(way, _)| self.ways & way != 0).map(|(_, letter)| letter);
-        let ways: String = ways.collect();
-        write!(formatter, "{kind} {}:{} {ways}", number(self.major), number(self.minor))
+        let modes = ACCESS_LETTERS
+            .iter()
+            .filter(|(mode, _)| self.modes & mode != 0)
+            .map(|(_, letter)| letter);
+        let modes: String = modes.collect();
+        write!(formatter, "{kind} {}:{} {modes}", number(self.major), number(self.minor))
     }
 }
 
-/// An instruction for the kernel's own machine (RFC 9669).
+/// An eBPF instruction (RFC 9669).
 pub(super) type Instruction = [u8; 8];
 
-/// Registers of the program: what the kernel gives it, what is asked for, and the ways that a rule does not allow.
-const GIVEN: u8 = 1;
+/// Registers: the kernel's context, the fields of the request, and the access bits that a rule denies.
+const CONTEXT: u8 = 1;
 const KIND: u8 = 2;
-const ASKED: u8 = 3;
+const REQUESTED: u8 = 3;
 const MAJOR: u8 = 4;
 const MINOR: u8 = 5;
-const REFUSED: u8 = 6;
+const DENIED: u8 = 6;
 
-/// A program that answers 1 if a rule allows what is asked, and 0 if none does.
+/// Builds a program that returns 1 if a rule allows the request, and 0 otherwise.
 pub(super) fn program(rules: &[Rule]) -> Vec<Instruction> {
     let instruction = |code: u8, target: u8, source: u8, offset: i16, number: i32| {
         let [low, high] = offset.to_le_bytes();
         let [a, b, c, d] = number.to_le_bytes();
         [code, source << 4 | target, low, high, a, b, c, d]
     };
-    let load = |target, offset| instruction(0x61, target, GIVEN, offset, 0);
+    let load = |target, offset| instruction(0x61, target, CONTEXT, offset, 0);
     let and = |target, bits| instruction(0x57, target, 0, 0, bits);
     let skip_unless = |target, number, count| instruction(0x55, target, 0, count, number);
-    let answer = |number| [instruction(0xb7, 0, 0, 0, number), instruction(0x95, 0, 0, 0, 0)];
-    let shift = instruction(0x77, ASKED, 0, 0, 16);
-    // It is given ways << 16 | kind, the major number and the minor one, four bytes each.
-    let mut program = vec![load(KIND, 0), load(ASKED, 0), load(MAJOR, 4), load(MINOR, 8)];
+    let verdict = |number| [instruction(0xb7, 0, 0, 0, number), instruction(0x95, 0, 0, 0, 0)];
+    let shift = instruction(0x77, REQUESTED, 0, 0, 16);
+    // The context has three 32-bit words: `access << 16 | type`, major and minor.
+    let mut program = vec![load(KIND, 0), load(REQUESTED, 0), load(MAJOR, 4), load(MINOR, 8)];
     program.extend([and(KIND, 0xffff), shift]);
     for rule in rules {
         let number = |register, number: Option<u32>| number.map(|number| (register, number as i32));
         let kind = if rule.is_block { 1 } else { 2 };
         let tests = [Some((KIND, kind)), number(MAJOR, rule.major), number(MINOR, rule.minor)];
-        let tests: Vec<_> = tests.into_iter().flatten().chain([(REFUSED, 0)]).collect();
-        program.push(instruction(0xbf, REFUSED, ASKED, 0, 0));
-        program.push(and(REFUSED, !(rule.ways as i32)));
-        // From the first that fails it goes on behind the answer.
+        let tests: Vec<_> = tests.into_iter().flatten().chain([(DENIED, 0)]).collect();
+        program.push(instruction(0xbf, DENIED, REQUESTED, 0, 0));
+        program.push(and(DENIED, !(rule.modes as i32)));
+        // A failed comparison jumps past this rule's return.
         for (left, (register, number)) in (1..=tests.len() as i16).rev().zip(tests) {
             program.push(skip_unless(register, number, left + 1));
         }
-        program.extend(answer(1));
+        program.extend(verdict(1));
     }
-    program.extend(answer(0));
+    program.extend(verdict(0));
     program
 }
 
@@ -191,9 +195,9 @@ mod tests {
         assert_eq!(usable(136, None).to_string(), "c 136:* rwm");
     }
 
-    /// Runs a program as the kernel does.
-    fn run(program: &[Instruction], kind: u32, ways: u32, major: u32, minor: u32) -> i64 {
-        let given = [ways << 16 | kind, major, minor];
+    /// Interprets a program like the kernel.
+    fn run(program: &[Instruction], kind: u32, modes: u32, major: u32, minor: u32) -> i64 {
+        let context = [modes << 16 | kind, major, minor];
         let (mut registers, mut next) = ([0_i64; 11], 0);
         loop {
             let [code, pair, low, high, a, b, c, d] = program[next];
@@ -202,7 +206,7 @@ mod tests {
             let number = i64::from(i32::from_le_bytes([a, b, c, d]));
             next += 1;
             match code {
-                0x61 => registers[target] = given[offset as usize / 4].into(),
+                0x61 => registers[target] = context[offset as usize / 4].into(),
                 0x57 => registers[target] &= number,
                 0x77 => registers[target] >>= number,
                 0xb7 => registers[target] = number,
@@ -216,12 +220,12 @@ mod tests {
     }
 
     #[test]
-    fn the_program_says_what_the_rules_say() {
-        let zero_to_read = Rule { ways: READ, ..usable(1, Some(5)) };
+    fn the_ebpf_program_implements_the_rules() {
+        let zero_to_read = Rule { modes: READ, ..usable(1, Some(5)) };
         let program = program(&[nodes(false), zero_to_read, usable(136, None)]);
-        let check = |(kind, ways, major, minor), expected| {
-            let answer = run(&program, kind, ways, major, minor);
-            assert_eq!(answer == 1, expected, "{kind} {ways} {major}:{minor}");
+        let check = |(kind, modes, major, minor), expected| {
+            let verdict = run(&program, kind, modes, major, minor);
+            assert_eq!(verdict == 1, expected, "{kind} {modes} {major}:{minor}");
         };
         let (block, character) = (1, 2);
         check((character, MAKE_NODE, 8, 0), true);
@@ -230,7 +234,7 @@ mod tests {
         check((character, READ | WRITE, 1, 5), false);
         check((character, READ, 1, 6), false);
         check((character, READ, 2, 5), false);
-        check((character, ALL_WAYS, 136, 77), true);
+        check((character, ALL_ACCESS, 136, 77), true);
         check((block, READ, 136, 77), false);
     }
 }

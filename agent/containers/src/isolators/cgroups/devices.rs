@@ -21,16 +21,16 @@ use crate::isolators::Isolator;
 #[derive(Debug)]
 pub(crate) struct Devices {
     cgroups: Arc<Cgroups>,
-    /// What all containers may use.
+    /// The rules for all containers.
     rules: Vec<Rule>,
-    /// Those that the operator allows.
+    /// The paths in `--allowed-devices`.
     named: Vec<PathBuf>,
-    /// The same as a program that the kernel runs whenever a device is used (v2).
+    /// The rules as an eBPF program, on cgroups v2.
     program: Option<OwnedFd>,
 }
 
 impl Devices {
-    /// Errors say in words what is missing or wrong.
+    /// Fails if the controller is unavailable or an allowed device is invalid.
     pub(crate) fn new(cgroups: Arc<Cgroups>, allowed: &[DeviceAccess]) -> Result<Self, String> {
         Self::with_defaults(cgroups, &HARMLESS, allowed)
     }
@@ -60,7 +60,7 @@ impl Devices {
         Ok(Self { cgroups, rules, named, program })
     }
 
-    /// Has a cgroup use some devices beside what all may, and others no more.
+    /// Allows a cgroup the `allowed` devices besides the defaults, and revokes `others`.
     pub(crate) fn change(
         &self,
         directory: &Path,
@@ -92,17 +92,17 @@ impl Devices {
             let program = kernel::load_device_program(&program);
             return attach(directory, &program.map_err(not_set(directory, "program"))?);
         }
-        say(directory, "devices.deny", others)?;
-        say(directory, "devices.allow", allowed)
+        write_rules(directory, "devices.deny", others)?;
+        write_rules(directory, "devices.allow", allowed)
     }
 
-    /// Forbids all but what is allowed. What was said before does not count any more.
+    /// Replaces a cgroup's rules with the defaults.
     fn apply(&self, directory: &Path) -> Result<(), IsolateError> {
         if let Some(program) = &self.program {
             return attach(directory, program);
         }
         fs::write(directory.join("devices.deny"), "a").map_err(not_set(directory, "deny all"))?;
-        say(directory, "devices.allow", &self.rules)
+        write_rules(directory, "devices.allow", &self.rules)
     }
 }
 
@@ -111,15 +111,15 @@ fn attach(directory: &Path, program: &OwnedFd) -> Result<(), IsolateError> {
     kernel::attach_device_program(&cgroup, program).map_err(not_set(directory, "program"))
 }
 
-/// Tells the kernel one rule after another (v1).
-fn say(directory: &Path, file: &str, rules: &[Rule]) -> Result<(), IsolateError> {
+/// Writes rules one at a time, on cgroups v1.
+fn write_rules(directory: &Path, file: &str, rules: &[Rule]) -> Result<(), IsolateError> {
     rules.iter().map(Rule::to_string).try_for_each(|rule| {
         fs::write(directory.join(file), &rule).map_err(not_set(directory, &rule))
     })
 }
 
-fn not_set(directory: &Path, what: &str) -> impl FnOnce(io::Error) -> IsolateError + use<> {
-    let doing = format!("cannot set the device rules of {} ({what})", directory.display());
+fn not_set(directory: &Path, step: &str) -> impl FnOnce(io::Error) -> IsolateError + use<> {
+    let doing = format!("cannot set the device rules of {} ({step})", directory.display());
     |source| IsolateError::Io { doing, source }
 }
 
@@ -130,7 +130,7 @@ impl Isolator for Devices {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         if let Some(file_system) = spec.file_system.as_mut().filter(|it| it.is_image()) {
-            self.named.iter().for_each(|device| file_system.show(device, device, false));
+            self.named.iter().for_each(|device| file_system.bind(device, device, false));
         }
         match prepare(&self.cgroups, Subsystem::Devices, container, spec)? {
             Some(directory) => self.apply(&directory),

@@ -67,7 +67,7 @@ impl DockerDevices {
         spec: &mut Spec,
     ) -> Result<bool, IsolateError> {
         let options = &container.docker.security;
-        let filter = self.filter().filter(|_| container.above().is_none());
+        let filter = self.filter().filter(|_| container.parent_sandbox().is_none());
         let (mut nodes, mut rules) = (Vec::new(), Vec::new());
         for device in &options.devices {
             let failed =

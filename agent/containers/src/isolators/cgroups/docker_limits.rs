@@ -94,8 +94,9 @@ impl Isolator for DockerLimits {
         if spec.docker.is_none() || self.implied.is_empty() && *options == LimitOptions::default() {
             return Ok(());
         }
-        let is_usable =
-            |cgroups: &&Cgroups| container.above().is_none() && self.has_subsystems(cgroups);
+        let is_usable = |cgroups: &&Cgroups| {
+            container.parent_sandbox().is_none() && self.has_subsystems(cgroups)
+        };
         let Some(cgroups) = self.cgroups.as_deref().filter(is_usable) else {
             let why = "requires cgroups and a top-level container";
             return v1_settings(options).first().map_or(Ok(()), |(key, ..)| Err(reject(key, why)));
@@ -138,10 +139,10 @@ impl Isolator for DockerLimits {
         self.implied_for(container_id).iter().find_map(|isolator| isolator.watch(container_id))
     }
 
-    fn overstepped(&self, container_id: &str) -> Option<Limitation> {
+    fn exceeded_limit(&self, container_id: &str) -> Option<Limitation> {
         self.implied_for(container_id)
             .iter()
-            .find_map(|isolator| isolator.overstepped(container_id))
+            .find_map(|isolator| isolator.exceeded_limit(container_id))
     }
 
     fn usage(

@@ -17,7 +17,8 @@ pub(crate) struct InheritedLimits {
 }
 
 impl InheritedLimits {
-    /// In v2 those that were launched without may have the files for a limit, too.
+    /// Returns the memory isolator if the container has a limit. On cgroups v2, unlimited containers have the files
+    /// too.
     fn memory(&self, container_id: &str) -> Option<&Memory> {
         self.memory.as_ref().filter(|memory| memory.limits(container_id))
     }
@@ -32,8 +33,8 @@ impl Isolator for InheritedLimits {
         self.memory(container_id)?.watch(container_id)
     }
 
-    fn overstepped(&self, container_id: &str) -> Option<Limitation> {
-        self.memory(container_id)?.overstepped(container_id)
+    fn exceeded_limit(&self, container_id: &str) -> Option<Limitation> {
+        self.memory(container_id)?.exceeded_limit(container_id)
     }
 
     fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {

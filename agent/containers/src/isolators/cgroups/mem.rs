@@ -21,13 +21,12 @@ use crate::container::Container;
 use crate::isolators::Isolator;
 
 const MEBIBYTE: u64 = 1 << 20;
-/// From here on a limit is none: v1 shows the largest number of whole pages.
+/// Values from here on mean unlimited: cgroups v1 reports the largest multiple of the page size.
 const NO_LIMIT: u64 = i64::MAX as u64 / 2;
-/// Least memory that a container is held to: with less not even a shell starts.
-const LEAST_MB: f64 = 32.0;
-/// Scores by which the kernel chooses whom to kill when the machine has no memory left: 0 for nobody
-/// in particular, 1000 for who goes first.
-const FIRST_TO_GO: f64 = 1000.0;
+/// Minimum memory limit. With less, not even a shell starts.
+const LIMIT_MB_MIN: f64 = 32.0;
+/// The `oom_score_adj` of the process that the kernel kills first when the host is out of memory. The default is 0.
+const OOM_SCORE_MAX: f64 = 1000.0;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Memory {
@@ -42,7 +41,7 @@ impl Memory {
         Self { cgroups, pressure: Arc::default(), limits_swap }
     }
 
-    /// What is missing for swap to be limited.
+    /// Fails if swap is to be limited but the kernel does not account for it.
     pub(crate) fn check_swap(&self) -> Result<(), String> {
         let file = self.swap_file();
         if self.limits_swap && !self.cgroups.top(Subsystem::Memory).join(file).exists() {
@@ -55,8 +54,7 @@ impl Memory {
         if self.cgroups.is_unified() { "memory.swap.max" } else { "memory.memsw.limit_in_bytes" }
     }
 
-    /// A limit is never lowered under a container that runs: what it has it would have to give back
-    /// at once, or be killed.
+    /// Sets the limits. The hard limit of a running container is never lowered, since that could OOM-kill it at once.
     fn apply(&self, id: &str, directory: &Path, share: &Allocation) -> Result<(), IsolateError> {
         if !self.cgroups.is_unified() {
             self.pressure.count(id, directory);
@@ -65,24 +63,24 @@ impl Memory {
         let failed = not_set(directory);
         controller.set_soft_limit(soft_limit(share)).map_err(&failed)?;
         let hard = hard_limit(share);
-        let now = self.limit(directory);
-        if now.is_some_and(|now| hard.is_some_and(|hard| hard <= now)) {
+        let current = self.limit(directory);
+        if current.is_some_and(|current| hard.is_some_and(|hard| hard <= current)) {
             return Ok(());
         }
         let hard = hard.map_or(-1, |hard| hard as i64);
-        // memory and swap together may not be less than memory alone, at any moment
-        let is_raised = now.is_some();
+        // The limit for memory plus swap must never be below the memory limit.
+        let is_raised = current.is_some();
         let limit_swap = || {
             let limit = if self.cgroups.is_unified() { hard.min(0) } else { hard };
             controller.set_memswap_limit(limit)
         };
-        // It may have been launched with other flags.
+        // The container may have been launched with different flags.
         if is_raised && read_limit(directory, self.swap_file()).is_some() {
             limit_swap().map_err(&failed)?;
         }
         controller.set_limit(hard).map_err(&failed)?;
         if !self.cgroups.is_unified() {
-            // What sockets hold is counted apart, if at all.
+            // Socket buffers are accounted separately, if at all.
             let sockets = directory.join("memory.kmem.tcp.limit_in_bytes");
             let _ = kernel_files::write(sockets, &hard.to_string());
         }
@@ -92,13 +90,13 @@ impl Memory {
         Ok(())
     }
 
-    /// Whether a container is held to any limit.
+    /// Returns whether the container has a memory limit.
     pub(super) fn limits(&self, container_id: &str) -> bool {
-        let place = self.cgroups.place(Subsystem::Memory, container_id);
+        let place = self.cgroups.limiting(Subsystem::Memory, container_id);
         place.is_some_and(|directory| self.limit(&directory).is_some())
     }
 
-    /// The hard limit in force, in bytes; nothing where there is none.
+    /// Returns the current hard limit in bytes, or `None` if unlimited.
     fn limit(&self, directory: &Path) -> Option<u64> {
         let file = if self.cgroups.is_unified() { "memory.max" } else { "memory.limit_in_bytes" };
         read_limit(directory, file)
@@ -131,8 +129,8 @@ impl Isolator for Memory {
 
     fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
         let directory = self.cgroups.directory(Subsystem::Memory, container_id);
-        let made = self.cgroups.make(Subsystem::Memory, container_id);
-        made.map_err(super::failed(&directory))?;
+        let created = self.cgroups.make(Subsystem::Memory, container_id);
+        created.map_err(super::failed(&directory))?;
         self.apply(container_id, &directory, share)
     }
 
@@ -144,7 +142,7 @@ impl Isolator for Memory {
     }
 
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
-        let directory = self.cgroups.place(Subsystem::Memory, container_id)?;
+        let directory = self.cgroups.limiting(Subsystem::Memory, container_id)?;
         let this = self.clone();
         let watched = async move {
             oom::killed(&directory, this.cgroups.is_unified()).await;
@@ -153,8 +151,8 @@ impl Isolator for Memory {
         Some(watched.boxed())
     }
 
-    fn overstepped(&self, container_id: &str) -> Option<Limitation> {
-        let directory = self.cgroups.place(Subsystem::Memory, container_id)?;
+    fn exceeded_limit(&self, container_id: &str) -> Option<Limitation> {
+        let directory = self.cgroups.limiting(Subsystem::Memory, container_id)?;
         oom::has_killed(&directory, self.cgroups.is_unified()).then(|| self.limitation(&directory))
     }
 
@@ -175,7 +173,7 @@ impl Isolator for Memory {
     }
 }
 
-/// In bytes; nothing where there is none.
+/// Reads a limit in bytes, or `None` if unlimited.
 fn read_limit(directory: &Path, file: &str) -> Option<u64> {
     files::number(directory, file).filter(|limit| *limit < NO_LIMIT)
 }
@@ -186,7 +184,7 @@ fn read_v1(directory: &Path, statistics: &mut v1::ResourceStatistics) {
     statistics.mem_total_memsw_bytes = number("memory.memsw.usage_in_bytes");
     statistics.mem_kmem_usage_bytes = number("memory.kmem.usage_in_bytes");
     statistics.mem_kmem_tcp_usage_bytes = number("memory.kmem.tcp.usage_in_bytes");
-    // newer kernels keep none
+    // Newer kernels do not store a soft limit.
     let soft = read_limit(directory, "memory.soft_limit_in_bytes");
     statistics.mem_soft_limit_bytes = soft.or(statistics.mem_soft_limit_bytes);
     let Some(stat) = Numbers::read(directory, "memory.stat") else { return };
@@ -220,22 +218,22 @@ fn read_unified(directory: &Path, statistics: &mut v1::ResourceStatistics) {
 }
 
 fn bytes(megabytes: f64) -> i64 {
-    (megabytes.max(LEAST_MB) * MEBIBYTE as f64) as i64
+    (megabytes.max(LIMIT_MB_MIN) * MEBIBYTE as f64) as i64
 }
 
-/// Below this the container is the last whose memory is taken when the machine runs short of it.
+/// Returns the amount below which the container's memory is reclaimed last.
 fn soft_limit(share: &Allocation) -> i64 {
     bytes(share.mem())
 }
 
-/// Beyond this there is none to be had, in bytes; nothing if there is no end.
+/// Returns the hard limit in bytes, or `None` if unlimited.
 fn hard_limit(share: &Allocation) -> Option<u64> {
     let limit = share.limits.mem.unwrap_or_else(|| share.mem());
     limit.is_finite().then(|| bytes(limit) as u64)
 }
 
-/// A container that may use more than it asked for goes before those that may not when the machine has
-/// no memory left, and the sooner the less of the machine it asked for.
+/// Returns the OOM score of a container whose limit exceeds its request. It is killed before other containers, and the
+/// smaller its request, the sooner.
 fn oom_score(share: &Allocation) -> Option<i32> {
     share.limits.mem.filter(|limit| *limit > share.mem())?;
     let pages = nix::unistd::sysconf(nix::unistd::SysconfVar::_PHYS_PAGES).ok().flatten()?;
@@ -244,10 +242,10 @@ fn oom_score(share: &Allocation) -> Option<i32> {
     Some(score(share.mem(), total_mb))
 }
 
-fn score(asked_mb: f64, total_mb: f64) -> i32 {
-    let share = FIRST_TO_GO * (1.0 - asked_mb / total_mb);
-    // neither as safe as one that keeps to what it asked for, nor surely the first
-    share.clamp(2.0, FIRST_TO_GO - 1.0) as i32
+fn score(requested_mb: f64, total_mb: f64) -> i32 {
+    let share = OOM_SCORE_MAX * (1.0 - requested_mb / total_mb);
+    // Above containers that stay within their requests, and below the maximum.
+    share.clamp(2.0, OOM_SCORE_MAX - 1.0) as i32
 }
 
 #[cfg(test)]
@@ -266,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_asked_for_is_the_limit_unless_another_was_named() {
+    fn the_limit_defaults_to_the_request() {
         check(64.0, None, 64, Some(64));
         check(64.0, Some(128.0), 64, Some(128));
         check(64.0, Some(f64::INFINITY), 64, None);
@@ -275,9 +273,9 @@ mod tests {
     }
 
     #[test]
-    fn who_may_use_more_than_it_asked_for_goes_sooner() {
+    fn burstable_containers_have_higher_oom_scores() {
         assert_eq!(score(500.0, 1000.0), 500);
         assert_eq!((score(1000.0, 1000.0), score(0.0, 1000.0)), (2, 999));
-        assert_eq!(oom_score(&Allocation::default()), None, "it keeps to what it asked for");
+        assert_eq!(oom_score(&Allocation::default()), None, "its limit equals its request");
     }
 }

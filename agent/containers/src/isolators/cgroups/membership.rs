@@ -20,7 +20,7 @@ pub(crate) struct CgroupMembership {
 }
 
 impl CgroupMembership {
-    /// Errors say in words what is missing.
+    /// Fails if the controller is unavailable.
     pub(crate) fn new(
         cgroups: Arc<Cgroups>,
         subsystem: Subsystem,

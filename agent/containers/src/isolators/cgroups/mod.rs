@@ -24,37 +24,37 @@ use agent_shim::container::spec::Spec;
 use super::Isolator;
 use crate::container::Container;
 
-/// Keeps the processes of each container together so that they can be killed as one, and removes the
-/// cgroups of containers that have ended, whoever made them.
+/// Places each container's processes in one cgroup, so that they can be killed together. Also removes all cgroups of
+/// terminated containers, whichever isolator created them.
 #[derive(Debug)]
-pub(super) struct Trees {
+pub(super) struct TrackingCgroups {
     cgroups: Arc<Cgroups>,
-    /// Whether containers that are launched from now on are kept together (`--launcher=linux`).
-    is_on: bool,
+    /// Whether new containers get such a cgroup (`--launcher=linux`).
+    is_enabled: bool,
 }
 
-impl Trees {
-    pub(super) fn new(cgroups: Arc<Cgroups>, is_on: bool) -> Self {
-        Self { cgroups, is_on }
+impl TrackingCgroups {
+    pub(super) fn new(cgroups: Arc<Cgroups>, is_enabled: bool) -> Self {
+        Self { cgroups, is_enabled }
     }
 }
 
-impl Isolator for Trees {
+impl Isolator for TrackingCgroups {
     fn name(&self) -> &'static str {
-        if self.is_on { "launcher/linux" } else { "launcher/posix" }
+        if self.is_enabled { "launcher/linux" } else { "launcher/posix" }
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        if !self.is_on || joins_host(container) {
+        if !self.is_enabled || joins_parent(container) {
             return Ok(());
         }
         let tree = self.cgroups.tree(&container.id);
-        let made = match &container.host {
+        let created = match &container.running_parent {
             Some(_) => self.cgroups.make_within(Subsystem::Freezer, &container.id).map(drop),
             None => std::fs::create_dir_all(tree.directory()),
         };
-        made.map_err(failed(tree.directory()))?;
-        enter(spec, self.cgroups.entrance(tree.directory()));
+        created.map_err(failed(tree.directory()))?;
+        enter(spec, self.cgroups.entry_file(tree.directory()));
         spec.tree = Some(tree);
         Ok(())
     }
@@ -67,39 +67,39 @@ impl Isolator for Trees {
     }
 }
 
-/// Makes the directory in which a container's processes are held to a subsystem. Tells it if the
-/// container has it to itself, so that its limits have to be set.
+/// Creates the container's cgroup for a subsystem. Returns its directory if it is not shared, so that its limits must
+/// be set.
 fn prepare(
     cgroups: &Cgroups,
     subsystem: Subsystem,
     container: &Container,
     spec: &mut Spec,
 ) -> Result<Option<PathBuf>, IsolateError> {
-    if joins_host(container) {
+    if joins_parent(container) {
         return Ok(None);
     }
     let shares = container.shares_cgroups();
-    let made = match &container.host {
+    let created = match &container.running_parent {
         _ if shares => cgroups.make_shared(subsystem, &container.id),
         Some(_) => cgroups.make_within(subsystem, &container.id),
         None => cgroups.make(subsystem, &container.id),
     };
-    let directory = made.map_err(failed(&cgroups.directory(subsystem, &container.id)))?;
-    enter(spec, cgroups.entrance(&directory));
+    let directory = created.map_err(failed(&cgroups.directory(subsystem, &container.id)))?;
+    enter(spec, cgroups.entry_file(&directory));
     Ok((!shares).then_some(directory))
 }
 
-/// Whether it is where its host is, which was seen to already.
-fn joins_host(container: &Container) -> bool {
-    container.host.is_some() && container.shares_cgroups()
+/// Returns whether the container uses its parent's cgroups, which are already in its spec.
+fn joins_parent(container: &Container) -> bool {
+    container.running_parent.is_some() && container.shares_cgroups()
 }
 
-/// Has the container's first process enter a cgroup, once, in place of the one above.
-fn enter(spec: &mut Spec, entrance: PathBuf) {
-    let above = entrance.ancestors().nth(2).zip(entrance.file_name());
-    let above = above.map(|(group, file)| group.join(file));
-    spec.cgroups.retain(|known| Some(known) != above.as_ref() && *known != entrance);
-    spec.cgroups.push(entrance);
+/// Adds a cgroup for the init process to enter, replacing its parent cgroup.
+fn enter(spec: &mut Spec, entry_file: PathBuf) {
+    let parent = entry_file.ancestors().nth(2).zip(entry_file.file_name());
+    let parent = parent.map(|(group, file)| group.join(file));
+    spec.cgroups.retain(|existing| Some(existing) != parent.as_ref() && *existing != entry_file);
+    spec.cgroups.push(entry_file);
 }
 
 fn failed(directory: &Path) -> impl FnOnce(io::Error) -> IsolateError {
@@ -107,7 +107,7 @@ fn failed(directory: &Path) -> impl FnOnce(io::Error) -> IsolateError {
     |source| IsolateError::Io { doing, source }
 }
 
-/// What a file of a cgroup could not be made to say.
+/// Wraps an error from writing a cgroup limit.
 fn not_set(directory: &Path) -> impl Fn(cgroups_rs::error::Error) -> IsolateError {
     let doing = format!("cannot set a limit on cgroup {}", directory.display());
     move |error| IsolateError::Io { doing: doing.clone(), source: io::Error::other(error) }

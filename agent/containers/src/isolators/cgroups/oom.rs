@@ -8,50 +8,49 @@ use std::time::Duration;
 use agent_shim::cgroups::files::{self, Numbers};
 use agent_sys::kernel;
 
-/// How often, and how long after one another, a kill is looked for that an event has announced.
-const LOOKS: usize = 1_000;
-const PAUSE: Duration = Duration::from_millis(1);
+/// Number and interval of checks for the kill that follows an OOM event.
+const KILL_CHECKS: usize = 1_000;
+const KILL_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Whether it has happened. One that was killed because the whole machine had no memory left does not
-/// count: it kept to its limit.
+/// Returns whether the cgroup's limit caused an OOM kill. A kill because the host was out of memory does not count.
 pub(super) fn has_killed(directory: &Path, is_unified: bool) -> bool {
     if !is_unified {
         return has_reached_limit(directory) && has_victims(directory);
     }
     let count = |file| Numbers::read(directory, file);
-    // Only here a limit counts that was reached by a group below (before Linux 5.2 all are counted together).
+    // Only the local file excludes limits that child cgroups reached. It exists since Linux 5.2.
     let own = count("memory.events.local").or_else(|| count("memory.events"));
     let is_any = |numbers: Option<Numbers>, name| numbers.and_then(|it| it.get(name)) > Some(0);
     is_any(own, "oom") && is_any(count("memory.events"), "oom_kill")
 }
 
-/// Where swap counts as memory, the limit of both together is asked first, and is the only one that refuses (v1).
+/// Returns whether a v1 limit was hit. If swap is limited, the combined limit is checked first, and only it records
+/// failures.
 fn has_reached_limit(directory: &Path) -> bool {
-    let refusals = ["memory.failcnt", "memory.memsw.failcnt"];
-    refusals.into_iter().any(|file| files::number(directory, file) > Some(0))
+    let failure_counters = ["memory.failcnt", "memory.memsw.failcnt"];
+    failure_counters.into_iter().any(|file| files::number(directory, file) > Some(0))
 }
 
-/// Whether a process was killed (v1), here or in a group below that had kept to its own limit.
+/// Returns whether a process was OOM-killed in this v1 cgroup, or in a child that stayed within its own limit.
 fn has_victims(directory: &Path) -> bool {
     let killed = Numbers::read(directory, "memory.oom_control").and_then(|it| it.get("oom_kill"));
-    let below = || files::directories(directory).unwrap_or_default();
-    killed > Some(0) || below().iter().any(|it| !has_reached_limit(it) && has_victims(it))
+    let children = || files::directories(directory).unwrap_or_default();
+    killed > Some(0) || children().iter().any(|it| !has_reached_limit(it) && has_victims(it))
 }
 
-/// Waits until it has happened; for ever if the group goes before.
+/// Waits for an OOM kill. Never returns if the cgroup is removed first.
 pub(super) async fn killed(directory: &Path, is_unified: bool) {
     let watched =
         if is_unified { watch_unified(directory).await } else { watch_v1(directory).await };
     if let Err(error) = watched {
-        // Its end tells all the same; only children that are killed alone go unnoticed until then.
+        // The OOM kill is still reported when the container exits. Until then, killed child processes go unnoticed.
         let directory = directory.display();
         tracing::warn!(%directory, %error, "cannot watch cgroup for OOM events");
         std::future::pending::<()>().await;
     }
 }
 
-/// An event file's number goes up at each end of memory, before somebody is killed for it, and when the
-/// group goes.
+/// Waits on an eventfd that signals each OOM condition, before the kill, and the removal of the cgroup.
 async fn watch_v1(directory: &Path) -> io::Result<()> {
     let events = files::events(directory, "memory.oom_control", &[""])?.remove(0);
     let events = kernel::watch_readable(events.into())?;
@@ -71,23 +70,22 @@ async fn watch_v1(directory: &Path) -> io::Result<()> {
         if !directory.exists() {
             std::future::pending::<()>().await;
         }
-        // The event comes before the kill that it is about, and there may be none: somebody who was
-        // about to end anyway made room.
-        for _ in 0..LOOKS {
+        // The event precedes the kill, and there may be no kill if an exiting process frees enough memory.
+        for _ in 0..KILL_CHECKS {
             if has_killed(directory, false) {
                 return Ok(());
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(KILL_CHECK_INTERVAL).await;
         }
     }
 }
 
-/// The file of events says by poll that it has changed.
+/// Waits for changes of `memory.events` with `poll`.
 async fn watch_unified(directory: &Path) -> io::Result<()> {
     let file = fs::File::open(directory.join("memory.events"))?;
     let events = kernel::watch_changes(file.into())?;
     loop {
-        // Reading is what arms the next event: each look opens the file anew, so this one is for that.
+        // Reading rearms the notification. The check below opens the file separately.
         let mut text = [0; 512];
         match nix::sys::uio::pread(events.get_ref(), &mut text, 0) {
             Err(nix::Error::ENODEV) => std::future::pending::<()>().await,

@@ -16,43 +16,43 @@ use super::{not_set, prepare};
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// The resource by which tasks ask for a number of their own, on agents that offer it.
+/// The resource with which tasks request their own limit, on agents that offer it.
 const RESOURCE: &str = "pids";
 
-/// One of so many processes is never a container's.
-const SPARE_SHARE: u64 = 8;
+/// One in this many PIDs is reserved for the host.
+const HOST_RESERVE_DIVISOR: u64 = 8;
 
 #[derive(Debug)]
 pub(crate) struct Pids {
     cgroups: Arc<Cgroups>,
-    /// For containers that did not ask for a number of their own.
-    most: u32,
+    /// The limit for containers that request none.
+    max: u32,
 }
 
 impl Pids {
-    pub(crate) fn new(cgroups: Arc<Cgroups>, most: u32) -> Self {
-        let this = Self { cgroups, most };
-        if let Err(error) = this.leave_some() {
+    pub(crate) fn new(cgroups: Arc<Cgroups>, max: u32) -> Self {
+        let this = Self { cgroups, max };
+        if let Err(error) = this.reserve_host_pids() {
             tracing::warn!(%error, "cannot limit the total number of processes; containers may exhaust the host's PIDs");
         }
         this
     }
 
-    /// Has all containers together leave some to others, the agent above all.
-    fn leave_some(&self) -> std::io::Result<()> {
+    /// Limits the total for all containers, so that the agent and other host processes can still fork.
+    fn reserve_host_pids(&self) -> std::io::Result<()> {
         let all = fs::read_to_string("/proc/sys/kernel/pid_max")?;
         let all: u64 = all.trim().parse().map_err(std::io::Error::other)?;
         fs::write(
             self.cgroups.top(Subsystem::Pids).join("pids.max"),
-            (all - all / SPARE_SHARE).to_string(),
+            (all - all / HOST_RESERVE_DIVISOR).to_string(),
         )
     }
 
     fn apply(&self, directory: &Path, share: &Allocation) -> Result<(), IsolateError> {
-        let asked = scalar(&share.resources, RESOURCE);
-        let most = if asked > 0.0 { asked as i64 } else { i64::from(self.most) };
+        let requested = scalar(&share.resources, RESOURCE);
+        let max = if requested > 0.0 { requested as i64 } else { i64::from(self.max) };
         PidController::new(directory.to_owned(), self.cgroups.is_unified())
-            .set_pid_max(MaxValue::Value(most))
+            .set_pid_max(MaxValue::Value(max))
             .map_err(not_set(directory))
     }
 }
@@ -71,8 +71,8 @@ impl Isolator for Pids {
 
     fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
         let directory = self.cgroups.directory(Subsystem::Pids, container_id);
-        let made = self.cgroups.make(Subsystem::Pids, container_id);
-        made.map_err(super::failed(&directory))?;
+        let created = self.cgroups.make(Subsystem::Pids, container_id);
+        created.map_err(super::failed(&directory))?;
         self.apply(&directory, share)
     }
 

@@ -9,35 +9,35 @@ use agent_shim::cgroups::files;
 use nix::sys::eventfd::EventFd;
 use protocol::v1;
 
-/// Each counts with those after it. What happens in groups below counts, too, whoever listens there.
+/// Each level includes the higher ones. Events of child cgroups count even if those have their own listeners.
 const LEVELS: [&str; 3] = ["low,hierarchy", "medium,hierarchy", "critical,hierarchy"];
 
-/// Events of containers, by level.
+/// The counters of each container, by level.
 #[derive(Debug, Default)]
 pub(super) struct Pressure(Mutex<HashMap<String, Vec<Counter>>>);
 
 #[derive(Debug)]
 struct Counter {
-    /// Those that were not read yet.
+    /// Holds the number of unread events.
     events: EventFd,
     read: u64,
 }
 
 impl Counter {
     fn read(&mut self) -> u64 {
-        // None is an error, too.
+        // Reading fails if there are no events.
         self.read += self.events.read().unwrap_or(0);
         self.read
     }
 }
 
 impl Pressure {
-    /// A panic elsewhere leaves the map whole: every change to it is one call.
+    /// Locks the map. Poisoning is harmless, because every change is a single call.
     fn counters(&self) -> MutexGuard<'_, HashMap<String, Vec<Counter>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has the kernel count from now on, unless it does already.
+    /// Starts counting, unless the container is already registered.
     pub(super) fn count(&self, container_id: &str, directory: &Path) {
         if self.counters().contains_key(container_id) {
             return;

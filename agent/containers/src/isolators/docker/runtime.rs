@@ -65,7 +65,7 @@ impl DockerRuntime {
     fn authorize(&self, container: &Container, linux: &LinuxInfo) -> Result<(), IsolateError> {
         let (shares_pids, shares_ipc) =
             (linux.share_pid_namespace(), linux.ipc_mode() == IpcMode::ShareParent);
-        let is_top_level = container.above().is_none();
+        let is_top_level = container.parent_sandbox().is_none();
         if is_top_level && shares_pids && self.flags.disallow_sharing_agent_pid_namespace {
             return Err(reject("pid", "is forbidden by --disallow-sharing-agent-pid-namespace"));
         }
@@ -92,7 +92,7 @@ impl DockerRuntime {
         if !self.selected.contains(&IsolatorKind::OwnIpc) {
             spec.has_own_ipc = linux.ipc_mode() != IpcMode::ShareParent;
             if let Some(file_system) = spec.file_system.as_mut().filter(|_| !spec.has_own_ipc) {
-                file_system.show_covered(Path::new(SHARED_MEMORY), Path::new(SHARED_MEMORY), false);
+                file_system.bind_covered(Path::new(SHARED_MEMORY), Path::new(SHARED_MEMORY), false);
             }
         }
         let is_private = !container.docker.security.shares_uts;
@@ -113,12 +113,12 @@ impl DockerRuntime {
             let size_bytes =
                 requested.or(self.flags.default_container_shm_size).or(Some(SHM_BYTES));
             let tmpfs = Tmpfs { size_bytes, has_no_programs: true, ..Tmpfs::default() };
-            file_system.show_memory(Path::new(SHARED_MEMORY), tmpfs);
+            file_system.add_tmpfs(Path::new(SHARED_MEMORY), tmpfs);
         }
         file_system.kept_visible.push(container.sandbox_inside().to_owned());
         for (target, tmpfs) in &options.tmpfs {
             file_system.kept_visible.push(target.clone());
-            file_system.show_memory(target, *tmpfs);
+            file_system.add_tmpfs(target, *tmpfs);
         }
         let image = container.image.iter().filter(|_| file_system.has_own_image());
         let declared =
@@ -139,7 +139,7 @@ impl DockerRuntime {
             // Without a device filter, a new node would give access to any device.
             default_mask &= !Capability::CAP_MKNOD.bitmask();
         }
-        if !capabilities::are_wanted(linux) {
+        if !capabilities::are_requested(linux) {
             let bounding = self.capabilities.bounding_set(options, default_mask)?;
             let granted = spec.capabilities.map_or(0, |it| it.effective);
             let effective = if spec.is_root() { bounding } else { bounding & granted };

@@ -36,15 +36,15 @@ impl CgroupMounts {
     /// Mounts each hierarchy once, read-only unless the container is privileged.
     pub(super) fn add(&self, spec: &Spec, file_system: &mut FileSystem) {
         let target = if file_system.is_image() { Path::new(MOUNT_POINT) } else { &self.root };
-        let own = spec.cgroups.iter().filter_map(|entrance| entrance.parent());
+        let own = spec.cgroups.iter().filter_map(|entry_file| entry_file.parent());
         let own: Vec<&Path> = own.filter(|it| it.starts_with(&self.root)).collect();
         let Some(first) = own.first() else { return };
         let is_read_only = !spec.is_privileged();
         if self.is_unified {
-            return file_system.show(first, target, is_read_only);
+            return file_system.bind(first, target, is_read_only);
         }
         // The top directory has the mount points, and symlinks for controllers that are mounted together.
-        file_system.show_alone(&self.root, target);
+        file_system.bind_without_submounts(&self.root, target);
         let hierarchy =
             |cgroup: &Path| Some(target.join(cgroup.strip_prefix(&self.root).ok()?.iter().next()?));
         let is_replaced = |cgroup: &Path| own.iter().any(|it| hierarchy(it) == hierarchy(cgroup));
@@ -54,7 +54,7 @@ impl CgroupMounts {
             own.iter().copied().chain(inherited.filter(|it| has_limits && !is_replaced(it)))
         {
             if let Some(target) = hierarchy(cgroup) {
-                file_system.show(cgroup, &target, is_read_only);
+                file_system.bind(cgroup, &target, is_read_only);
             }
         }
     }

@@ -13,68 +13,69 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::storage::agent_directories::AgentDirectories;
-use crate::storage::volume_paths::ANSWER_LIMIT;
+use crate::storage::volume_paths::DISK_TIMEOUT;
 
 #[derive(Debug)]
 pub(super) struct HiddenDirectories {
     own: AgentDirectories,
-    ways: Mutex<Vec<Arc<Way>>>,
+    probes: Mutex<Vec<Arc<PathProbe>>>,
 }
 
-/// The way to one directory.
+/// Probes the path to one directory.
 #[derive(Debug)]
-struct Way {
+struct PathProbe {
     directory: PathBuf,
-    /// Whoever tries it does so for all: each would take a thread until the disk answers.
+    /// One attempt is shared by all launches, because each would block a thread until the disk responds.
     attempt: Mutex<Option<Attempt>>,
 }
 
 #[derive(Debug, Clone)]
 struct Attempt {
     due: Instant,
-    /// How far it has come.
+    /// The deepest ancestor that has responded.
     reached: PathBuf,
     done: CancellationToken,
 }
 
 impl HiddenDirectories {
     pub(super) fn new(own: AgentDirectories) -> io::Result<Self> {
-        let hidden = Self { own, ways: Mutex::default() };
-        hidden.look().map(|()| hidden)
+        let hidden = Self { own, probes: Mutex::default() };
+        hidden.refresh().map(|()| hidden)
     }
 
-    fn ways(&self) -> MutexGuard<'_, Vec<Arc<Way>>> {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+    fn probes(&self) -> MutexGuard<'_, Vec<Arc<PathProbe>>> {
+        self.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of what was mounted and unmounted since the last time.
-    fn look(&self) -> io::Result<()> {
-        let mut ways = self.ways();
-        let way = |directory: PathBuf| match ways.iter().find(|way| way.directory == directory) {
-            Some(known) => Arc::clone(known),
-            None => Arc::new(Way { directory, attempt: Mutex::default() }),
-        };
-        *ways = self.own.places()?.into_iter().map(way).collect();
+    /// Refreshes the directories from the mount table.
+    fn refresh(&self) -> io::Result<()> {
+        let mut probes = self.probes();
+        let probe =
+            |directory: PathBuf| match probes.iter().find(|probe| probe.directory == directory) {
+                Some(existing) => Arc::clone(existing),
+                None => Arc::new(PathProbe { directory, attempt: Mutex::default() }),
+            };
+        *probes = self.own.mount_points()?.into_iter().map(probe).collect();
         Ok(())
     }
 
-    /// Waits until each way that there is now has answered, or is overdue.
+    /// Waits until each current path has responded or timed out.
     pub(crate) async fn reach(self: Arc<Self>) {
-        if let Err(error) = self.look() {
+        if let Err(error) = self.refresh() {
             tracing::warn!(%error, "cannot read the mount table; hiding the previously known mounts");
         }
-        let ways = self.ways().clone();
-        let unknown = ways.iter().filter(|way| !is_remembered(&way.directory));
+        let probes = self.probes().clone();
+        let uncached = probes.iter().filter(|probe| !is_cached(&probe.directory));
         let wait = |Attempt { due, done, .. }| timeout_at(due, done.cancelled_owned());
-        join_all(unknown.map(Way::attempt).map(wait)).await;
+        join_all(uncached.map(PathProbe::attempt).map(wait)).await;
     }
 
-    /// What a container that is made now has to hide.
+    /// Returns the directories to hide from a new container.
     pub(crate) fn directories(&self) -> Vec<PathBuf> {
-        let ways = self.ways().clone();
-        let overdue = ways.iter().filter_map(|way| way.lock().clone());
+        let probes = self.probes().clone();
+        let overdue = probes.iter().filter_map(|probe| probe.lock().clone());
         let overdue = overdue.filter(|attempt| attempt.due <= Instant::now());
-        let mut all: Vec<_> = ways.iter().map(|way| way.directory.clone()).collect();
+        let mut all: Vec<_> = probes.iter().map(|probe| probe.directory.clone()).collect();
         for disk in overdue.filter_map(|attempt| self.disk_of(&attempt.reached)) {
             tracing::warn!(disk = %disk.display(), "disk is unresponsive; hiding it from the container");
             all.retain(|directory| !directory.starts_with(&disk));
@@ -83,31 +84,31 @@ impl HiddenDirectories {
         all
     }
 
-    /// Where the disk of a directory is mounted, unless no container can do without it.
+    /// Returns the mount point of a directory's disk, unless it holds the work directory.
     fn disk_of(&self, directory: &Path) -> Option<PathBuf> {
         let mounts = mountinfo::all().ok()?;
-        let place = &mountinfo::mount_at(directory, &mounts)?.place;
-        (!self.own.work_dir.starts_with(place)).then(|| place.clone())
+        let mount_point = &mountinfo::mount_at(directory, &mounts)?.mount_point;
+        (!self.own.work_dir.starts_with(mount_point)).then(|| mount_point.clone())
     }
 }
 
-impl Way {
+impl PathProbe {
     fn lock(&self) -> MutexGuard<'_, Option<Attempt>> {
         self.attempt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The attempt that is under way, or a new one.
+    /// Returns the attempt in progress, or starts one.
     fn attempt(self: &Arc<Self>) -> Attempt {
         let begin = || {
             let this = Arc::clone(self);
-            tokio::task::spawn_blocking(move || this.go());
-            let (due, done) = (Instant::now() + ANSWER_LIMIT, CancellationToken::new());
+            tokio::task::spawn_blocking(move || this.run());
+            let (due, done) = (Instant::now() + DISK_TIMEOUT, CancellationToken::new());
             Attempt { due, reached: PathBuf::from("/"), done }
         };
         self.lock().get_or_insert_with(begin).clone()
     }
 
-    fn go(&self) {
+    fn run(&self) {
         let steps: Vec<_> = self.directory.ancestors().collect();
         for reached in steps.into_iter().rev().take_while(|step| Root::open(step).is_ok()) {
             if let Some(attempt) = &mut *self.lock() {
@@ -120,8 +121,8 @@ impl Way {
     }
 }
 
-/// Whether the kernel finds a directory without asking any disk, as it nearly always does (`RESOLVE_CACHED`, openat2(2)).
-fn is_remembered(directory: &Path) -> bool {
+/// Returns whether the path resolves from the dentry cache, as it nearly always does (`RESOLVE_CACHED`, openat2(2)).
+fn is_cached(directory: &Path) -> bool {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     openat2(CWD, directory, flags, Mode::empty(), ResolveFlags::CACHED).is_ok()
 }

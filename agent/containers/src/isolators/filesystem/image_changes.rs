@@ -18,41 +18,41 @@ use agent_sys::remove::remove;
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// A container's changes, in its directory there.
+/// Subdirectory of a container's directory that holds its writable layer.
 const ROOT: &str = "root";
-/// A file beside them, if a client has named the container: by its name nobody could tell that it is one.
+/// Marks the directory of a container with a client-chosen id, which the name alone does not identify.
 const MARK: &str = "mesolith-container";
 
-/// Where those of a container are.
+/// Returns the directory of a container's writable layer.
 pub(crate) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
     work_dir.join(RUN).join(container_id).join(ROOT)
 }
 
-/// Makes the place for all of them. Errors say in words what is wrong.
-pub(crate) fn make_place(work_dir: &Path) -> Result<(), String> {
+/// Creates the parent directory of all writable layers.
+pub(crate) fn create_parent_directory(work_dir: &Path) -> Result<(), String> {
     let run = work_dir.join(RUN);
-    // There may be setuid programs among the changes.
+    // Writable layers may contain setuid programs.
     fs::create_dir_all(&run)
         .and_then(|()| fs::set_permissions(&run, Permissions::from_mode(0o700)))
         .map_err(|error| format!("cannot create {}: {error}", run.display()))
 }
 
-/// Removes them, also if it was an earlier agent with other isolators that gave the container an image.
+/// Removes writable layers, including those that a previous agent with other isolators created.
 #[derive(Debug)]
 pub(crate) struct ImageChanges {
     run: PathBuf,
 }
 
 impl ImageChanges {
-    /// Nothing if they are in the runtime directories of their containers, with which they go.
+    /// Returns `None` if the layers are inside the runtime directories, and are removed with them.
     pub(crate) fn new(config: &Config) -> Option<Self> {
         let run = config.work_dir.join(RUN);
         let run = run.canonicalize().unwrap_or(run);
         (run != config.runtime_dir()).then_some(Self { run })
     }
 
-    /// The directory may be a link or a mount, and hold what is somebody else's.
-    fn is_containers(&self, name: &str) -> bool {
+    /// Returns whether an entry belongs to a container. The directory may be a symlink or mount with unrelated content.
+    fn belongs_to_container(&self, name: &str) -> bool {
         container_id::is_one(name) || self.run.join(name).join(MARK).exists()
     }
 }
@@ -78,11 +78,12 @@ impl Isolator for ImageChanges {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        if !(container.has_images() || spec.is_sealed()) || self.is_containers(&container.id) {
+        if !(container.has_images() || spec.is_sealed()) || self.belongs_to_container(&container.id)
+        {
             return Ok(());
         }
         let own = self.run.join(&container.id);
-        // `disk/xfs` may have made an empty one. What is in any other would go with the container.
+        // `disk/xfs` may have created an empty one. Any other content would be deleted with the container.
         let is_free = fs::read_dir(own.join(ROOT))
             .map_or_else(|error| error.kind() == ErrorKind::NotFound, |mut it| it.next().is_none());
         if !is_free {
@@ -100,14 +101,14 @@ impl Isolator for ImageChanges {
     }
 
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
-        if !self.is_containers(container_id) {
+        if !self.belongs_to_container(container_id) {
             return Ok(());
         }
         let own = self.run.join(container_id);
         let all = if container_id::is_one(container_id) { own.clone() } else { own.join(ROOT) };
         let doing = || format!("cannot remove {}", all.display());
         remove(&all).map_err(|source| IsolateError::Io { doing: doing(), source })?;
-        // It is gone already, or holds what is not ours.
+        // It is already removed, or has unrelated content.
         let _ = fs::remove_file(own.join(MARK)).and_then(|()| fs::remove_dir(own));
         Ok(())
     }
@@ -118,29 +119,31 @@ mod tests {
     use super::*;
     use crate::images::Image;
 
-    /// Launches and removes a container, in whose place these directories are. Tells whether it is let in, and what is left.
-    fn check(image: Option<Image>, there: &str, expected: (bool, bool)) {
+    /// Launches and removes a container whose directory contains `existing`. Checks whether it is accepted, and whether
+    /// files remain.
+    fn check(image: Option<Image>, existing: &str, expected: (bool, bool)) {
         let work = tempfile::tempdir().expect("a temporary directory");
         let isolator = ImageChanges { run: work.path().join(RUN) };
-        fs::create_dir_all(isolator.run.join(there)).expect("made");
+        fs::create_dir_all(isolator.run.join(existing)).expect("created");
         let container = Container { id: "named".to_owned(), image, ..Container::default() };
-        // It can be repeated.
-        let is_let_in = (0..2).all(|_| isolator.prepare(&container, &mut Spec::default()).is_ok());
-        if is_let_in && container.has_images() {
-            fs::create_dir_all(changes(work.path(), "named").join("upper")).expect("made");
+        // `prepare` is idempotent.
+        let is_accepted =
+            (0..2).all(|_| isolator.prepare(&container, &mut Spec::default()).is_ok());
+        if is_accepted && container.has_images() {
+            fs::create_dir_all(changes(work.path(), "named").join("upper")).expect("created");
         }
         isolator.recover(&BTreeSet::new());
-        assert_eq!((is_let_in, changes(work.path(), "named").exists()), expected);
+        assert_eq!((is_accepted, changes(work.path(), "named").exists()), expected);
     }
 
     #[test]
-    fn changes_of_a_container_with_a_name_go_with_it() {
+    fn the_writable_layer_of_a_named_container_is_removed() {
         check(Some(Image::default()), "", (true, false));
         check(Some(Image::default()), "named/root", (true, false));
     }
 
     #[test]
-    fn what_is_somebody_elses_goes_with_no_container_of_its_name() {
+    fn unrelated_files_under_a_container_id_are_preserved() {
         check(Some(Image::default()), "named/root/precious", (false, true));
         check(None, "named/root/precious", (true, true));
     }

@@ -46,7 +46,7 @@ pub(crate) struct LinuxFilesystem {
 }
 
 impl LinuxFilesystem {
-    /// Errors say in words what is missing.
+    /// Fails if the host cannot provide mount namespaces.
     pub(crate) fn new(config: &Config, hidden: &AgentDirectories) -> Result<Self, String> {
         namespaces::check("mnt")?;
         namespaces::check_root()?;
@@ -64,7 +64,7 @@ impl LinuxFilesystem {
         let cgroups = CgroupMounts::new(&config.isolation.cgroups_hierarchy);
         let is_selected = config.isolation.is_named(IsolatorKind::FileSystem);
         let backend = config.images.backend();
-        image_changes::make_place(&config.work_dir)?;
+        image_changes::create_parent_directory(&config.work_dir)?;
         Ok(Self {
             hidden,
             layers,
@@ -81,7 +81,10 @@ impl LinuxFilesystem {
             || container.has_images()
             || container.networks().is_some()
             || !container.docker_volumes.is_empty()
-            || container.host.as_ref().is_some_and(|parent| parent.spec.file_system.is_some())
+            || container
+                .running_parent
+                .as_ref()
+                .is_some_and(|parent| parent.spec.file_system.is_some())
     }
 }
 
@@ -90,7 +93,7 @@ impl Isolator for LinuxFilesystem {
         "filesystem/linux"
     }
 
-    fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
+    fn wait_until_ready(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
         self.applies_to(container).then(|| Arc::clone(&self.hidden).reach().boxed())
     }
 
@@ -108,23 +111,25 @@ impl Isolator for LinuxFilesystem {
             }
         };
         if file_system.is_image() {
-            file_system.show_memory(Path::new(SHARED_MEMORY), Tmpfs::default());
+            file_system.add_tmpfs(Path::new(SHARED_MEMORY), Tmpfs::default());
         }
         let inside = container.sandbox_inside();
-        file_system.show(&container.sandbox, inside, false);
+        file_system.bind(&container.sandbox, inside, false);
         if file_system.is_image() {
-            // Who chooses the image would be root by a setuid program in there.
+            // Otherwise a setuid program in the image would make any user root.
             spec.no_new_privileges |= !spec.has_root_authority();
             for file in ["/etc/hosts", "/etc/resolv.conf"] {
                 if let Ok(source) = fs::canonicalize(file) {
-                    file_system.show(&source, Path::new(file), true);
+                    file_system.bind(&source, Path::new(file), true);
                 }
             }
         }
-        // Who is told of the agent's socket finds its directory: the next agent makes another socket there.
-        let told = container.environment.iter().find(|(name, _)| name == environment::SOCKET);
-        if let Some(directory) = told.and_then(|(_, socket)| Path::new(socket).parent()) {
-            file_system.show(directory, directory, true);
+        // Mounts the directory of the agent's socket, because a restarted agent creates a new socket there.
+        let socket_variable =
+            container.environment.iter().find(|(name, _)| name == environment::SOCKET);
+        if let Some(directory) = socket_variable.and_then(|(_, socket)| Path::new(socket).parent())
+        {
+            file_system.bind(directory, directory, true);
         }
         self.cgroups.add(spec, &mut file_system);
         spec.file_system = Some(file_system);
@@ -132,70 +137,73 @@ impl Isolator for LinuxFilesystem {
     }
 }
 
-/// What a volume is called in its container, and what may be done to it there.
+/// The path and mode of a volume in its container.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MountTarget<'a> {
     pub(crate) sandbox: &'a Path,
     /// Relative to the sandbox, or absolute.
     pub(crate) inside: &'a str,
     pub(crate) mode: Mode,
-    /// The directory from which the container's user has to reach what is shown, unless the agent has chosen that.
+    /// The directory from which the container's user must be able to reach the source. `None` if the agent chose the
+    /// source.
     pub(crate) from: Option<&'a Path>,
-    /// Whether the sandbox is that of a default executor, in which the agent has its own.
-    pub(crate) is_agents: bool,
+    /// Whether the sandbox is a default executor's, which the agent manages.
+    pub(crate) is_executor_sandbox: bool,
 }
 
 impl<'a> MountTarget<'a> {
-    /// For what the agent has chosen, in a container's own sandbox.
+    /// Creates a target in the container's own sandbox, for a source that the agent chose.
     pub(crate) fn new(sandbox: &'a Path, inside: &'a str, mode: Mode) -> Self {
-        Self { sandbox, inside, mode, from: None, is_agents: false }
+        Self { sandbox, inside, mode, from: None, is_executor_sandbox: false }
     }
 
-    /// Has a directory of the agent's appear there: as a link where that will do, so that the sandbox looks the
-    /// same to those who read it from outside.
+    /// Exposes one of the agent's directories at the target. Uses a symlink where possible, so that the sandbox looks
+    /// the same from outside.
     pub(crate) fn link(&self, directory: &Path, spec: &mut Spec) -> Result<(), IsolateError> {
         let is_read_only = self.mode == Mode::Ro;
         if Path::new(self.inside).is_absolute() {
             return self.mount(directory, spec);
         }
-        place(self.sandbox, self.inside)?;
+        host_path_of(self.sandbox, self.inside)?;
         match &mut spec.file_system {
-            // The link leads to where nothing else is.
+            // The symlink's target is otherwise hidden.
             Some(file_system) => {
-                file_system.show_reached(self.from, directory, directory, is_read_only);
+                file_system.bind_as_user(self.from, directory, directory, is_read_only);
             }
-            None if is_read_only => return Err(self.refused("can be mounted read-only")),
+            None if is_read_only => return Err(self.rejected("can be mounted read-only")),
             None => {}
         }
-        self.make(spec.user.as_ref(), |above, name| match symlinkat(directory, above, name) {
-            // An agent before this one has made it.
-            Err(Errno::EEXIST) if readlinkat(above, name).is_ok_and(|it| it == directory) => Ok(()),
+        self.make(spec.user.as_ref(), |parent, name| match symlinkat(directory, parent, name) {
+            // A previous agent process created it.
+            Err(Errno::EEXIST) if readlinkat(parent, name).is_ok_and(|it| it == directory) => {
+                Ok(())
+            }
             linked => linked,
         })
     }
 
-    /// Has a file or directory of the machine appear there.
+    /// Mounts a host file or directory at the target.
     pub(crate) fn mount(&self, source: &Path, spec: &mut Spec) -> Result<(), IsolateError> {
         let (file_system, target) = self.target(source, spec)?;
-        file_system.show_reached(self.from, source, &target, self.mode == Mode::Ro);
+        file_system.bind_as_user(self.from, source, &target, self.mode == Mode::Ro);
         Ok(())
     }
 
-    /// The same for an operator's program, which need not ask what the container's user may reach.
+    /// Mounts a source that the operator chose, without checking the permissions of the container's user.
     pub(crate) fn mount_covered(&self, source: &Path, spec: &mut Spec) -> Result<(), IsolateError> {
         let (file_system, target) = self.target(source, spec)?;
-        file_system.show_covered(source, &target, self.mode == Mode::Ro);
+        file_system.bind_covered(source, &target, self.mode == Mode::Ro);
         Ok(())
     }
 
-    /// The same, with what the machine or the container mounts in there for both.
+    /// Mounts a source with bidirectional propagation.
     pub(crate) fn share(&self, source: &Path, spec: &mut Spec) -> Result<(), IsolateError> {
         let (file_system, target) = self.target(source, spec)?;
         file_system.share(self.from, source, &target, self.mode == Mode::Ro);
         Ok(())
     }
 
-    /// Has the files of an image appear there.
+    /// Mounts an image at the target.
     pub(crate) fn mount_image(
         &self,
         image: ImageRoot,
@@ -203,11 +211,11 @@ impl<'a> MountTarget<'a> {
     ) -> Result<(), IsolateError> {
         spec.no_new_privileges |= !spec.has_root_authority();
         let (file_system, target) = self.target(self.sandbox, spec)?;
-        file_system.show_image(image, &target, self.mode == Mode::Ro);
+        file_system.add_image(image, &target, self.mode == Mode::Ro);
         Ok(())
     }
 
-    /// Where in the container something like `source` can be mounted.
+    /// Returns the mount point in the container for a source of the same type as `source`.
     fn target<'s>(
         &self,
         source: &Path,
@@ -216,30 +224,30 @@ impl<'a> MountTarget<'a> {
         let (is_root, user) = (spec.has_root_authority(), spec.user.clone());
         let sandbox = spec.sandbox().to_owned();
         let Some(file_system) = &mut spec.file_system else {
-            return Err(self.refused("can be mounted"));
+            return Err(self.rejected("can be mounted"));
         };
         let is_absolute = Path::new(self.inside).is_absolute();
         if is_absolute || file_system.is_image() {
-            // Who chooses what lies at `/etc` would be root by the next setuid program. In an image links may lead
-            // there, too.
+            // Mounting over `/etc` would give root through any setuid program. In an image, symlinks may lead there
+            // too.
             spec.no_new_privileges |= !is_root;
         }
         let target = if is_absolute {
-            let there = if file_system.is_image() {
+            let resolved = if file_system.is_image() {
                 Ok(PathBuf::from(self.inside))
             } else {
-                // he learns nothing of what is closed to him
+                // Resolved as the user, so that the result reveals nothing about inaccessible paths.
                 as_user(user.as_ref(), || fs::canonicalize(self.inside))
             };
-            there.map_err(|_| {
+            resolved.map_err(|_| {
                 IsolateError::Refused(format!(
                     "mount point '{}' does not exist on the host filesystem, which the container uses",
                     self.inside
                 ))
             })?
         } else {
-            let target = place(self.sandbox, self.inside)?;
-            self.make(user.as_ref(), |above, name| make_like(source, above, name))?;
+            let target = host_path_of(self.sandbox, self.inside)?;
+            self.make(user.as_ref(), |parent, name| create_mount_point(source, parent, name))?;
             if file_system.is_image() { sandbox.join(self.inside) } else { target }
         };
         if target.parent().is_none() {
@@ -248,26 +256,26 @@ impl<'a> MountTarget<'a> {
         Ok((file_system, target))
     }
 
-    /// Makes something there. It is for the container's user to say what is above, and for the agent to say
-    /// what is there.
+    /// Creates the target's entry. Its parents are resolved with the user's permissions; the entry is created with the
+    /// agent's.
     fn make(
         &self,
         user: Option<&Credentials>,
         make: impl FnOnce(&OwnedFd, &OsStr) -> nix::Result<()>,
     ) -> Result<(), IsolateError> {
         let make = || {
-            let place = ConfinedPath::find(self.sandbox, Path::new(self.inside))?;
-            let above = if self.is_agents {
-                place.open_above_in_agents(user)?
+            let confined = ConfinedPath::find(self.sandbox, Path::new(self.inside))?;
+            let parent = if self.is_executor_sandbox {
+                confined.open_parent_in_executor(user)?
             } else {
-                place.open_above(user)?
+                confined.open_parent(user)?
             };
-            Ok(make(&above, place.name()?)?)
+            Ok(make(&parent, confined.name()?)?)
         };
         make().map_err(|error| self.failed(error))
     }
 
-    fn refused(&self, how: &str) -> IsolateError {
+    fn rejected(&self, how: &str) -> IsolateError {
         let inside = self.inside;
         IsolateError::Refused(format!(
             "volume '{inside}' {how} only with the isolator filesystem/linux"
@@ -279,19 +287,19 @@ impl<'a> MountTarget<'a> {
     }
 }
 
-/// Makes something on which `source` can be mounted, if nothing is there.
-fn make_like(source: &Path, above: &OwnedFd, name: &OsStr) -> nix::Result<()> {
-    let made = if source.is_dir() {
-        mkdirat(above, name, stat::Mode::from_bits_truncate(0o755))
+/// Creates a mount point of the same type as `source`, unless the name exists.
+fn create_mount_point(source: &Path, parent: &OwnedFd, name: &OsStr) -> nix::Result<()> {
+    let created = if source.is_dir() {
+        mkdirat(parent, name, stat::Mode::from_bits_truncate(0o755))
     } else {
         let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
-        openat(above, name, flags, stat::Mode::from_bits_truncate(0o644)).map(drop)
+        openat(parent, name, flags, stat::Mode::from_bits_truncate(0o644)).map(drop)
     };
-    if made == Err(Errno::EEXIST) { Ok(()) } else { made }
+    if created == Err(Errno::EEXIST) { Ok(()) } else { created }
 }
 
-/// Where a path inside the container is on this machine; it must not lead out of the sandbox.
-pub(crate) fn place(sandbox: &Path, inside: &str) -> Result<PathBuf, IsolateError> {
+/// Returns the host path of a sandbox-relative path, which must not escape the sandbox.
+pub(crate) fn host_path_of(sandbox: &Path, inside: &str) -> Result<PathBuf, IsolateError> {
     let is_inside = !inside.is_empty()
         && Path::new(inside).components().all(|part| matches!(part, Component::Normal(_)));
     if !is_inside {
@@ -306,25 +314,25 @@ pub(crate) fn place(sandbox: &Path, inside: &str) -> Result<PathBuf, IsolateErro
 mod tests {
     use super::*;
 
-    /// Shows a directory in a container with a file system of its own or without. Whether it is a link in the
-    /// sandbox, if it is taken.
-    fn check(inside: &str, mode: Mode, is_own: bool, expected: Option<bool>) -> Spec {
+    /// Exposes a directory to a container with or without a mount namespace. `expected` is whether the result is a
+    /// symlink, or `None` for a rejection.
+    fn check(inside: &str, mode: Mode, has_mount_namespace: bool, expected: Option<bool>) -> Spec {
         let work = tempfile::tempdir().expect("a temporary directory");
         let sandbox = work.path().join("sandbox");
-        fs::create_dir(&sandbox).expect("made");
-        // only root can, and only root takes others' rights
+        fs::create_dir(&sandbox).expect("created");
+        // Only root can change the owner, and only root switches users.
         let _ = std::os::unix::fs::chown(&sandbox, Some(1), Some(1));
         let user = Credentials { user: 1, group: 1, groups: Vec::new() };
-        let file_system = is_own.then(FileSystem::default);
+        let file_system = has_mount_namespace.then(FileSystem::default);
         let mut spec = Spec { user: Some(user), file_system, ..Spec::default() };
-        let taken = MountTarget::new(&sandbox, inside, mode).link(work.path(), &mut spec);
-        let is_link = taken.ok().map(|()| sandbox.join(inside).is_symlink());
+        let result = MountTarget::new(&sandbox, inside, mode).link(work.path(), &mut spec);
+        let is_link = result.ok().map(|()| sandbox.join(inside).is_symlink());
         assert_eq!(is_link, expected, "{inside}");
         spec
     }
 
     #[test]
-    fn links_do_what_they_can_and_mounts_the_rest() {
+    fn volumes_are_symlinks_unless_a_mount_is_required() {
         check("a/b", Mode::Rw, false, Some(true));
         check("a/b", Mode::Ro, false, None);
         check("/mnt", Mode::Rw, false, None);
@@ -334,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn who_covers_the_machines_files_gains_no_rights_by_it() {
+    fn mounting_over_host_paths_sets_no_new_privs() {
         assert!(!check("a", Mode::Rw, true, Some(true)).no_new_privileges);
         assert!(check("/etc", Mode::Rw, true, Some(false)).no_new_privileges);
     }
@@ -342,8 +350,11 @@ mod tests {
     #[test]
     fn links_stay_in_the_sandbox() {
         for inside in ["", "/etc", "../x", "a/../../x", "."] {
-            assert!(place(Path::new("/s"), inside).is_err(), "{inside}");
+            assert!(host_path_of(Path::new("/s"), inside).is_err(), "{inside}");
         }
-        assert_eq!(place(Path::new("/s"), "data/v").expect("inside"), Path::new("/s/data/v"));
+        assert_eq!(
+            host_path_of(Path::new("/s"), "data/v").expect("inside"),
+            Path::new("/s/data/v")
+        );
     }
 }

@@ -14,7 +14,7 @@ use super::image_changes::changes;
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// Where programs write without asking, and what a container's own are called among its changes.
+/// The temporary directories, and their names in the container's writable layer.
 const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 
 #[derive(Debug)]
@@ -32,25 +32,26 @@ impl Isolator for Strict {
             return Ok(());
         };
         let changes = changes(&self.work_dir, &container.id);
-        // One may be missing, or a link to the other.
+        // One may be missing, or a symlink to the other.
         let own = |(path, name)| Some((fs::canonicalize(path).ok()?, changes.join(name)));
         file_system.seal(TEMPORARY.into_iter().filter_map(own).collect::<BTreeMap<_, _>>());
         Ok(())
     }
 
-    /// Only now is it sure that the place is the container's, and that `disk/xfs` counts what is made there.
-    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+    /// Only at this point is the directory known to be the container's, and accounted by `disk/xfs`.
+    fn post_fetch(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
         let changes = changes(&self.work_dir, &container.id);
         let mut all = TEMPORARY.iter().filter(|_| spec.is_sealed());
         all.try_for_each(|(path, name)| {
             let doing = format!("cannot create the container's {path}");
-            make(&changes.join(name)).map_err(|source| IsolateError::Io { doing, source })
+            create_sticky_directory(&changes.join(name))
+                .map_err(|source| IsolateError::Io { doing, source })
         })
     }
 }
 
-/// It is root's, as programs take for granted: its owner could replace what others have in there.
-fn make(directory: &Path) -> io::Result<()> {
+/// Creates a sticky directory owned by root, as programs expect: another owner could replace other users' files.
+fn create_sticky_directory(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     fs::set_permissions(directory, Permissions::from_mode(0o1777))
 }

@@ -23,13 +23,13 @@ use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::cgroups::devices::Devices;
 
-/// What the driver calls its devices, with a number for each GPU.
+/// Path prefix of the driver's devices. Each GPU appends its minor number.
 const PREFIX: &str = "/dev/nvidia";
-/// Those that whoever uses a GPU needs as well, as far as the driver has them.
+/// Suffixes of the control devices that every GPU user needs, if they exist.
 const COMMON: [&str; 4] = ["ctl", "-uvm", "-uvm-tools", "-modeset"];
-/// Where images expect what belongs to the driver, and not to them.
+/// Where images expect the host's driver.
 const DRIVER: &str = "/usr/local/nvidia";
-/// Names with which libraries of the driver begin.
+/// Name prefixes of the driver's libraries.
 const LIBRARIES: [&str; 4] = ["libcuda.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so"];
 
 #[derive(Debug)]
@@ -37,13 +37,13 @@ pub struct Gpus {
     cgroups: Arc<Cgroups>,
     devices: Devices,
     all: Vec<PathBuf>,
-    /// Files of the driver, and where containers with an image find them.
+    /// The driver's files and their paths in an image.
     driver: Vec<(PathBuf, PathBuf)>,
     directory: PathBuf,
-    held: Mutex<BTreeMap<String, Vec<PathBuf>>>,
+    assigned: Mutex<BTreeMap<String, Vec<PathBuf>>>,
 }
 
-/// The GPUs that an agent has: all of the machine's, or those that its operator names. Errors name one that is not there.
+/// Returns the agent's GPUs: those in `--nvidia-gpu-devices`, which must exist, or all of the host's.
 pub fn found(config: &Config) -> Result<Vec<PathBuf>, String> {
     let device = |number: &u32| PathBuf::from(format!("{PREFIX}{number}"));
     if let Some(numbers) = &config.isolation.nvidia_gpu_devices {
@@ -93,7 +93,7 @@ fn append_path(environment: &mut Vec<(String, String)>, variable: &str, director
 }
 
 impl Gpus {
-    /// Errors say in words what is missing.
+    /// Fails if a listed GPU or the devices controller is unavailable.
     pub fn new(config: &Config, cgroups: Arc<Cgroups>) -> Result<Self, String> {
         let all = found(config)?;
         if !all.is_empty() {
@@ -105,32 +105,32 @@ impl Gpus {
             driver: if all.is_empty() { Vec::new() } else { driver() },
             all,
             directory: config.work_dir.join(GPUS),
-            held: Mutex::default(),
+            assigned: Mutex::default(),
         })
     }
 
-    /// A panic elsewhere leaves the map whole: every change to it is one call.
-    fn held(&self) -> MutexGuard<'_, BTreeMap<String, Vec<PathBuf>>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the map. Poisoning is harmless, because every change is a single call.
+    fn assigned(&self) -> MutexGuard<'_, BTreeMap<String, Vec<PathBuf>>> {
+        self.assigned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has a container hold as many as it is to have.
-    fn give(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
-        let wanted = scalar(&share.resources, "gpus") as usize;
-        let mut held = self.held();
-        let mut own = held.get(container_id).cloned().unwrap_or_default();
-        if own.len() == wanted {
+    /// Adjusts the container's GPUs to its resources.
+    fn assign(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
+        let required = scalar(&share.resources, "gpus") as usize;
+        let mut assigned = self.assigned();
+        let mut own = assigned.get(container_id).cloned().unwrap_or_default();
+        if own.len() == required {
             return Ok(());
         }
-        if own.len() > wanted {
-            // A task that goes on keeps the one that it uses when another ends.
+        if own.len() > required {
+            // When a task terminates, the remaining tasks keep the GPUs that they have open.
             let used = self.cgroup(container_id).map(|it| opened(&it)).unwrap_or_default();
             own.sort_by_key(|gpu| !used.contains(gpu));
-            own.truncate(wanted);
+            own.truncate(required);
         }
-        let is_free = |gpu: &&PathBuf| !held.values().flatten().any(|taken| taken == *gpu);
+        let is_free = |gpu: &&PathBuf| !assigned.values().flatten().any(|other| other == *gpu);
         let free: Vec<PathBuf> = self.all.iter().filter(is_free).cloned().collect();
-        let missing = wanted - own.len();
+        let missing = required - own.len();
         if missing > free.len() {
             let why = format!("{missing} more GPUs are required, but {} are free", free.len());
             return Err(IsolateError::Refused(why));
@@ -143,26 +143,25 @@ impl Gpus {
         };
         let doing = || format!("cannot write {}", file.display());
         write().map_err(|source| IsolateError::Io { doing: doing(), source })?;
-        held.insert(container_id.to_owned(), own);
+        assigned.insert(container_id.to_owned(), own);
         Ok(())
     }
 
-    /// Where the devices of a container are told, if not where those of another are.
+    /// Returns the container's devices cgroup, unless it shares another container's.
     fn cgroup(&self, container_id: &str) -> Option<PathBuf> {
         Some(self.cgroups.directory(Subsystem::Devices, container_id)).filter(|it| it.is_dir())
     }
 
-    /// Has what runs in a cgroup and in those below it use the GPUs of a container, and no others. In v2 each has rules of
-    /// its own.
+    /// Restricts a cgroup and its descendants to the container's GPUs. On cgroups v2, each has its own program.
     fn allow(&self, directory: &Path, container_id: &str) -> Result<(), IsolateError> {
-        let own = self.held().get(container_id).cloned().unwrap_or_default();
+        let own = self.assigned().get(container_id).cloned().unwrap_or_default();
         let common = if own.is_empty() { Vec::new() } else { control_devices() };
         let allowed: Vec<&Path> = own.iter().chain(&common).map(PathBuf::as_path).collect();
         let others = self.all.iter().filter(|gpu| !own.contains(gpu)).map(PathBuf::as_path);
         self.devices.change(directory, &allowed, &others.collect::<Vec<_>>())?;
         for below in directories(directory).unwrap_or_default() {
             match self.allow(&below, container_id) {
-                // it has ended meanwhile
+                // The container has terminated meanwhile.
                 Err(_) if !below.exists() => {}
                 result => result?,
             }
@@ -182,7 +181,7 @@ impl Isolator for Gpus {
             let own = fs::read(entry.path()).ok();
             let own = own.and_then(|text| serde_json::from_slice(&text).ok());
             match own.filter(|_| known.iter().any(|known| container_id::belongs(known, &id))) {
-                Some(own) => drop(self.held().insert(id, own)),
+                Some(own) => drop(self.assigned().insert(id, own)),
                 None => drop(fs::remove_file(entry.path())),
             }
         }
@@ -191,20 +190,20 @@ impl Isolator for Gpus {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let outermost = container_id::outermost(&container.id);
         if outermost == container.id {
-            self.give(outermost, &container.share)?;
+            self.assign(outermost, &container.share)?;
         }
         if let Some(directory) = self.cgroup(&container.id) {
             self.allow(&directory, outermost)?;
         }
-        // All of them: an executor may get tasks for others later.
+        // Mounts all GPUs, because an executor may be assigned others later.
         if let Some(file_system) = spec.file_system.as_mut().filter(|it| it.is_image()) {
             for device in self.all.iter().chain(&control_devices()) {
-                file_system.show(device, device, false);
+                file_system.bind(device, device, false);
             }
-            for (file, place) in &self.driver {
-                file_system.show(file, place, true);
+            for (file, target) in &self.driver {
+                file_system.bind(file, target, true);
             }
-            if self.held().get(outermost).is_some_and(|gpus| !gpus.is_empty()) {
+            if self.assigned().get(outermost).is_some_and(|gpus| !gpus.is_empty()) {
                 append_path(&mut spec.environment, "PATH", "bin");
                 append_path(&mut spec.environment, "LD_LIBRARY_PATH", "lib64");
             }
@@ -220,7 +219,7 @@ impl Isolator for Gpus {
         if container_id::parent(container_id).is_some() {
             return Ok(());
         }
-        self.give(container_id, share)?;
+        self.assign(container_id, share)?;
         match self.cgroup(container_id) {
             Some(directory) => self.allow(&directory, container_id),
             None => Ok(()),
@@ -228,7 +227,7 @@ impl Isolator for Gpus {
     }
 
     fn release(&self, container_id: &str) {
-        self.held().remove(container_id);
+        self.assigned().remove(container_id);
     }
 
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
@@ -242,7 +241,7 @@ impl Isolator for Gpus {
     }
 }
 
-/// The files that processes of a cgroup have open, and of those below it.
+/// Returns the files that the processes of a cgroup and its descendants have open.
 fn opened(directory: &Path) -> BTreeSet<PathBuf> {
     let processes = all_processes(directory).unwrap_or_default().into_iter();
     let files = processes.flat_map(|process| fs::read_dir(format!("/proc/{process}/fd")));
@@ -255,7 +254,7 @@ fn in_driver(name: &str) -> PathBuf {
     Path::new(DRIVER).join(name)
 }
 
-/// What belongs to the driver of this machine, and where images expect it.
+/// Returns the host driver's files and their paths in an image.
 fn driver() -> Vec<(PathBuf, PathBuf)> {
     let listed = Command::new("ldconfig").arg("-p").output();
     let listed = listed.map(|output| output.stdout).unwrap_or_default();
@@ -265,15 +264,15 @@ fn driver() -> Vec<(PathBuf, PathBuf)> {
     files
 }
 
-/// Those of the driver among the libraries that `ldconfig -p` lists, and where images expect them.
+/// Selects the driver's libraries from the output of `ldconfig -p`, with their paths in an image.
 fn libraries(listed: &str) -> Vec<(PathBuf, PathBuf)> {
     let own = listed.lines().filter_map(|line| {
         let (described, file) = line.split_once(" => ")?;
         let name = described.split_whitespace().next()?;
         let is_own = LIBRARIES.iter().any(|prefix| name.starts_with(prefix));
-        let place = in_driver(&format!("lib64/{name}"));
-        // others than the machine's own kind say no more than `(libc6)`
-        (is_own && described.contains("(libc6,")).then(|| (PathBuf::from(file.trim()), place))
+        let target = in_driver(&format!("lib64/{name}"));
+        // Libraries for other architectures are listed as plain `(libc6)`.
+        (is_own && described.contains("(libc6,")).then(|| (PathBuf::from(file.trim()), target))
     });
     own.collect()
 }
@@ -301,7 +300,7 @@ mod tests {
                       \tlibcuda.so.1 (libc6) => /usr/lib/i386-linux-gnu/libcuda.so.1\n\
                       \tlibc.so.6 (libc6,x86-64) => /lib/x86_64-linux-gnu/libc.so.6\n";
         let file = PathBuf::from("/usr/lib/x86_64-linux-gnu/libcuda.so.1");
-        let place = PathBuf::from("/usr/local/nvidia/lib64/libcuda.so.1");
-        assert_eq!(libraries(listed), [(file, place)]);
+        let target = PathBuf::from("/usr/local/nvidia/lib64/libcuda.so.1");
+        assert_eq!(libraries(listed), [(file, target)]);
     }
 }

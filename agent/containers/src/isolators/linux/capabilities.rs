@@ -11,22 +11,22 @@ use protocol::v1::{CapabilityInfo, LinuxInfo};
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// Number of the first capability in the API; in the kernel it is 0.
+/// The API's number for the capability that the kernel numbers 0.
 const FIRST: i32 = Named::Chown as i32;
 
-/// See the module. Each set is of bits by the kernel's numbers.
+/// The capability policy. Each set is a bit mask of the kernel's numbers.
 #[derive(Debug)]
 pub(crate) struct LinuxCapabilities {
-    /// For containers that ask for none.
+    /// The default for containers that request none.
     effective: Option<u64>,
-    /// The most that any may ask for.
+    /// The maximum that a container may request.
     bounding: Option<u64>,
-    /// The agent's own, which it can pass on.
+    /// The agent's permitted set.
     own: u64,
 }
 
 impl LinuxCapabilities {
-    /// Errors say in words what is missing or wrong.
+    /// Fails if the flags conflict or the agent cannot change capabilities.
     pub(crate) fn new(flags: &LinuxFlags) -> Result<Self, String> {
         let own = caps::read(None, CapSet::Permitted).map_err(|error| error.to_string())?;
         if !own.contains(&Capability::CAP_SETPCAP) {
@@ -47,12 +47,12 @@ impl LinuxCapabilities {
         Ok(Self { effective, bounding, own: bits(&own) })
     }
 
-    /// What a container gets; nothing if its user's are left as they are.
-    #[expect(deprecated, reason = "older frameworks say 'capability_info'")]
+    /// Returns the container's capabilities, or `None` to keep its user's defaults.
+    #[expect(deprecated, reason = "older frameworks send 'capability_info'")]
     fn decide(&self, container: &Container, is_root: bool) -> Result<Option<Capabilities>, String> {
         let linux = container.linux().cloned().unwrap_or_default();
-        // the first field is the second's old name
-        let asked = match (&linux.capability_info, &linux.effective_capabilities) {
+        // `capability_info` is the old name of `effective_capabilities`.
+        let requested = match (&linux.capability_info, &linux.effective_capabilities) {
             (Some(_), Some(_)) => {
                 return Err(
                     "set only one of 'capability_info' and 'effective_capabilities'".to_owned()
@@ -60,7 +60,7 @@ impl LinuxCapabilities {
             }
             (old, new) => new.as_ref().or(old.as_ref()).map(read).transpose()?,
         };
-        let effective = asked.or(self.effective);
+        let effective = requested.or(self.effective);
         let bounding = linux.bounding_capabilities.as_ref().map(read).transpose()?;
         if let (Some(bounding), Some(allowed)) = (bounding, self.bounding) {
             check(bounding, allowed, "not allowed by this agent")?;
@@ -69,7 +69,8 @@ impl LinuxCapabilities {
         let effective = effective.unwrap_or(if is_root { bounding & self.own } else { 0 });
         check(effective, bounding, "outside the bounding set")?;
         check(effective, self.own, "not held by the agent")?;
-        // A program of root starts with all that is left to it, also if a client has it run in there later.
+        // A root program starts with the whole bounding set, including one that a client launches in the container
+        // later.
         let bounding = if is_root { effective } else { bounding & self.own };
         Ok(Some(Capabilities { effective, bounding }))
     }
@@ -87,9 +88,9 @@ impl Isolator for LinuxCapabilities {
     }
 }
 
-/// Whether a container says anything of its capabilities.
-#[expect(deprecated, reason = "older frameworks say 'capability_info'")]
-pub(crate) fn are_wanted(linux: &LinuxInfo) -> bool {
+/// Returns whether a container requests any capabilities.
+#[expect(deprecated, reason = "older frameworks send 'capability_info'")]
+pub(crate) fn are_requested(linux: &LinuxInfo) -> bool {
     let LinuxInfo { capability_info, effective_capabilities, bounding_capabilities, .. } = linux;
     [capability_info, effective_capabilities, bounding_capabilities].iter().any(|it| it.is_some())
 }
@@ -104,7 +105,7 @@ pub(crate) fn read(info: &CapabilityInfo) -> Result<u64, String> {
     })
 }
 
-/// Refuses those of `some` that are not in `all`, by their names.
+/// Fails with the names of the capabilities in `some` that are not in `all`.
 pub(crate) fn check(some: u64, all: u64, why: &str) -> Result<(), String> {
     let mut names: Vec<String> = members(some & !all).iter().map(ToString::to_string).collect();
     names.sort_unstable();
@@ -126,16 +127,16 @@ mod tests {
         CapabilityInfo { capabilities: numbers.collect() }
     }
 
-    /// What a container gets that asks for (effective, bounding), where the operator says (effective, bounding).
+    /// Checks the result for a request and operator flags, each given as (effective, bounding).
     fn check(
-        asked: (Option<u64>, Option<u64>),
+        requested: (Option<u64>, Option<u64>),
         operator: (Option<u64>, Option<u64>),
         is_root: bool,
         expected: Result<Option<(u64, u64)>, &str>,
     ) {
         let linux = LinuxInfo {
-            effective_capabilities: asked.0.map(info),
-            bounding_capabilities: asked.1.map(info),
+            effective_capabilities: requested.0.map(info),
+            bounding_capabilities: requested.1.map(info),
             ..Default::default()
         };
         let info = ContainerInfo { linux_info: Some(linux), ..Default::default() };
@@ -148,12 +149,12 @@ mod tests {
     }
 
     #[test]
-    fn who_says_nothing_keeps_what_its_user_has() {
+    fn without_settings_the_users_capabilities_are_kept() {
         check((None, None), (None, None), true, Ok(None));
     }
 
     #[test]
-    fn containers_ask_within_what_is_allowed() {
+    fn requests_must_be_within_the_bounding_set() {
         let (some, more) = (Some(CHOWN), Some(CHOWN | KILL));
         check((some, None), (None, None), false, Ok(Some((CHOWN, CHOWN))));
         check((some, more), (None, more), false, Ok(Some((CHOWN, CHOWN | KILL))));
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn root_can_never_have_more_than_it_starts_with() {
+    fn roots_bounding_set_equals_its_effective_set() {
         check((Some(KILL), Some(KILL | CHOWN)), (None, None), true, Ok(Some((KILL, KILL))));
         check((None, None), (None, Some(KILL)), true, Ok(Some((KILL, KILL))));
     }

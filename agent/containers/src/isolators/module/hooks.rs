@@ -30,7 +30,7 @@ impl Isolator for ContainerHooks {
         Ok(())
     }
 
-    fn fetched(&self, container: &Container, _: &Spec) -> Result<(), IsolateError> {
+    fn post_fetch(&self, container: &Container, _: &Spec) -> Result<(), IsolateError> {
         if !container.command.uris.is_empty() {
             for module in self.0.implementing(Hook::AGENT_POST_FETCH) {
                 let _ = module.call_blocking(Hook::AGENT_POST_FETCH, describe(container));

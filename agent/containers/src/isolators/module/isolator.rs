@@ -77,7 +77,7 @@ impl Isolator for ModuleIsolator {
         let _ = self.ensure_recovered();
     }
 
-    fn needs_leftovers_gone(&self, _: &Container) -> bool {
+    fn needs_prior_cleanup(&self, _: &Container) -> bool {
         true
     }
 

@@ -45,7 +45,7 @@ impl ModuleLogger {
         let directory = self.runtime_dir.join(container_id);
         let Ok(spec) = RuntimeDirectory(directory.clone()).read_spec() else { return };
         let mut running = lock(&self.running);
-        if spec.host.is_some() || running.contains_key(container_id) {
+        if spec.joined_parent.is_some() || running.contains_key(container_id) {
             return;
         }
         let terminated = running.entry(container_id.to_owned()).or_default();

@@ -31,12 +31,12 @@ pub(crate) struct IpcNamespace {
     directory: PathBuf,
     default_size_bytes: Option<u64>,
     may_share: bool,
-    /// Held while something is made that tasks share.
-    making: Mutex<()>,
+    /// Locked while an executor's shared namespace is created.
+    creation_lock: Mutex<()>,
 }
 
 impl IpcNamespace {
-    /// Errors say in words what is missing.
+    /// Fails if IPC namespaces are unavailable.
     pub(crate) fn new(flags: &LinuxFlags, work_dir: &Path) -> Result<Self, String> {
         if work_dir.starts_with(SHARED_MEMORY) {
             return Err(format!("a private {SHARED_MEMORY} would hide the work directory"));
@@ -46,31 +46,32 @@ impl IpcNamespace {
             directory: work_dir.join(IPC),
             default_size_bytes: flags.default_container_shm_size,
             may_share: !flags.disallow_sharing_agent_ipc_namespace,
-            making: Mutex::default(),
+            creation_lock: Mutex::default(),
         })
     }
 
     fn size_bytes(&self, linux: Option<&v1::LinuxInfo>) -> Option<u64> {
-        let asked = linux.and_then(|linux| linux.shm_size).map(|size_mb| u64::from(size_mb) << 20);
-        asked.or(self.default_size_bytes)
+        let requested =
+            linux.and_then(|linux| linux.shm_size).map(|size_mb| u64::from(size_mb) << 20);
+        requested.or(self.default_size_bytes)
     }
 
-    /// Makes what the tasks of an executor share, unless another one's launch did.
-    fn make(&self, executor: &str, size_bytes: Option<u64>) -> io::Result<PathBuf> {
-        let _alone = self.making.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = self.directory.join(executor);
-        let (namespace, memory) = (place.join("ns"), place.join("shm"));
-        if !namespaces::is_kept(&namespace) {
-            // An agent that was killed may have begun it.
-            remove(&place)?;
+    /// Creates the namespace and `/dev/shm` that an executor's tasks share, unless they exist.
+    fn create_shared(&self, executor: &str, size_bytes: Option<u64>) -> io::Result<PathBuf> {
+        let _guard = self.creation_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.directory.join(executor);
+        let (namespace, memory) = (path.join("ns"), path.join("shm"));
+        if !namespaces::is_persisted(&namespace) {
+            // A killed agent may have left them incomplete.
+            remove(&path)?;
             fs::create_dir_all(&memory)?;
             let size = size_bytes.map(|size| format!(",size={size}")).unwrap_or_default();
             let (flags, options) =
                 (MsFlags::MS_NOSUID | MsFlags::MS_NODEV, format!("mode=1777{size}"));
             mount(Some("tmpfs"), &memory, Some("tmpfs"), flags, Some(options.as_str()))?;
-            namespaces::keep(&namespace, "ipc", CloneFlags::CLONE_NEWIPC)?;
+            namespaces::persist(&namespace, "ipc", CloneFlags::CLONE_NEWIPC)?;
         }
-        Ok(place)
+        Ok(path)
     }
 }
 
@@ -90,33 +91,34 @@ impl Isolator for IpcNamespace {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let whose = whose(container).map_err(|why| IsolateError::Refused(why.to_owned()))?;
-        spec.has_own_ipc = whose != Whose::Machine;
+        let ipc_owner =
+            ipc_owner(container).map_err(|why| IsolateError::Refused(why.to_owned()))?;
+        spec.has_own_ipc = ipc_owner != IpcOwner::Host;
         let memory = Path::new(SHARED_MEMORY);
-        match (whose, &mut spec.file_system) {
-            (Whose::Machine, _) if !self.may_share => {
+        match (ipc_owner, &mut spec.file_system) {
+            (IpcOwner::Host, _) if !self.may_share => {
                 let why = "this agent does not share its IPC namespace".to_owned();
                 return Err(IsolateError::Refused(why));
             }
-            (Whose::Machine, Some(file_system)) if file_system.is_image() => {
-                file_system.show_covered(memory, memory, false);
+            (IpcOwner::Host, Some(file_system)) if file_system.is_image() => {
+                file_system.bind_covered(memory, memory, false);
             }
-            (Whose::Host, Some(file_system)) => {
-                file_system.show_host_memory();
-                spec.ends_with.iter_mut().for_each(|above| above.shares_ipc = true);
+            (IpcOwner::Parent, Some(file_system)) => {
+                file_system.use_parent_shm();
+                spec.ends_with.iter_mut().for_each(|parent| parent.shares_ipc = true);
             }
-            (Whose::Own, Some(file_system)) => {
+            (IpcOwner::Own, Some(file_system)) => {
                 let size_bytes = self.size_bytes(container.linux());
-                file_system.show_memory(memory, Tmpfs { size_bytes, ..Tmpfs::default() });
+                file_system.add_tmpfs(memory, Tmpfs { size_bytes, ..Tmpfs::default() });
             }
-            (Whose::Executor(id, linux), Some(file_system)) => {
-                let made = self.make(id, self.size_bytes(linux));
-                let place = made.map_err(|source| IsolateError::Io {
+            (IpcOwner::Executor(id, linux), Some(file_system)) => {
+                let created = self.create_shared(id, self.size_bytes(linux));
+                let path = created.map_err(|source| IsolateError::Io {
                     doing: "cannot create the executor's shared IPC namespace".to_owned(),
                     source,
                 })?;
-                file_system.show(&place.join("shm"), memory, false);
-                spec.ipc = Some(place.join("ns"));
+                file_system.bind(&path.join("shm"), memory, false);
+                spec.ipc = Some(path.join("ns"));
             }
             _ => {}
         }
@@ -131,19 +133,19 @@ impl Isolator for IpcNamespace {
     }
 }
 
-/// Whose queues, semaphores and shared memory a container has.
+/// The owner of the IPC namespace and `/dev/shm` that a container uses.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Whose<'a> {
-    Machine,
-    Own,
-    /// Those of the container that it lives in.
+enum IpcOwner<'a> {
     Host,
-    /// Those of the executor with this container, which asks for this.
+    Own,
+    /// The parent container.
+    Parent,
+    /// The default executor, with its container id and settings.
     Executor(&'a str, Option<&'a v1::LinuxInfo>),
 }
 
-/// Errors say in words why a container cannot have what it asks for.
-fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
+/// Selects the owner, and rejects conflicting settings.
+fn ipc_owner(container: &Container) -> Result<IpcOwner<'_>, &'static str> {
     let shares = |linux: Option<&v1::LinuxInfo>| {
         linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::ShareParent)
     };
@@ -153,44 +155,45 @@ fn whose(container: &Container) -> Result<Whose<'_>, &'static str> {
         return Err("'shm_size' requires a private /dev/shm");
     }
     let is_private = linux.is_some_and(|linux| linux.ipc_mode() == IpcMode::Private);
-    let mounts_there = mounts_in_memory(container);
-    if shares(linux) && mounts_there {
+    let has_shm_volumes = mounts_under_shm(container);
+    if shares(linux) && has_shm_volumes {
         return Err("volumes under /dev/shm require a private /dev/shm");
     }
-    if is_private || has_size || mounts_there {
-        return Ok(Whose::Own);
+    if is_private || has_size || has_shm_volumes {
+        return Ok(IpcOwner::Own);
     }
-    if let Some(host) = &container.host {
-        return Ok(if host.spec.has_own_ipc { Whose::Host } else { Whose::Machine });
+    if let Some(host) = &container.running_parent {
+        return Ok(if host.spec.has_own_ipc { IpcOwner::Parent } else { IpcOwner::Host });
     }
     Ok(match container.parent.as_ref().zip(container_id::parent(&container.id)) {
         Some((parent, id)) => {
             let linux = parent.info.as_ref().and_then(|info| info.linux_info.as_ref());
-            if shares(linux) { Whose::Machine } else { Whose::Executor(id, linux) }
+            if shares(linux) { IpcOwner::Host } else { IpcOwner::Executor(id, linux) }
         }
-        None if shares(linux) => Whose::Machine,
-        None => Whose::Own,
+        None if shares(linux) => IpcOwner::Host,
+        None => IpcOwner::Own,
     })
 }
 
-/// Whoever shares the memory could put links there, which would lead such a volume onto the programs of the image.
-fn mounts_in_memory(container: &Container) -> bool {
-    let memories = &container.docker.tmpfs;
-    let places = container.volumes().map(|volume| Path::new(&volume.container_path));
-    let mut places = places.chain(memories.iter().map(|(place, _)| place.as_path()));
-    places.any(|place| is_below(place, SHARED_MEMORY))
+/// Returns whether a volume is mounted under `/dev/shm`. Containers that share it could plant symlinks there, and
+/// redirect the mount onto the image's programs.
+fn mounts_under_shm(container: &Container) -> bool {
+    let tmpfs_mounts = &container.docker.tmpfs;
+    let paths = container.volumes().map(|volume| Path::new(&volume.container_path));
+    let mut paths = paths.chain(tmpfs_mounts.iter().map(|(path, _)| path.as_path()));
+    paths.any(|path| is_below(path, SHARED_MEMORY))
 }
 
-/// Removes what tasks have shared, if there is something.
-fn remove(place: &Path) -> io::Result<()> {
+/// Removes an executor's shared namespace and `/dev/shm`, if they exist.
+fn remove(path: &Path) -> io::Result<()> {
     for name in ["ns", "shm"] {
-        match umount2(&place.join(name), MntFlags::MNT_DETACH) {
-            // It is not there, or not mounted any more since the machine was restarted.
+        match umount2(&path.join(name), MntFlags::MNT_DETACH) {
+            // Missing, or no longer mounted after a reboot.
             Ok(()) | Err(Errno::ENOENT | Errno::EINVAL) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    match fs::remove_dir_all(place) {
+    match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
@@ -209,18 +212,18 @@ mod tests {
     }
 
     #[test]
-    fn tasks_share_what_their_executor_has() {
+    fn tasks_share_their_executors_ipc_namespace() {
         use IpcMode::{Private, ShareParent};
         let check = |executor: Option<IpcMode>, task, size, expected: Option<&str>| {
             let parent =
                 ParentExecutor { info: Some(info(executor, None)), ..ParentExecutor::default() };
             let (id, info) = ("e.t".to_owned(), Some(info(task, size)));
             let container = Container { id, info, parent: Some(parent), ..Container::default() };
-            let found = whose(&container).ok().map(|whose| match whose {
-                Whose::Machine => "machine",
-                Whose::Own => "own",
-                Whose::Host => "host",
-                Whose::Executor(id, _) => id,
+            let found = ipc_owner(&container).ok().map(|ipc_owner| match ipc_owner {
+                IpcOwner::Host => "machine",
+                IpcOwner::Own => "own",
+                IpcOwner::Parent => "host",
+                IpcOwner::Executor(id, _) => id,
             });
             assert_eq!(found, expected, "{executor:?} {task:?} {size:?}");
         };

@@ -8,15 +8,14 @@ use protocol::v1;
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
 
-/// Gives containers process ids of their own.
 #[derive(Debug)]
 pub(crate) struct PidNamespace {
-    /// Whether containers may see the machine's processes.
+    /// Whether containers may share the host's PID namespace.
     may_share: bool,
 }
 
 impl PidNamespace {
-    /// Errors say in words what is missing.
+    /// Fails if PID namespaces are unavailable.
     pub(crate) fn new(flags: &LinuxFlags) -> Result<Self, String> {
         namespaces::check("pid")?;
         Ok(Self { may_share: !flags.disallow_sharing_agent_pid_namespace })
@@ -37,14 +36,14 @@ impl Isolator for PidNamespace {
                     .to_owned(),
             ));
         }
-        if is_shared && container.host.is_none() && !self.may_share {
+        if is_shared && container.running_parent.is_none() && !self.may_share {
             let why = "this agent does not share its PID namespace".to_owned();
             return Err(IsolateError::Refused(why));
         }
-        let host = container.host.as_ref().filter(|_| is_shared);
+        let host = container.running_parent.as_ref().filter(|_| is_shared);
         spec.has_own_pids = host.map_or(!is_shared, |host| host.spec.has_own_pids);
-        if let Some(above) = &mut spec.ends_with {
-            above.shares_pids = is_shared;
+        if let Some(outer) = &mut spec.ends_with {
+            outer.shares_pids = is_shared;
         }
         Ok(())
     }

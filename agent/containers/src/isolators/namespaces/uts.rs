@@ -6,7 +6,7 @@ use agent_shim::container::spec::Spec;
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
 
-/// Longest name that the kernel takes.
+/// The kernel's maximum hostname length.
 const LENGTH_LIMIT: usize = 64;
 
 #[derive(Debug)]
@@ -21,7 +21,7 @@ impl Isolator for Hostname {
         let name =
             container.infos().find_map(|info| info.hostname.clone().filter(|it| !it.is_empty()));
         let Some(name) = name else { return Ok(()) };
-        if !is_one(&name) {
+        if !is_hostname(&name) {
             return Err(IsolateError::Refused(format!("invalid hostname '{name}'")));
         }
         namespaces::check("uts").map_err(|why| {
@@ -32,7 +32,7 @@ impl Isolator for Hostname {
     }
 }
 
-fn is_one(name: &str) -> bool {
+fn is_hostname(name: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty()
             && label
@@ -49,10 +49,10 @@ mod tests {
     #[test]
     fn host_names_are_labels_between_dots() {
         for name in ["a", "web-1.example", "1", "my_app.example."] {
-            assert!(is_one(name), "{name}");
+            assert!(is_hostname(name), "{name}");
         }
         for name in ["", "a b", "a..b", "a/b", "a\n", &"a".repeat(65)] {
-            assert!(!is_one(name), "{name}");
+            assert!(!is_hostname(name), "{name}");
         }
     }
 }

@@ -55,7 +55,7 @@ impl Bandwidth {
     /// Returns the namespace that a container owns, once its interfaces are complete.
     fn namespace(&self, id: &str) -> Option<PathBuf> {
         let mut all = self.directories.iter().map(|directory| directory.join(id).join("ns"));
-        all.find(|it| namespaces::is_kept(it) && it.with_file_name("hosts").exists())
+        all.find(|it| namespaces::is_persisted(it) && it.with_file_name("hosts").exists())
     }
 }
 
@@ -125,7 +125,7 @@ fn drop_default_raw_sockets(container: &Container, spec: &mut Spec) {
     let (raw, options) = (Capability::CAP_NET_RAW.bitmask(), &container.docker.security);
     let is_requested = options.is_privileged
         || options.cap_add & raw != 0
-        || container.linux().is_some_and(capabilities::are_wanted);
+        || container.linux().is_some_and(capabilities::are_requested);
     if let Some(granted) =
         spec.capabilities.as_mut().filter(|_| container.is_docker() && !is_requested)
     {

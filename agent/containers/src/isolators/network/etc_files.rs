@@ -24,7 +24,7 @@ pub(crate) struct EtcFiles {
 }
 
 impl EtcFiles {
-    /// Writes what a container of this name is to have in `/etc` to its own directory, with which it goes.
+    /// Writes a container's `/etc` files to its runtime directory, with which they are removed.
     fn write(&self, id: &str, name: &str, spec: &Spec) -> io::Result<Vec<PathBuf>> {
         let directory = self.runtime_dir.join(id);
         fs::create_dir_all(&directory)?;
@@ -32,14 +32,14 @@ impl EtcFiles {
             |file, text| fs::write(directory.join(file), text).map(|()| directory.join(file));
         let mut files = vec![write("hostname", format!("{name}\n"))?];
         let of_network = spec.network.as_ref().map(|namespace| namespace.with_file_name("hosts"));
-        let known = read(&of_network.unwrap_or("/etc/hosts".into()))?;
-        let known = String::from_utf8_lossy(&known);
-        let lines = known.lines().filter_map(|line| line.split('#').next());
+        let existing = read(&of_network.unwrap_or("/etc/hosts".into()))?;
+        let existing = String::from_utf8_lossy(&existing);
+        let lines = existing.lines().filter_map(|line| line.split('#').next());
         if !lines.flat_map(str::split_whitespace).any(|word| word == name) {
-            let told = spec.environment.iter().find(|(name, _)| name == "MESOS_CONTAINER_IP");
-            let address = told.and_then(|(_, address)| address.parse().ok());
+            let variable = spec.environment.iter().find(|(name, _)| name == "MESOS_CONTAINER_IP");
+            let address = variable.and_then(|(_, address)| address.parse().ok());
             let address = address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-            files.push(write("hosts", format!("{}\n{address} {name}\n", known.trim_end()))?);
+            files.push(write("hosts", format!("{}\n{address} {name}\n", existing.trim_end()))?);
         }
         Ok(files)
     }
@@ -83,7 +83,7 @@ impl EtcFiles {
     }
 }
 
-/// Root in a network may have made its file as large as it likes.
+/// Reads a file with a size limit, because root in the container can write to it.
 fn read(hosts: &Path) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     if let Ok(file) = File::open(hosts)
@@ -119,18 +119,18 @@ impl Isolator for EtcFiles {
         let Some(file_system) = &mut spec.file_system else { return Ok(()) };
         for file in files {
             let path = Path::new("/etc").join(file.file_name().unwrap_or_default());
-            // An image that all have together may have been kept without a place for it, and none can be made.
-            let has_place = file_system.has_own_image() || !path.ends_with("hostname");
+            // A shared read-only image may lack this mount point, and it cannot be created.
+            let has_mount_point = file_system.has_own_image() || !path.ends_with("hostname");
             let target =
-                if is_image { has_place.then_some(path) } else { path.canonicalize().ok() };
+                if is_image { has_mount_point.then_some(path) } else { path.canonicalize().ok() };
             if let (Ok(source), Some(target)) = (file.canonicalize(), target) {
-                // As in Mesos, they are its own to change in a network that is not the machine's.
+                // As in Mesos, the files are writable unless the container is on the host network.
                 if container.is_docker()
                     || (spec.network.is_some() && source.starts_with(&self.runtime_dir))
                 {
-                    file_system.show_own(&source, &target);
+                    file_system.bind_own_file(&source, &target);
                 } else {
-                    file_system.show(&source, &target, true);
+                    file_system.bind(&source, &target, true);
                 }
             }
         }
@@ -143,20 +143,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_added_to_those_that_are_known() {
-        let place = tempfile::tempdir().expect("a temporary directory");
-        let (names, known) =
-            (EtcFiles { runtime_dir: place.path().into() }, place.path().join("hosts"));
-        let spec = Spec { network: Some(place.path().join("ns")), ..Spec::default() };
+    fn the_hostname_is_added_to_hosts_if_missing() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let (names, existing) =
+            (EtcFiles { runtime_dir: directory.path().into() }, directory.path().join("hosts"));
+        let spec = Spec { network: Some(directory.path().join("ns")), ..Spec::default() };
         let check = |text: &[u8], expected: Option<&str>| {
-            fs::write(&known, text).expect("written");
+            fs::write(&existing, text).expect("written");
             let files = names.write("c", "web", &spec).expect("written");
             let hosts = files.get(1).map(|file| fs::read_to_string(file).expect("read"));
             assert_eq!(hosts.as_deref(), expected);
         };
         check(b"10.0.0.2 web\n", None);
         check(b"::1 localhost # web \xfc", Some("::1 localhost # web \u{fffd}\n127.0.0.1 web\n"));
-        File::create(&known).and_then(|file| file.set_len(1 << 30)).expect("made");
+        File::create(&existing).and_then(|file| file.set_len(1 << 30)).expect("created");
         names.write("c", "web", &spec).expect_err("too large");
     }
 }

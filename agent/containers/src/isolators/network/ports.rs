@@ -20,8 +20,8 @@ use futures::future::BoxFuture;
 use crate::container::Container;
 use crate::isolators::{Isolator, descriptors};
 
-/// How the kernel writes that a socket listens.
-const LISTENS: &str = "0A";
+/// The `LISTEN` state in `/proc/net/tcp`.
+const LISTEN_STATE: &str = "0A";
 /// The ports that an agent offers unless `--resources` names others.
 const DEFAULT_PORTS: (u64, u64) = (31_000, 32_000);
 
@@ -32,7 +32,7 @@ pub(crate) struct Ports {
     is_enforced: bool,
     /// The ports that are checked. `None` means all.
     checked: Option<Ranges>,
-    /// What each outermost container asked for: all that live in it may listen there, as in Mesos.
+    /// The ports of each top-level container. As in Mesos, its nested containers may use them too.
     allowed: Arc<Mutex<HashMap<String, Ranges>>>,
 }
 
@@ -60,9 +60,9 @@ impl Ports {
         }
     }
 
-    /// Ports on which the container listens without having asked for them.
-    fn look(&self, container_id: &str) -> BTreeSet<u16> {
-        let containers = descriptors::with_guests(&self.runtime_dir, container_id);
+    /// Returns the unallocated ports on which the container listens.
+    fn scan(&self, container_id: &str) -> BTreeSet<u16> {
+        let containers = descriptors::with_nested(&self.runtime_dir, container_id);
         let open = containers.iter().flat_map(descriptors::of);
         let sockets: HashSet<_> = open.filter_map(|file| socket(&file.name)).collect();
         let allowed = self.allowed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -102,29 +102,29 @@ impl Isolator for Ports {
 
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
         let directory = RuntimeDirectory(self.runtime_dir.join(container_id));
-        // In a network of its own all ports are its own. A guest is looked at with its host.
+        // A private network has no restrictions. A nested container is checked with its parent.
         directory
             .read_spec()
             .ok()
             .filter(|spec| spec.network.is_none() && spec.ends_with.is_none())?;
         let (this, id) = (self.clone(), container_id.to_owned());
         let watched = async move {
-            let mut told = BTreeSet::new();
+            let mut reported = BTreeSet::new();
             loop {
                 tokio::time::sleep(this.interval).await;
-                let (looking, container_id) = (this.clone(), id.clone());
-                let look = tokio::task::spawn_blocking(move || looking.look(&container_id));
-                // A look that broke is made again.
-                let Ok(ports) = look.await else { continue };
-                if ports.is_empty() || ports == told {
+                let (isolator, container_id) = (this.clone(), id.clone());
+                let scan = tokio::task::spawn_blocking(move || isolator.scan(&container_id));
+                // A failed scan is retried.
+                let Ok(ports) = scan.await else { continue };
+                if ports.is_empty() || ports == reported {
                     continue;
                 }
-                let limitation = overstepped(&ports);
+                let limitation = unallocated_ports(&ports);
                 if this.is_enforced {
                     return limitation;
                 }
                 tracing::warn!(container_id = id, "{}", limitation.message);
-                told = ports;
+                reported = ports;
             }
         };
         Some(watched.boxed())
@@ -136,25 +136,25 @@ impl Isolator for Ports {
     }
 }
 
-fn overstepped(ports: &BTreeSet<u16>) -> Limitation {
+fn unallocated_ports(ports: &BTreeSet<u16>) -> Limitation {
     let names: Vec<String> = ports.iter().map(ToString::to_string).collect();
     let message = format!("Container is listening on unallocated ports: {}", names.join(", "));
     let ranges = ports.iter().map(|port| (u64::from(*port), u64::from(*port))).collect();
     Limitation { resource: LimitedResource::Ports(ranges), message }
 }
 
-/// The number of what is open under this name, if it is a socket.
+/// Returns the inode of a descriptor's target, if it is a socket.
 fn socket(name: &Path) -> Option<u64> {
     name.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
 }
 
-/// Ports and sockets of those that listen, in a table of the kernel's.
+/// Parses the ports and inodes of listening sockets from `/proc/net/tcp`.
 fn listening(table: &str) -> Vec<(u16, u64)> {
     let read = |line: &str| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let (_, port) = fields.get(1)?.rsplit_once(':')?;
         let port = u16::from_str_radix(port, 16).ok()?;
-        (*fields.get(3)? == LISTENS).then_some(())?;
+        (*fields.get(3)? == LISTEN_STATE).then_some(())?;
         Some((port, fields.get(9)?.parse().ok()?))
     };
     table.lines().skip(1).filter_map(read).collect()
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_listens_is_read_from_the_kernels_tables() {
+    fn listening_sockets_are_parsed_from_proc() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt uid timeout inode\n\
             0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 777 1 0 100 0\n\
             1: 0100007F:1F91 0100007F:C350 01 00000000:00000000 00:00000000 00000000 0 0 778 1 0 100 0\n\

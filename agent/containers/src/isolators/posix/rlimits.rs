@@ -13,16 +13,15 @@ use crate::isolators::Isolator;
 /// The open file limit that containers inherit from a Docker daemon.
 const DOCKER_OPEN_FILES: u64 = 1 << 20;
 
-/// Sets the limits that a container asks for.
 #[derive(Debug)]
 pub(crate) struct ResourceLimits {
-    /// One that containers have if they do not ask for another.
-    usual: Option<Limit>,
+    /// The default limit, unless the container requests another.
+    default_limit: Option<Limit>,
 }
 
 impl ResourceLimits {
-    pub(crate) fn new(usual: Option<Limit>) -> Self {
-        Self { usual }
+    pub(crate) fn new(default_limit: Option<Limit>) -> Self {
+        Self { default_limit }
     }
 }
 
@@ -33,8 +32,8 @@ impl Isolator for ResourceLimits {
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let info = container.info.as_ref().and_then(|info| info.rlimit_info.as_ref());
-        // The container's own come later, and count.
-        spec.limits = self.usual.into_iter().collect();
+        // The container's own limits come later and override it.
+        spec.limits = self.default_limit.into_iter().collect();
         if spec.docker.is_some()
             && let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
         {
@@ -52,7 +51,8 @@ impl Isolator for ResourceLimits {
     }
 }
 
-/// These let a user take processors from others, whatever his cgroup may use: only root gives more than all have.
+/// Rejects priority limits above the agent's for non-root users. They would take CPU time from others regardless of
+/// cgroups.
 fn check_priority(limit: &Limit) -> Result<(), IsolateError> {
     let (resource, name) = match limit.resource {
         libc::RLIMIT_NICE => (Resource::RLIMIT_NICE, "RLMT_NICE"),
@@ -60,9 +60,9 @@ fn check_priority(limit: &Limit) -> Result<(), IsolateError> {
         _ => return Ok(()),
     };
     match getrlimit(resource) {
-        Ok((_, most)) if limit.hard <= most => Ok(()),
-        Ok((_, most)) => {
-            Err(IsolateError::Refused(format!("{name}: the maximum for non-root users is {most}")))
+        Ok((_, max)) if limit.hard <= max => Ok(()),
+        Ok((_, max)) => {
+            Err(IsolateError::Refused(format!("{name}: the maximum for non-root users is {max}")))
         }
         Err(error) => {
             Err(IsolateError::Io { doing: format!("cannot read {name}"), source: error.into() })
@@ -74,7 +74,7 @@ fn resolve(info: &v1::RLimitInfo) -> Result<Vec<Limit>, IsolateError> {
     info.rlimits.iter().map(resolve_one).collect()
 }
 
-/// Both values or neither: without them the resource is unlimited.
+/// Resolves one limit. It needs both values, or neither for unlimited.
 fn resolve_one(limit: &RLimit) -> Result<Limit, IsolateError> {
     let resource = number(limit.r#type())
         .ok_or_else(|| IsolateError::Refused("unknown rlimit type".to_owned()))?;
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_given_whole_or_not_at_all() {
+    fn limits_need_both_values_or_neither() {
         check(Some(1), Some(2), Some((1, 2)));
         check(None, None, Some((libc::RLIM_INFINITY, libc::RLIM_INFINITY)));
         check(Some(3), Some(2), None);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_without_a_known_type_is_refused() {
+    fn an_unknown_limit_type_is_rejected() {
         assert!(resolve_one(&RLimit::default()).is_err());
     }
 }

@@ -5,7 +5,7 @@ use protocol::v1;
 
 use crate::isolators::Isolator;
 
-/// Measures what the processes of a container use.
+/// Measures the resource usage of a container's processes.
 #[derive(Debug)]
 pub(crate) struct ProcessUsage {
     ticks_per_second: f64,
@@ -28,17 +28,16 @@ impl Isolator for ProcessUsage {
         "posix/cpu,posix/mem"
     }
 
-    /// The first process is the shim: the time of its ended children counts, its own memory does
-    /// not. Of a container without processes there is nothing to tell.
+    /// The first process is the shim. The CPU time of its reaped children counts, but not its own memory.
     fn usage(&self, _id: &str, processes: &[i32], statistics: &mut v1::ResourceStatistics) {
         if processes.is_empty() {
             return;
         }
         let (mut user, mut system, mut pages, mut threads, mut count) = (0, 0, 0, 0, 0);
-        for (place, stat) in processes.iter().filter_map(|pid| process::stat(*pid)).enumerate() {
+        for (index, stat) in processes.iter().filter_map(|pid| process::stat(*pid)).enumerate() {
             user += stat.user_ticks;
             system += stat.system_ticks;
-            if place > 0 {
+            if index > 0 {
                 pages += stat.resident_pages;
                 threads += stat.threads;
                 count += 1;
@@ -61,8 +60,8 @@ mod tests {
     #[test]
     fn a_running_process_uses_memory() {
         let mut statistics = v1::ResourceStatistics::default();
-        let myself = std::process::id() as i32;
-        ProcessUsage::new().usage("c", &[1, myself], &mut statistics);
+        let own_pid = std::process::id() as i32;
+        ProcessUsage::new().usage("c", &[1, own_pid], &mut statistics);
         assert_eq!(statistics.processes, Some(1));
         assert!(statistics.threads.is_some_and(|threads| threads > 0));
         assert!(statistics.mem_rss_bytes.is_some_and(|bytes| bytes > 0));

@@ -40,7 +40,7 @@ impl HostPaths {
             return Ok(());
         }
         let resolve =
-            |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
+            |outer: &Path| Some(outer.canonicalize().ok()?.join(path.strip_prefix(outer).ok()?));
         let path = path.ancestors().find_map(resolve).ok_or(io::ErrorKind::NotFound)?;
         if spec.file_system.as_ref().is_none_or(|file_system| file_system.hides(&path)) {
             return Ok(());
@@ -59,7 +59,7 @@ impl HostPaths {
     }
 }
 
-/// The path on the machine that a volume names, in the new way or the old one.
+/// Returns a volume's host path, from `source` or the legacy `host_path` field.
 pub(crate) fn named_by(volume: &v1::Volume) -> Option<&str> {
     let source = volume.source.as_ref().filter(|it| it.r#type() == source::Type::HostPath);
     let new = source.and_then(|source| source.host_path.as_ref()).map(|host| host.path.as_str());
@@ -71,7 +71,7 @@ impl Isolator for HostPaths {
         "volume/host_path"
     }
 
-    fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
+    fn wait_until_ready(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
         let volumes = container.info.iter().flat_map(|info| &info.volumes);
         let paths: Vec<PathBuf> = volumes.filter_map(named_by).map(PathBuf::from).collect();
         let user = container.user.clone();
@@ -90,107 +90,112 @@ impl Isolator for HostPaths {
                     doing: format!("cannot create host path '{path}'"),
                     source,
                 })?;
-                show(container, volume, path, spec)?;
+                mount_host_path(container, volume, path, spec)?;
             }
         }
         Ok(())
     }
 }
 
-fn show(
+fn mount_host_path(
     container: &Container,
     volume: &v1::Volume,
     path: &str,
     spec: &mut Spec,
 ) -> Result<(), IsolateError> {
-    let refuse = |why: &str| Err(IsolateError::Refused(format!("host path '{path}' {why}")));
+    let reject = |why: &str| Err(IsolateError::Refused(format!("host path '{path}' {why}")));
     if !Path::new(path).is_absolute() {
-        return refuse("is not absolute");
+        return reject("is not absolute");
     }
-    // By way of what is closed to him its user could come to programs that make him root.
+    // Resolved as the user: an inaccessible directory could contain setuid programs.
     let source = match as_user(spec.mounting_user(), || fs::canonicalize(path)) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return refuse("is in a directory that the container's user cannot access");
+            return reject("is in a directory that the container's user cannot access");
         }
-        Err(_) => return refuse("does not exist"),
+        Err(_) => return reject("does not exist"),
         Ok(source) => source,
     };
     if spec.file_system.as_ref().is_some_and(|file_system| file_system.hides(&source)) {
-        return refuse("is in a private directory of the agent");
+        return reject("is in a private directory of the agent");
     }
     let failed = |source| IsolateError::Io { doing: format!("cannot inspect '{path}'"), source };
-    // By the machine's processes a container would find the files of others, and what they were told. Where all of them are
-    // shown it finds its own.
+    // The host's `/proc` would expose the files and environment of other containers. A complete proc mount is replaced
+    // by the container's own.
     let mounts = mountinfo::all().map_err(failed)?;
-    let found =
-        if spec.hides_host_processes() { find(&mounts, &source, "proc") } else { Found::Nowhere };
-    let sees_hosts = spec.ends_with.as_ref().is_some_and(|above| above.shares_pids);
-    if found == Found::Among || found == Found::Inside && sees_hosts {
-        return refuse("would expose host processes to a container with a PID namespace");
+    let found = if spec.hides_host_processes() {
+        find(&mounts, &source, "proc")
+    } else {
+        MountRelation::Unrelated
+    };
+    let shares_parent_pids = spec.ends_with.as_ref().is_some_and(|outer| outer.shares_pids);
+    if found == MountRelation::Below || found == MountRelation::Contains && shares_parent_pids {
+        return reject("would expose host processes to a container with a PID namespace");
     }
     let (sandbox, inside) = (&container.sandbox, &volume.container_path);
     let from = Some(Path::new("/"));
-    let place = MountTarget { from, ..MountTarget::new(sandbox, inside, volume.mode()) };
+    let target = MountTarget { from, ..MountTarget::new(sandbox, inside, volume.mode()) };
     let host = volume.source.as_ref().and_then(|source| source.host_path.as_ref());
     let propagation = host.and_then(|host| host.mount_propagation.as_ref());
     if propagation.is_none_or(|propagation| propagation.mode() != Mode::Bidirectional) {
-        return place.mount(&source, spec);
+        return target.mount(&source, spec);
     }
-    if found == Found::Inside {
-        return refuse("cannot be BIDIRECTIONAL: it contains a proc mount of the host processes");
+    if found == MountRelation::Contains {
+        return reject("cannot be BIDIRECTIONAL: it contains a proc mount of the host processes");
     }
-    if find(&mounts, &source, "devpts") != Found::Nowhere {
-        return refuse("cannot be BIDIRECTIONAL: it contains the host's terminals");
+    if find(&mounts, &source, "devpts") != MountRelation::Unrelated {
+        return reject("cannot be BIDIRECTIONAL: it contains the host's terminals");
     }
     if let Some(other) = volume_in(container, spec.sandbox(), inside) {
-        return refuse(&format!(
+        return reject(&format!(
             "cannot be BIDIRECTIONAL: volume '{other}' would be mounted inside it"
         ));
     }
-    // What covers that in the container would cover it on the machine.
+    // The mounts that hide them in the container would propagate to the host.
     if spec.file_system.as_ref().is_some_and(|file_system| file_system.hides_in(&source)) {
-        return refuse("cannot be BIDIRECTIONAL: it contains the agent's directories");
+        return reject("cannot be BIDIRECTIONAL: it contains the agent's directories");
     }
     match is_shared(&mounts, &source) {
-        Ok(true) => place.share(&source, spec),
-        Ok(false) => refuse("cannot be BIDIRECTIONAL: it is not on a shared mount"),
+        Ok(true) => target.share(&source, spec),
+        Ok(false) => reject("cannot be BIDIRECTIONAL: it is not on a shared mount"),
         Err(error) => Err(failed(error)),
     }
 }
 
-/// Where a file or directory is to what the machine has mounted of some kind.
+/// How a path relates to the host's mounts of one filesystem type.
 #[derive(Debug, PartialEq)]
-enum Found {
-    Among,
-    Inside,
-    Nowhere,
+enum MountRelation {
+    Below,
+    Contains,
+    Unrelated,
 }
 
-fn find(mounts: &[Mount], path: &Path, kind: &str) -> Found {
-    let places = || mounts.iter().filter(|it| it.kind == kind).map(|it| &it.place);
+fn find(mounts: &[Mount], path: &Path, kind: &str) -> MountRelation {
+    let mount_points = || mounts.iter().filter(|it| it.kind == kind).map(|it| &it.mount_point);
     match () {
-        () if places().any(|place| path != *place && path.starts_with(place)) => Found::Among,
-        () if places().any(|place| place.starts_with(path)) => Found::Inside,
-        () => Found::Nowhere,
+        () if mount_points().any(|target| path != *target && path.starts_with(target)) => {
+            MountRelation::Below
+        }
+        () if mount_points().any(|target| target.starts_with(path)) => MountRelation::Contains,
+        () => MountRelation::Unrelated,
     }
 }
 
-/// Another volume of the container whose place is in this one's.
-fn volume_in<'a>(container: &'a Container, sandbox: &Path, place: &String) -> Option<&'a String> {
+/// Returns another volume of the container whose mount point is inside this one.
+fn volume_in<'a>(container: &'a Container, sandbox: &Path, target: &String) -> Option<&'a String> {
     let volumes = container.info.iter().flat_map(|info| &info.volumes);
-    let above = container.parent.iter().flat_map(|parent| &parent.resources);
-    let disks = container.share.resources.iter().chain(above).filter_map(|it| it.disk.as_ref());
+    let outer = container.parent.iter().flat_map(|parent| &parent.resources);
+    let disks = container.share.resources.iter().chain(outer).filter_map(|it| it.disk.as_ref());
     let persistent = disks.filter_map(|disk| disk.volume.as_ref());
     let mut others = volumes.chain(persistent).map(|volume| &volume.container_path);
     others.find(|other| {
-        !ptr::eq(*other, place) && sandbox.join(other).starts_with(sandbox.join(place))
+        !ptr::eq(*other, target) && sandbox.join(other).starts_with(sandbox.join(target))
     })
 }
 
-/// Whether what is mounted in there can be seen by others.
+/// Returns whether the path is on a mount with shared propagation.
 fn is_shared(mounts: &[Mount], path: &Path) -> io::Result<bool> {
-    let place = open(path).map_err(io::Error::other)?;
-    let mount = mount_of(&place)?;
+    let target = open(path).map_err(io::Error::other)?;
+    let mount = mount_of(&target)?;
     Ok(mounts.iter().any(|it| it.id == mount && it.is_shared))
 }
 
@@ -218,15 +223,15 @@ mod tests {
         let container = Container { info: Some(info), sandbox, ..Container::default() };
         let file_system = Some(FileSystem::without(vec![PathBuf::from("/usr")]));
         let mut spec = Spec { file_system, ..Spec::default() };
-        let refused = HostPaths::default()
+        let rejection = HostPaths::default()
             .prepare(&container, &mut spec)
             .err()
             .map(|error| error.to_string());
-        assert_eq!(refused.as_deref(), expected);
+        assert_eq!(rejection.as_deref(), expected);
     }
 
     #[test]
-    fn volumes_in_others_are_found() {
+    fn nested_volumes_are_detected() {
         let volume = |path: &str| v1::Volume { container_path: path.into(), ..Default::default() };
         let volumes = ["a", "b", "/s/b/c", "ab"].map(volume);
         let disk = v1::resource::DiskInfo { volume: Some(volume("a/d")), ..Default::default() };
@@ -241,15 +246,23 @@ mod tests {
     }
 
     #[test]
-    fn processes_are_found_wherever_they_are_shown() {
-        let mounts = mountinfo::all().expect("looked at");
+    fn proc_mounts_are_detected_above_and_below_a_path() {
+        let mounts = mountinfo::all().expect("inspected");
         let found =
             ["/proc", "/proc/1", "/usr", "/"].map(|path| find(&mounts, Path::new(path), "proc"));
-        assert_eq!(found, [Found::Inside, Found::Among, Found::Nowhere, Found::Inside]);
+        assert_eq!(
+            found,
+            [
+                MountRelation::Contains,
+                MountRelation::Below,
+                MountRelation::Unrelated,
+                MountRelation::Contains
+            ]
+        );
     }
 
     #[test]
-    fn what_is_the_agents_or_not_there_is_refused() {
+    fn missing_and_private_paths_are_rejected() {
         check("/etc", None);
         check("/no/such", Some("host path '/no/such' does not exist"));
         check("/usr/lib", Some("host path '/usr/lib' is in a private directory of the agent"));
@@ -257,14 +270,14 @@ mod tests {
     }
 
     #[test]
-    fn what_its_user_cannot_reach_is_refused() {
+    fn paths_that_the_user_cannot_access_are_rejected() {
         if !agent_sys::testing::is_root() {
             return;
         }
-        let closed = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
-        let closed = closed.expect("a temporary directory");
-        let open = closed.path().join("open");
-        fs::create_dir(&open).expect("made");
+        let private = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
+        let private = private.expect("a temporary directory");
+        let open = private.path().join("open");
+        fs::create_dir(&open).expect("created");
         let host_path = Some(open.display().to_string());
         let volume = v1::Volume { host_path, ..Default::default() };
         let info = v1::ContainerInfo { volumes: vec![volume], ..Default::default() };
@@ -272,7 +285,7 @@ mod tests {
         let user = Some(Credentials { user: 65534, group: 65534, groups: Vec::new() });
         let mut spec = Spec { user, ..Spec::default() };
         let error =
-            HostPaths::default().prepare(&container, &mut spec).expect_err("refused").to_string();
+            HostPaths::default().prepare(&container, &mut spec).expect_err("rejected").to_string();
         assert!(error.contains("user cannot access"), "{error}");
     }
 }

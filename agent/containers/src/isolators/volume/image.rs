@@ -21,7 +21,7 @@ pub(crate) struct ImageVolumes {
     work_dir: PathBuf,
 }
 
-/// The image that a volume is to hold.
+/// Returns the image of an image volume.
 pub(crate) fn named_by(volume: &v1::Volume) -> Option<ImageRequest<'_>> {
     ImageRequest::of(volume.image.as_ref()?)
 }
@@ -45,9 +45,9 @@ impl Isolator for ImageVolumes {
             let changes = changes(&self.work_dir, &container.id).join(number.to_string());
             let (store, layers) = (self.layers.clone(), image.layers.clone());
             let (sandbox, inside) = (&container.sandbox, &volume.container_path);
-            let place = MountTarget::new(sandbox, inside, volume.mode());
+            let target = MountTarget::new(sandbox, inside, volume.mode());
             let image = ImageRoot { store, layers, changes, backend: self.backend };
-            place.mount_image(image, spec)?;
+            target.mount_image(image, spec)?;
         }
         Ok(())
     }

@@ -12,15 +12,15 @@ use protocol::v1;
 
 use crate::container::Container;
 
-/// Refuses URIs that are to go into a volume which is read-only: to the fetcher none is.
-pub(crate) fn refuse_writes(
+/// Rejects URIs that would be fetched into a read-only volume, which the fetcher could write to.
+pub(crate) fn reject_fetches_into(
     container: &Container,
     volume: &v1::Volume,
 ) -> Result<(), IsolateError> {
     for uri in &container.command.uris {
         let file = Path::new(uri.output_file());
-        let mut above = file.strip_prefix(".").unwrap_or(file).ancestors().skip(1);
-        if above.any(|above| above == Path::new(&volume.container_path)) {
+        let mut parent = file.strip_prefix(".").unwrap_or(file).ancestors().skip(1);
+        if parent.any(|parent| parent == Path::new(&volume.container_path)) {
             let why = format!("cannot fetch '{}' into a read-only volume", file.display());
             return Err(IsolateError::Refused(why));
         }

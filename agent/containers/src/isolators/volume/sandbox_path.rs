@@ -20,25 +20,25 @@ use protocol::v1::volume::Mode;
 use protocol::v1::volume::source::{self, SandboxPath, sandbox_path};
 use rustix::fs::{XattrFlags, removexattr, setxattr};
 
-use super::refuse_writes;
+use super::reject_fetches_into;
 use crate::container::Container;
 use crate::isolators::Isolator;
-use crate::isolators::filesystem::linux::{MountTarget, place};
+use crate::isolators::filesystem::linux::{MountTarget, host_path_of};
 use crate::storage::confined_path::{is_below, open_below};
 use crate::storage::volume_paths::VolumePath;
 
-/// An extended attribute of directories, which only root can change (xattr(7)). See [`make_shared`].
+/// A directory attribute that only root can change (xattr(7)). See [`make_shared`].
 const MADE_FOR_ROOT: &str = "trusted.mesolith.made_for_root";
-/// Directories in the path of one volume. Others wait while they are made.
+/// Maximum depth of a volume's path. Other launches wait while its directories are created.
 const DEPTH_MAX: usize = 64;
 
-/// Shows directories of sandboxes in sandboxes.
+/// Exposes sandbox directories as volumes.
 #[derive(Debug)]
 pub(crate) struct SandboxPaths {
     work_dir: PathBuf,
 }
 
-/// The path in a sandbox that a volume names, in the new way or the old one.
+/// Returns a volume's sandbox path, from `source` or a relative legacy `host_path`.
 pub(crate) fn named_by(volume: &v1::Volume) -> Option<SandboxPath> {
     let source = volume.source.as_ref().filter(|it| it.r#type() == source::Type::SandboxPath);
     let new = source.and_then(|source| source.sandbox_path.clone());
@@ -54,43 +54,43 @@ impl SandboxPaths {
         Self { work_dir: work_dir.to_owned() }
     }
 
-    /// Where that lies which a volume is to show, if it is one of these.
+    /// Resolves the source of a `SANDBOX_PATH` volume. Returns `None` for other volumes.
     fn source(
         &self,
         container: &Container,
         volume: &v1::Volume,
     ) -> Result<Option<Source>, IsolateError> {
-        let Some(wanted) = named_by(volume) else { return Ok(None) };
-        let (sandbox, resources) = match (wanted.r#type(), container.above()) {
+        let Some(requested) = named_by(volume) else { return Ok(None) };
+        let (sandbox, resources) = match (requested.r#type(), container.parent_sandbox()) {
             (sandbox_path::Type::Self_, _) => (&*container.sandbox, &container.share.resources[..]),
-            (sandbox_path::Type::Parent, Some(above)) => above,
+            (sandbox_path::Type::Parent, Some(parent)) => parent,
             (sandbox_path::Type::Parent, None) => {
-                return Err(refuse(volume, "has type PARENT, but the container has no parent"));
+                return Err(reject(volume, "has type PARENT, but the container has no parent"));
             }
-            (sandbox_path::Type::Unknown, _) => return Err(refuse(volume, "has no type")),
+            (sandbox_path::Type::Unknown, _) => return Err(reject(volume, "has no type")),
         };
-        let parts = Path::new(&wanted.path).components();
+        let parts = Path::new(&requested.path).components();
         let path: PathBuf = parts.filter(|part| *part != Component::CurDir).collect();
         if path.iter().count() > DEPTH_MAX {
-            return Err(refuse(
+            return Err(reject(
                 volume,
                 &format!("has more than {DEPTH_MAX} directories in its path"),
             ));
         }
         if !path.as_os_str().is_empty() {
-            place(sandbox, &path.to_string_lossy())?;
+            host_path_of(sandbox, &path.to_string_lossy())?;
         } else if container.parent.is_some()
             && sandbox != container.sandbox
             && volume.mode() == Mode::Rw
         {
-            // A task of root could put links where the agent has its own.
-            return Err(refuse(volume, "is the executor's whole sandbox and must be read-only"));
+            // A root task could replace the agent's entries with symlinks.
+            return Err(reject(volume, "is the executor's whole sandbox and must be read-only"));
         }
         let own = || Source { root: sandbox.to_owned(), path: path.clone(), is_read_only: false };
         Ok(Some(self.in_volume(resources, &path).unwrap_or_else(own)))
     }
 
-    /// The same, if a path in a sandbox leads into a persistent volume among these resources.
+    /// Resolves a sandbox path that leads into one of the persistent volumes in `resources`.
     fn in_volume(&self, resources: &[v1::Resource], path: &Path) -> Option<Source> {
         resources.iter().find_map(|resource| {
             let info = resource.disk.as_ref()?.volume.as_ref()?;
@@ -110,32 +110,33 @@ struct Source {
 }
 
 impl Source {
-    /// Whether something that is fetched may be what it names: a file as well as a directory. A place in the sandbox has to be
-    /// made before that is known.
+    /// Returns whether the source may be a fetched file instead of a directory. That requires an absolute mount point,
+    /// because one in the sandbox is created before the fetch.
     fn may_be_fetched(&self, container: &Container, volume: &v1::Volume) -> bool {
         let is_mounted = Path::new(&volume.container_path).is_absolute();
         is_mounted && self.root == container.sandbox && !container.command.uris.is_empty()
     }
 
-    /// Makes it a directory, with the user's rights.
+    /// Creates the source directory with the user's permissions.
     fn make(
         &self,
         container: &Container,
         volume: &v1::Volume,
         spec: &Spec,
     ) -> Result<(), IsolateError> {
-        let is_agents = container.parent.as_ref().is_some_and(|parent| parent.sandbox == self.root);
+        let is_executor_sandbox =
+            container.parent.as_ref().is_some_and(|parent| parent.sandbox == self.root);
         let (user, is_written) = (spec.user.as_ref(), volume.mode() == Mode::Rw);
-        let made = open(&self.root).map_err(io::Error::other).and_then(|root| {
-            if is_agents {
+        let created = open(&self.root).map_err(io::Error::other).and_then(|root| {
+            if is_executor_sandbox {
                 make_shared(root, &self.path, user, is_written)
             } else {
                 open_below(root, &self.path, user, false).map(drop)
             }
         });
-        made.map_err(|source| match source.kind() {
+        created.map_err(|source| match source.kind() {
             io::ErrorKind::NotADirectory => {
-                refuse(volume, "has a file, a symlink or another volume in its path")
+                reject(volume, "has a file, a symlink or another volume in its path")
             }
             _ => IsolateError::Io {
                 doing: format!("cannot create volume '{}'", volume.container_path),
@@ -145,31 +146,31 @@ impl Source {
     }
 }
 
-/// Makes a directory in the sandbox of a default executor. What was made so for a task of root is given to the next task that
-/// is to write there: root can all the same, and which of them comes first is chance.
+/// Creates a directory in a default executor's sandbox. One created for a root task is given to the next task that
+/// writes to it: root keeps access, and the launch order is arbitrary.
 fn make_shared(
     mut directory: OwnedFd,
     path: &Path,
     user: Option<&Credentials>,
     is_written: bool,
 ) -> io::Result<()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    let _alone = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    // Root has to get past what was given away.
+    static LOCK: Mutex<()> = Mutex::new(());
+    let _guard = LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    // Root must be able to traverse directories that were given to other users.
     let user = user.filter(|user| user.user != 0);
     for (depth, name) in path.iter().enumerate() {
         let is_new = fstatat(&directory, name, AtFlags::AT_SYMLINK_NOFOLLOW).is_err();
         directory = open_below(directory, Path::new(name), user, depth == 0)?;
-        let (itself, found) = (proc_fd_path(&directory), fstat(&directory)?);
-        // Root may have closed it, or given it to somebody.
-        let is_as_made = found.st_uid == 0 && found.st_mode & 0o7777 == 0o755;
+        let (fd_path, found) = (proc_fd_path(&directory), fstat(&directory)?);
+        // Root may have changed its mode or owner.
+        let is_unchanged = found.st_uid == 0 && found.st_mode & 0o7777 == 0o755;
         match user {
-            // Not every file system takes it.
-            None if is_new => _ = setxattr(&itself, MADE_FOR_ROOT, &[], XattrFlags::empty()),
+            // Some filesystems have no extended attributes.
+            None if is_new => _ = setxattr(&fd_path, MADE_FOR_ROOT, &[], XattrFlags::empty()),
             Some(user)
-                if is_written && is_as_made && removexattr(&itself, MADE_FOR_ROOT).is_ok() =>
+                if is_written && is_unchanged && removexattr(&fd_path, MADE_FOR_ROOT).is_ok() =>
             {
-                chown(&itself, Some(user.user), Some(user.group))?;
+                chown(&fd_path, Some(user.user), Some(user.group))?;
             }
             _ => {}
         }
@@ -177,17 +178,17 @@ fn make_shared(
     Ok(())
 }
 
-/// The mount would hide it.
-fn check_nothing_in(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
+/// Rejects other volumes below this one, which its mount would hide.
+fn check_no_nested_volumes(container: &Container, volume: &v1::Volume) -> Result<(), IsolateError> {
     let own = Path::new(&volume.container_path);
     let is_in_it = |other: &v1::Volume| is_below(Path::new(&other.container_path), own);
     if own.is_relative() && container.volumes().any(is_in_it) {
-        return Err(refuse(volume, "is read-only, but another volume would be mounted inside it"));
+        return Err(reject(volume, "is read-only, but another volume would be mounted inside it"));
     }
     Ok(())
 }
 
-fn refuse(volume: &v1::Volume, why: &str) -> IsolateError {
+fn reject(volume: &v1::Volume, why: &str) -> IsolateError {
     IsolateError::Refused(format!("volume '{}' {why}", volume.container_path))
 }
 
@@ -201,7 +202,7 @@ impl Isolator for SandboxPaths {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             let Some(source) = self.source(container, volume)? else { continue };
             let mode = if source.is_read_only {
-                refuse_writes(container, volume)?;
+                reject_fetches_into(container, volume)?;
                 Mode::Ro
             } else {
                 volume.mode()
@@ -212,25 +213,25 @@ impl Isolator for SandboxPaths {
             if !source.may_be_fetched(container, volume) {
                 source.make(container, volume, spec)?;
             }
-            let place = MountTarget::new(&container.sandbox, &volume.container_path, *mode);
-            let place = MountTarget { from: Some(&source.root), ..place };
-            // What a link leads to is read-only by all its names.
+            let target = MountTarget::new(&container.sandbox, &volume.container_path, *mode);
+            let target = MountTarget { from: Some(&source.root), ..target };
+            // A symlink's target would be read-only under all its paths.
             let written =
                 all.iter().filter(|(.., mode)| *mode == Mode::Rw).map(|(_, path, ..)| &**path);
-            let shown = spec.file_system.iter().flat_map(FileSystem::written);
+            let mounted = spec.file_system.iter().flat_map(FileSystem::written);
             let overlaps = |other: &Path| other.starts_with(path) || path.starts_with(other);
-            let is_written = written.chain(shown).any(overlaps);
+            let is_written = written.chain(mounted).any(overlaps);
             if *mode == Mode::Ro && is_written {
-                check_nothing_in(container, volume)?;
-                place.mount(path, spec)?;
+                check_no_nested_volumes(container, volume)?;
+                target.mount(path, spec)?;
             } else {
-                place.link(path, spec)?;
+                target.link(path, spec)?;
             }
         }
         Ok(())
     }
 
-    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+    fn post_fetch(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             if let Some(source) = self.source(container, volume)?
                 && source.may_be_fetched(container, volume)
@@ -252,7 +253,7 @@ mod tests {
 
     use super::*;
 
-    /// Makes one volume, of its parent or of itself, in a container with a parent or without.
+    /// Prepares one PARENT or SELF volume for a container with or without a parent.
     fn link(
         work: &Path,
         (r#type, path): (sandbox_path::Type, &str),
@@ -300,24 +301,24 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_held_to_is_refused() {
+    fn invalid_sandbox_paths_are_rejected() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let deep = "a/".repeat(DEPTH_MAX + 1);
-        let refused = |wanted, how| {
-            let error = link(work.path(), wanted, how).expect_err("refused");
+        let assert_rejected = |requested, how| {
+            let error = link(work.path(), requested, how).expect_err("rejected");
             assert!(matches!(error, IsolateError::Refused(_)), "{error}");
         };
-        refused((PARENT, "shared"), (RW, false));
-        refused((PARENT, "shared"), (v1::volume::Mode::Ro, true));
-        refused((PARENT, "../shared"), (RW, true));
-        refused((PARENT, "/etc"), (RW, true));
-        refused((PARENT, &deep), (RW, true));
-        refused((PARENT, "."), (RW, true));
-        refused((sandbox_path::Type::Unknown, "shared"), (RW, true));
+        assert_rejected((PARENT, "shared"), (RW, false));
+        assert_rejected((PARENT, "shared"), (v1::volume::Mode::Ro, true));
+        assert_rejected((PARENT, "../shared"), (RW, true));
+        assert_rejected((PARENT, "/etc"), (RW, true));
+        assert_rejected((PARENT, &deep), (RW, true));
+        assert_rejected((PARENT, "."), (RW, true));
+        assert_rejected((sandbox_path::Type::Unknown, "shared"), (RW, true));
     }
 
     #[test]
-    fn a_path_that_is_relative_in_the_old_way_is_the_containers_own() {
+    fn a_relative_legacy_host_path_means_self() {
         let old = v1::Volume { host_path: Some("data".to_owned()), ..Default::default() };
         let named = named_by(&old).expect("a path in the sandbox");
         assert_eq!((named.r#type(), named.path.as_str()), (sandbox_path::Type::Self_, "data"));
@@ -347,9 +348,9 @@ mod tests {
         check("keptness", None);
     }
 
-    /// What lies there the agent gives to whom it thinks it made it for.
+    /// The agent changes the owner of these entries for the containers that it creates them for.
     #[test]
-    fn nothing_is_made_where_the_agent_has_its_own() {
+    fn paths_reserved_for_the_agent_are_rejected() {
         let work = tempfile::tempdir().expect("a temporary directory");
         for path in ["containers", "containers/next", "tasks/next", "stdout"] {
             let error = link(work.path(), (PARENT, path), (RW, true)).expect_err("the agent's");

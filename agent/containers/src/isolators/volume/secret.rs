@@ -15,7 +15,7 @@ use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
 use crate::storage::sandbox;
 
-/// The secret that a volume is to hold, if it is one for that.
+/// Returns the secret of a secret volume.
 pub(crate) fn held_by(volume: &v1::Volume) -> Option<&v1::Secret> {
     volume.source.as_ref()?.secret.as_ref()
 }
@@ -30,7 +30,7 @@ impl SecretVolumes {
         Self { runtime_dir }
     }
 
-    /// Writes a secret to the container's own directory, with which it goes.
+    /// Writes a secret to the container's runtime directory, with which it is removed.
     fn write(
         &self,
         container_id: &str,
@@ -44,7 +44,7 @@ impl SecretVolumes {
         let mut file =
             OpenOptions::new().write(true).create(true).truncate(true).mode(0o400).open(&path)?;
         file.write_all(data)?;
-        sandbox::give(&file, spec.user.as_ref())?;
+        sandbox::set_owner(&file, spec.user.as_ref())?;
         Ok(path)
     }
 }
@@ -59,12 +59,12 @@ impl Isolator for SecretVolumes {
         for (number, volume) in volumes {
             let Some(secret) = held_by(volume) else { continue };
             let inside = &volume.container_path;
-            let place = MountTarget::new(&container.sandbox, inside, Mode::Ro);
+            let target = MountTarget::new(&container.sandbox, inside, Mode::Ro);
             let data = secret.value.as_ref().map(|value| &value.data[..]).unwrap_or_default();
             let file = self.write(&container.id, number, data, spec).map_err(|source| {
                 IsolateError::Io { doing: format!("cannot write the secret '{inside}'"), source }
             })?;
-            place.mount(&file, spec)?;
+            target.mount(&file, spec)?;
         }
         Ok(())
     }

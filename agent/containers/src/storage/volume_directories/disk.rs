@@ -20,14 +20,14 @@ use uuid::Uuid;
 use crate::storage::root_volumes;
 use crate::storage::volume_paths::DiskPath;
 
-/// Among the volumes of a disk: what is to be deleted, and what tells this disk apart from others.
+/// Entries in a disk's `volumes` directory: the trash, and the disk's id.
 const TRASH: &str = ".trash";
 const DISK: &str = ".disk";
 
-/// A disk, by the directory that the agent has there. Nobody else can put anything in the place of what is in it.
+/// A disk's open `volumes` directory, whose entries only the agent can replace.
 pub(super) struct Disk {
     volumes: OwnedFd,
-    /// Tells it apart from others that may be mounted in its place.
+    /// Distinguishes it from other disks that may be mounted at the same path.
     pub(super) id: String,
 }
 
@@ -38,7 +38,7 @@ impl Disk {
         }
         let path = disk.volumes(work_dir);
         if let (DiskSource::Whole(_), Some(root)) = (disk, path.parent()) {
-            take_root(root)?;
+            secure_root(root)?;
         }
         if !path.is_dir() {
             fs::create_dir_all(&path)?;
@@ -48,11 +48,11 @@ impl Disk {
         if place.metadata()?.uid() != geteuid().as_raw() {
             return Err(io::Error::other(format!("{} is not owned by the agent", path.display())));
         }
-        // Made while there is room. For other users volumes may have been open.
+        // Created while there is space. Private, because volumes may have been accessible to other users.
         let _ = DirBuilder::new().mode(0o700).create(place.join(TRASH));
         let id = match fs::read_to_string(place.join(DISK)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                name(&place)?;
+                assign_id(&place)?;
                 fs::read_to_string(place.join(DISK))
             }
             found => found,
@@ -60,7 +60,7 @@ impl Disk {
         Ok(Self { volumes, id: id? })
     }
 
-    /// Whether other users than the agent's are kept from all volumes.
+    /// Sets whether other users are denied access to all volumes.
     pub(super) fn set_closed(&self, is_closed: bool) -> io::Result<()> {
         let place = proc_fd_path(&self.volumes);
         if (place.metadata()?.mode() & 0o011 == 0) == is_closed {
@@ -69,18 +69,18 @@ impl Disk {
         fs::set_permissions(place, Permissions::from_mode(if is_closed { 0o700 } else { 0o755 }))
     }
 
-    pub(super) fn place(&self, volume: &Volume) -> PathBuf {
+    pub(super) fn path_of(&self, volume: &Volume) -> PathBuf {
         proc_fd_path(&self.volumes).join(volume.place())
     }
 
-    /// Takes a directory away at once, however much is in it.
-    pub(super) fn take_away(&self, directory: &Path) -> io::Result<()> {
+    /// Moves a directory to the trash, which is immediate whatever its size.
+    pub(super) fn move_to_trash(&self, directory: &Path) -> io::Result<()> {
         if !directory.exists() {
             return Ok(());
         }
         let name = Path::new(TRASH).join(Uuid::new_v4().to_string());
         match self.move_to(directory, &name) {
-            // Somebody has mounted another disk among the volumes. There it takes its time.
+            // Another disk is mounted among the volumes, so deletion is synchronous.
             Err(error) if error.kind() == ErrorKind::CrossesDevices => return remove(directory),
             moved => moved?,
         }
@@ -88,31 +88,31 @@ impl Disk {
         Ok(())
     }
 
-    /// Keeps for the operator what is in the place of a new volume. It may be that of an agent which was given up, and nobody
-    /// has destroyed it.
+    /// Preserves existing data at a new volume's path for the operator. It may belong to a volume of a removed agent
+    /// that was never destroyed.
     pub(super) fn set_aside(&self, volume: &Volume) -> io::Result<()> {
-        let directory = self.place(volume);
+        let directory = self.path_of(volume);
         if fs::remove_dir(&directory).is_ok() || !directory.exists() {
             return Ok(());
         }
-        // Beside it, which is on the same disk whatever is mounted among the volumes.
+        // A sibling is on the same filesystem, whatever is mounted among the volumes.
         let name = volume.place().with_file_name(format!(".unknown-{}", Uuid::new_v4()));
-        // Who was let in no longer is known.
-        let closed = proc_fd_path(&self.volumes).join(&name);
-        DirBuilder::new().mode(0o700).create(&closed)?;
+        // Private, because its previous access rules are unknown.
+        let private = proc_fd_path(&self.volumes).join(&name);
+        DirBuilder::new().mode(0o700).create(&private)?;
         let name = name.join(&volume.id);
-        self.move_to(&directory, &name).inspect_err(|_| drop(fs::remove_dir(closed)))?;
+        self.move_to(&directory, &name).inspect_err(|_| drop(fs::remove_dir(private)))?;
         let kept = Path::new("volumes").join(name);
         tracing::warn!(?volume, kept = %kept.display(), "directory of a new volume already exists; moved its contents aside");
         Ok(())
     }
 
-    /// Gives a directory this name among the volumes.
+    /// Renames a directory to `name` inside the `volumes` directory.
     fn move_to(&self, directory: &Path, name: &Path) -> io::Result<()> {
         let mut is_unlocked = false;
         while let Err(error) = fs::rename(directory, proc_fd_path(&self.volumes).join(name)) {
             match error.kind() {
-                // A task has mounted something on it, or made it immutable.
+                // A task has mounted something on it or made it immutable.
                 ErrorKind::ResourceBusy => {
                     umount2(directory, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;
                 }
@@ -127,8 +127,8 @@ impl Disk {
     }
 }
 
-/// Gives a disk an id, unless somebody else just has.
-fn name(place: &Path) -> io::Result<()> {
+/// Assigns the disk an id, unless a concurrent caller has.
+fn assign_id(place: &Path) -> io::Result<()> {
     let id = Uuid::new_v4().to_string();
     let draft = place.join(format!("{DISK}.{id}"));
     write_file(&draft, id.as_bytes(), Durability::Durable)?;
@@ -136,18 +136,17 @@ fn name(place: &Path) -> io::Result<()> {
     match renameat2(AT_FDCWD, &draft, AT_FDCWD, &named, RenameFlags::RENAME_NOREPLACE) {
         Ok(()) => {}
         Err(Errno::EEXIST) => fs::remove_file(&draft)?,
-        // Not every file system can do that.
+        // Some filesystems lack `RENAME_NOREPLACE`.
         Err(_) => fs::rename(&draft, &named)?,
     }
     File::open(place)?.sync_all()
 }
 
-/// Takes the root of a MOUNT disk for the agent, which has all of it: who may change it could put something in the place of
-/// the agent's directory there.
-fn take_root(path: &Path) -> io::Result<()> {
-    let [root, above] = [path, &path.join("..")].map(open);
+/// Makes the agent the only writer of a MOUNT disk's root. Any other writer could replace the agent's directory.
+fn secure_root(path: &Path) -> io::Result<()> {
+    let [root, parent] = [path, &path.join("..")].map(open);
     let root = root.map_err(io::Error::other)?;
-    if mount_of(&root)? == mount_of(above.map_err(io::Error::other)?)? {
+    if mount_of(&root)? == mount_of(parent.map_err(io::Error::other)?)? {
         return Err(io::Error::other(format!("no disk is mounted at {}", path.display())));
     }
     let (found, own) = (proc_fd_path(&root).metadata()?, geteuid().as_raw());
@@ -159,7 +158,7 @@ fn take_root(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes what the agent before this one did not get to, soon: the disk may not answer.
+/// Deletes the trash that a previous agent left, in the background, because the disk may be unresponsive.
 pub fn clear_trash(work_dir: PathBuf, disk: DiskSource) {
     let _ = std::thread::Builder::new().spawn(move || clear_trash_of(&work_dir, &disk));
 }
@@ -169,13 +168,13 @@ fn clear_trash_of(work_dir: &Path, disk: &DiskSource) {
     if !path.exists() {
         return;
     }
-    let look = || {
+    let list = || {
         let disk = Disk::open(disk, work_dir)?;
         let entries = fs::read_dir(proc_fd_path(&disk.volumes).join(TRASH))?;
         let names = entries.map(|entry| Ok(Path::new(TRASH).join(entry?.file_name())));
         Ok::<_, io::Error>((disk.volumes, names.collect::<io::Result<_>>()?))
     };
-    match look() {
+    match list() {
         Ok((volumes, names)) => delete(volumes, names),
         Err(error) => {
             tracing::warn!(trash = %path.display(), %error, "cannot list destroyed volumes");
@@ -183,7 +182,7 @@ fn clear_trash_of(work_dir: &Path, disk: &DiskSource) {
     }
 }
 
-/// In the background: there may be millions of files.
+/// Deletes in the background, because there may be millions of files.
 fn delete(volumes: OwnedFd, names: Vec<PathBuf>) {
     let work = move || {
         for name in names {

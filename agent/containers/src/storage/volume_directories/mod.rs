@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_model::volume::{DiskSource, Volume, VolumeGenerations};
-use agent_sys::disk_queue::in_turn;
+use agent_sys::disk_queue::run_queued;
 use agent_sys::file::{Durability, write_file};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
@@ -28,21 +28,21 @@ pub use self::disk::clear_trash;
 use super::root_volumes;
 use super::volume_paths::{DiskPath, VolumePath};
 
-/// The file, in the work directory.
+/// Path of the volume list in the work directory.
 const FILE: &str = "meta/volumes";
-/// An extended attribute of each volume's directory, which only root can change (xattr(7)).
-const BEGAN: &str = "trusted.mesolith.began";
+/// The attribute of a volume's directory that holds its generation. Only root can change it (xattr(7)).
+const GENERATION_XATTR: &str = "trusted.mesolith.began";
 
-/// One volume that is there.
+/// An existing volume.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(from = "StoredVolume")]
 struct TrackedVolume {
     since: u64,
-    /// The id of its disk; older agents did not know it.
+    /// The id of its disk. Older agents did not record it.
     disk: Option<String>,
 }
 
-/// What stands in the file; older agents wrote the number alone.
+/// The stored form. Older agents wrote only the generation.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum StoredVolume {
@@ -51,52 +51,52 @@ enum StoredVolume {
 }
 
 impl From<StoredVolume> for TrackedVolume {
-    fn from(written: StoredVolume) -> Self {
-        match written {
+    fn from(stored: StoredVolume) -> Self {
+        match stored {
             StoredVolume::Old(since) => Self { since, disk: None },
             StoredVolume::New { since, disk } => Self { since, disk },
         }
     }
 }
 
-type There = BTreeMap<Volume, TrackedVolume>;
+type VolumeMap = BTreeMap<Volume, TrackedVolume>;
 
-/// See the module. A disk that does not answer is in nobody's way but those who need it.
+/// Reconciles volume directories. An unresponsive disk blocks only its own users.
 #[derive(Debug)]
 pub struct VolumeDirectories {
     work_dir: PathBuf,
-    /// Unset until the agent knows it.
-    wanted: Mutex<Option<Arc<VolumeGenerations>>>,
-    disks: Mutex<BTreeMap<DiskSource, Arc<Work>>>,
-    books: Mutex<Books>,
+    /// The desired volumes. `None` until they are first set.
+    desired: Mutex<Option<Arc<VolumeGenerations>>>,
+    disks: Mutex<BTreeMap<DiskSource, Arc<DiskState>>>,
+    volume_list: Mutex<VolumeList>,
     /// See [`VolumeDirectories::close`].
     is_closed: AtomicBool,
     /// See [`VolumeDirectories::checkpointed_through`].
     checkpointed: u64,
 }
 
-/// What goes on on one disk.
+/// The reconciliation state of one disk.
 #[derive(Debug)]
-struct Work {
-    /// What was wanted when that was brought about. Whoever works there holds the lock.
+struct DiskState {
+    /// The desired state that was last applied. Its lock is held during any work on the disk.
     done: Mutex<Option<Arc<VolumeGenerations>>>,
-    /// Who wants to know whether it answers goes one after the other: each takes a thread.
-    turn: Arc<Semaphore>,
+    /// Serializes waiters, because each would block a thread on an unresponsive disk.
+    queue: Arc<Semaphore>,
 }
 
-impl Default for Work {
+impl Default for DiskState {
     fn default() -> Self {
-        Self { done: Mutex::default(), turn: Arc::new(Semaphore::new(1)) }
+        Self { done: Mutex::default(), queue: Arc::new(Semaphore::new(1)) }
     }
 }
 
-/// What there is, as this agent knows it.
+/// The in-memory volume list.
 #[derive(Debug, Default)]
-struct Books {
-    there: There,
-    /// Whether the file was read.
+struct VolumeList {
+    existing: VolumeMap,
+    /// Whether the file has been read.
     is_open: bool,
-    /// Whether it says the same: its disk may not take it.
+    /// Whether the file is current. Writing may fail on a full disk.
     is_written: bool,
 }
 
@@ -106,12 +106,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl VolumeDirectories {
     pub fn new(work_dir: &Path) -> Self {
-        let (wanted, disks, books) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let (desired, disks, volume_list) = (Mutex::default(), Mutex::default(), Mutex::default());
         Self {
             work_dir: work_dir.to_owned(),
-            wanted,
+            desired,
             disks,
-            books,
+            volume_list,
             is_closed: AtomicBool::new(false),
             checkpointed: u64::MAX,
         }
@@ -126,22 +126,26 @@ impl VolumeDirectories {
 
     /// Returns the oldest volume whose directory has not been created yet, with the directive that created it.
     pub fn first_missing(&self) -> Option<(u64, Volume)> {
-        let wanted = lock(&self.wanted).clone()?;
-        let books = lock(&self.books);
-        let missing = wanted.iter().filter(|(volume, since)| {
-            **since != 0 && books.there.get(volume).is_none_or(|known| known.since != **since)
+        let desired = lock(&self.desired).clone()?;
+        let volume_list = lock(&self.volume_list);
+        let missing = desired.iter().filter(|(volume, since)| {
+            **since != 0
+                && volume_list
+                    .existing
+                    .get(volume)
+                    .is_none_or(|tracked_volume| tracked_volume.since != **since)
         });
         missing.min_by_key(|(_, since)| **since).map(|(volume, since)| (*since, volume.clone()))
     }
 
     /// Waits for the pending changes on a disk, and retries those that failed.
     pub async fn synchronize(self: Arc<Self>, disk: DiskSource) {
-        let turn = Arc::clone(&self.work_on(&disk).turn);
-        in_turn(turn, move || self.bring_about(&disk)).await;
+        let queue = Arc::clone(&self.state_of(&disk).queue);
+        run_queued(queue, move || self.reconcile(&disk)).await;
     }
 
-    /// Containers have their volumes mounted, and need no way to them: nobody but the agent is to pass its directory on other
-    /// disks. What hides a disk from a container is gone when that is mounted anew.
+    /// Denies other users access to the agent's directories on other disks. Containers have their volumes mounted, and
+    /// a mount that hides a disk is lost if the disk is remounted.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
     }
@@ -154,115 +158,116 @@ impl VolumeDirectories {
         Ok(disk)
     }
 
-    /// Has there be these volumes and no others, soon. What one of the same name has held before is gone, unless it is older
-    /// than what is known of it (0). What cannot be done is told in the log, and tried again the next time.
-    pub fn want(self: &Arc<Self>, wanted: VolumeGenerations) {
-        self.note_wanted(wanted);
+    /// Sets the desired volumes and reconciles in the background. The data of an earlier volume with the same name is
+    /// deleted, unless the generation is unknown (0). Failures are logged and retried on the next call.
+    pub fn want(self: &Arc<Self>, desired: VolumeGenerations) {
+        self.set_desired(desired);
         let this = Arc::clone(self);
-        // Without a thread for it, the first container that needs a volume does it.
+        // If no thread can be started, the first container that needs a volume reconciles.
         let _ = std::thread::Builder::new().spawn(move || {
             for disk in this.disks() {
                 let this = Arc::clone(&this);
-                let _ = std::thread::Builder::new().spawn(move || this.bring_about(&disk));
+                let _ = std::thread::Builder::new().spawn(move || this.reconcile(&disk));
             }
         });
     }
 
-    fn note_wanted(&self, wanted: VolumeGenerations) {
-        self.open_books(&wanted);
-        *lock(&self.wanted) = Some(Arc::new(wanted));
+    fn set_desired(&self, desired: VolumeGenerations) {
+        self.load_list(&desired);
+        *lock(&self.desired) = Some(Arc::new(desired));
     }
 
-    /// Waits until a volume is there, or cannot be had. Nobody else has to wait for a disk that does not answer.
+    /// Waits until a volume exists or has failed, without blocking users of other disks.
     pub(crate) async fn reach(self: Arc<Self>, volume: Volume) {
-        let turn = Arc::clone(&self.work_on(&volume.disk).turn);
-        in_turn(turn, move || self.find(&volume).is_ok()).await;
+        let queue = Arc::clone(&self.state_of(&volume.disk).queue);
+        run_queued(queue, move || self.find(&volume).is_ok()).await;
     }
 
-    /// The directory of a volume, for somebody who is to have it. It holds nothing of an earlier one.
+    /// Opens a volume's directory for a container. It contains no data of an earlier generation.
     pub fn find(&self, volume: &Volume) -> io::Result<(PathBuf, File)> {
-        self.bring_about(&volume.disk);
-        let work = self.work_on(&volume.disk);
+        self.reconcile(&volume.disk);
+        let work = self.state_of(&volume.disk);
         let _done = lock(&work.done);
-        let since = lock(&self.wanted).as_ref().and_then(|wanted| wanted.get(volume).copied());
+        let since = lock(&self.desired).as_ref().and_then(|desired| desired.get(volume).copied());
         let opened = if let Some(since) = since {
-            let mut there = self.there(&volume.disk);
-            let opened = self.settle(volume, since, &mut there)?;
-            self.note(&volume.disk, there);
+            let mut existing = self.existing(&volume.disk);
+            let opened = self.open_or_create(volume, since, &mut existing)?;
+            self.record(&volume.disk, existing);
             opened
         } else {
-            // What the master has not spoken of yet is not to go because it does not.
-            self.settle(volume, 0, &mut There::new())?
+            // A volume that the master has not reported yet is not tracked, so that it is not deleted.
+            self.open_or_create(volume, 0, &mut VolumeMap::new())?
         };
         Ok((volume.directory(&self.work_dir), opened))
     }
 
-    /// Brings about what is wanted on a disk, unless that was done.
-    fn bring_about(&self, disk: &DiskSource) {
-        let work = self.work_on(disk);
+    /// Applies the desired state to a disk, unless it has been applied.
+    fn reconcile(&self, disk: &DiskSource) {
+        let work = self.state_of(disk);
         let mut done = lock(&work.done);
-        let Some(wanted) = lock(&self.wanted).clone() else { return };
-        if done.as_ref().is_some_and(|done| Arc::ptr_eq(done, &wanted)) {
+        let Some(desired) = lock(&self.desired).clone() else { return };
+        if done.as_ref().is_some_and(|done| Arc::ptr_eq(done, &desired)) {
             return;
         }
-        let is_right = |volume: &Volume, known: &TrackedVolume| {
-            wanted.get(volume).is_some_and(|since| [0, known.since].contains(since))
+        let is_current = |volume: &Volume, tracked_volume: &TrackedVolume| {
+            desired.get(volume).is_some_and(|since| [0, tracked_volume.since].contains(since))
         };
-        let mut there = self.there(disk);
+        let mut existing = self.existing(disk);
         if disk.volumes(&self.work_dir).exists() {
-            // An earlier agent may have left it open. If this fails, so does all else there, which says why.
+            // A previous agent may have left it accessible. On failure, the steps below fail too and report the cause.
             let _ = self.open(disk);
         }
         let mut is_done = true;
-        there.retain(|volume, known| {
-            let stays = is_right(volume, known) || !self.discard(volume, known);
-            is_done &= !stays || is_right(volume, known);
+        existing.retain(|volume, tracked_volume| {
+            let stays = is_current(volume, tracked_volume) || !self.discard(volume, tracked_volume);
+            is_done &= !stays || is_current(volume, tracked_volume);
             stays
         });
-        for (volume, since) in wanted.iter().filter(|(volume, _)| volume.disk == *disk) {
-            if there.get(volume).is_some_and(|known| is_right(volume, known)) {
+        for (volume, since) in desired.iter().filter(|(volume, _)| volume.disk == *disk) {
+            if existing.get(volume).is_some_and(|tracked_volume| is_current(volume, tracked_volume))
+            {
                 continue;
             }
-            if let Err(error) = self.settle(volume, *since, &mut there) {
+            if let Err(error) = self.open_or_create(volume, *since, &mut existing) {
                 tracing::error!(?volume, %error, "cannot prepare persistent volume");
                 is_done = false;
             }
         }
-        self.note(disk, there);
-        // The next container with a volume there tries again.
-        *done = is_done.then_some(wanted);
+        self.record(disk, existing);
+        // After a failure, the next container with a volume on this disk retries.
+        *done = is_done.then_some(desired);
     }
 
-    fn work_on(&self, disk: &DiskSource) -> Arc<Work> {
+    fn state_of(&self, disk: &DiskSource) -> Arc<DiskState> {
         Arc::clone(lock(&self.disks).entry(disk.clone()).or_default())
     }
 
-    /// All disks that have volumes, or are to have some.
+    /// Returns all disks with existing or desired volumes.
     fn disks(&self) -> BTreeSet<DiskSource> {
-        let wanted = lock(&self.wanted).clone().unwrap_or_default();
-        let books = lock(&self.books);
-        let volumes = books.there.keys().chain(wanted.keys());
+        let desired = lock(&self.desired).clone().unwrap_or_default();
+        let volume_list = lock(&self.volume_list);
+        let volumes = volume_list.existing.keys().chain(desired.keys());
         volumes.map(|volume| volume.disk.clone()).collect()
     }
 
-    /// Reads what there is, before anything is changed by it.
-    fn open_books(&self, wanted: &VolumeGenerations) {
-        let mut books = lock(&self.books);
-        if books.is_open {
+    /// Loads the volume list, before the first change.
+    fn load_list(&self, desired: &VolumeGenerations) {
+        let mut volume_list = lock(&self.volume_list);
+        if volume_list.is_open {
             return;
         }
         let read = read(&self.work_dir);
-        let is_there = read.is_some();
-        // An agent that has none knows the volumes of an older one, or of a checkpoint that was given up.
+        let has_file = read.is_some();
+        // Without a list, the volumes come from an older agent or a discarded checkpoint.
         let of_older = |(volume, since): (&Volume, &u64)| {
             (volume.clone(), TrackedVolume { since: *since, disk: None })
         };
-        books.there = read.unwrap_or_else(|| wanted.iter().map(of_older).collect());
-        let tracked = books.there.len();
-        books.there.retain(|volume, known| {
-            let is_wanted =
-                wanted.get(volume).is_some_and(|since| [0, known.since].contains(since));
-            let is_covered = is_wanted || known.since.max(1) <= self.checkpointed;
+        volume_list.existing = read.unwrap_or_else(|| desired.iter().map(of_older).collect());
+        let tracked = volume_list.existing.len();
+        volume_list.existing.retain(|volume, tracked_volume| {
+            let is_desired =
+                desired.get(volume).is_some_and(|since| [0, tracked_volume.since].contains(since));
+            let is_covered = is_desired || tracked_volume.since.max(1) <= self.checkpointed;
             if !is_covered {
                 tracing::warn!(
                     ?volume,
@@ -271,40 +276,47 @@ impl VolumeDirectories {
             }
             is_covered
         });
-        books.is_written =
-            (is_there && books.there.len() == tracked) || self.write_down(&books.there);
-        books.is_open = true;
+        volume_list.is_written = (has_file && volume_list.existing.len() == tracked)
+            || self.persist(&volume_list.existing);
+        volume_list.is_open = true;
     }
 
-    /// What there is on a disk.
-    fn there(&self, disk: &DiskSource) -> There {
-        let books = lock(&self.books);
-        let there = books.there.iter().filter(|(volume, _)| volume.disk == *disk);
-        there.map(|(volume, known)| (volume.clone(), known.clone())).collect()
+    /// Returns the existing volumes of a disk.
+    fn existing(&self, disk: &DiskSource) -> VolumeMap {
+        let volume_list = lock(&self.volume_list);
+        let existing = volume_list.existing.iter().filter(|(volume, _)| volume.disk == *disk);
+        existing.map(|(volume, tracked_volume)| (volume.clone(), tracked_volume.clone())).collect()
     }
 
-    /// Notes what there is on a disk now.
-    fn note(&self, disk: &DiskSource, now: There) {
-        let mut books = lock(&self.books);
-        let mut there = books.there.clone();
-        there.retain(|volume, _| volume.disk != *disk);
-        there.extend(now);
-        if !books.is_written || books.there != there {
-            books.is_written = self.write_down(&there);
-            books.there = there;
+    /// Records the existing volumes of a disk.
+    fn record(&self, disk: &DiskSource, now: VolumeMap) {
+        let mut volume_list = lock(&self.volume_list);
+        let mut existing = volume_list.existing.clone();
+        existing.retain(|volume, _| volume.disk != *disk);
+        existing.extend(now);
+        if !volume_list.is_written || volume_list.existing != existing {
+            volume_list.is_written = self.persist(&existing);
+            volume_list.existing = existing;
         }
     }
 
-    /// Makes a volume, if it is not there, and opens it.
-    fn settle(&self, volume: &Volume, since: u64, there: &mut There) -> io::Result<File> {
+    /// Opens a volume, and creates it if it is missing.
+    fn open_or_create(
+        &self,
+        volume: &Volume,
+        since: u64,
+        existing: &mut VolumeMap,
+    ) -> io::Result<File> {
         if since == 0 && root_volumes::contains(&self.work_dir, volume)? {
-            there.insert(volume.clone(), TrackedVolume { since, disk: None });
+            existing.insert(volume.clone(), TrackedVolume { since, disk: None });
             return root_volumes::open(&volume.directory(&self.work_dir));
         }
         let disk = self.open(&volume.disk)?;
-        let directory = disk.place(volume);
-        let known = there.get(volume).filter(|known| [0, known.since].contains(&since));
-        match known.map(|known| &known.disk) {
+        let directory = disk.path_of(volume);
+        let tracked_volume = existing
+            .get(volume)
+            .filter(|tracked_volume| [0, tracked_volume.since].contains(&since));
+        match tracked_volume.map(|tracked_volume| &tracked_volume.disk) {
             Some(Some(id)) if *id != disk.id => {
                 let why = "the volume's disk is not mounted, or a different disk is mounted there";
                 return Err(io::Error::other(why));
@@ -314,36 +326,38 @@ impl VolumeDirectories {
                 let why = "is missing: its disk is not mounted, or an older agent stored the volume in the disk's root";
                 return Err(io::Error::other(format!("{} {why}", directory.display())));
             }
-            // The file that knew better was lost to a full disk.
-            Some(None) if began(&directory).is_some_and(|began| began < since) => {
-                disk.take_away(&directory)?;
+            // The list with the older generation was lost because the disk was full.
+            Some(None)
+                if generation_of(&directory).is_some_and(|generation_of| generation_of < since) =>
+            {
+                disk.move_to_trash(&directory)?;
             }
             None if since != 0 => disk.set_aside(volume)?,
             _ => {}
         }
-        let since = known.map_or(since, |known| known.since);
+        let since = tracked_volume.map_or(since, |tracked_volume| tracked_volume.since);
         fs::create_dir_all(&directory)?;
         let opened = File::open(&directory)?;
         if since != 0 {
-            // Not every file system takes it.
-            let _ = fsetxattr(&opened, BEGAN, &since.to_le_bytes(), XattrFlags::CREATE);
+            // Some filesystems have no extended attributes.
+            let _ = fsetxattr(&opened, GENERATION_XATTR, &since.to_le_bytes(), XattrFlags::CREATE);
         }
-        there.insert(volume.clone(), TrackedVolume { since, disk: Some(disk.id) });
+        existing.insert(volume.clone(), TrackedVolume { since, disk: Some(disk.id) });
         Ok(opened)
     }
 
-    /// Whether nothing is left of a volume. One whose disk is not there has to wait for that.
-    fn discard(&self, volume: &Volume, known: &TrackedVolume) -> bool {
+    /// Deletes a volume, and returns whether that succeeded. It fails while the disk is not mounted.
+    fn discard(&self, volume: &Volume, tracked_volume: &TrackedVolume) -> bool {
         let discard = || {
             if root_volumes::contains(&self.work_dir, volume)? {
                 let root = volume.directory(&self.work_dir);
                 return root_volumes::destroy(&self.work_dir, volume, &root);
             }
             let disk = self.open(&volume.disk)?;
-            if known.disk.as_ref().is_some_and(|id| *id != disk.id) {
+            if tracked_volume.disk.as_ref().is_some_and(|id| *id != disk.id) {
                 return Err(io::Error::other("the volume's disk is not mounted"));
             }
-            disk.take_away(&disk.place(volume))
+            disk.move_to_trash(&disk.path_of(volume))
         };
         let discarded = discard();
         if let Err(error) = &discarded {
@@ -352,29 +366,29 @@ impl VolumeDirectories {
         discarded.is_ok()
     }
 
-    /// Whether the next agent will know this.
-    fn write_down(&self, there: &There) -> bool {
-        let text = serde_json::to_vec(&there.iter().collect::<Vec<_>>());
+    /// Persists the list, and returns whether that succeeded.
+    fn persist(&self, existing: &VolumeMap) -> bool {
+        let text = serde_json::to_vec(&existing.iter().collect::<Vec<_>>());
         let text = text.map_err(io::Error::other);
-        let written = text.and_then(|text| write_durably(&self.work_dir.join(FILE), &text));
-        if let Err(error) = &written {
+        let stored = text.and_then(|text| write_durably(&self.work_dir.join(FILE), &text));
+        if let Err(error) = &stored {
             tracing::error!(%error, "cannot persist the volume list");
-            // The next agent would take those for new that the older file does not know, and empty them.
+            // With the stale list, the next agent would treat unlisted volumes as new and empty them.
             if let Err(error) = forget(&self.work_dir) {
                 tracing::error!(%error, "cannot remove the previous volume list");
             }
         }
-        written.is_ok()
+        stored.is_ok()
     }
 }
 
-/// The directive with which the volume in a directory began, if that says it.
-fn began(directory: &Path) -> Option<u64> {
+/// Returns the generation recorded on a volume's directory.
+fn generation_of(directory: &Path) -> Option<u64> {
     let mut bytes = [0; 8];
-    getxattr(directory, BEGAN, &mut bytes[..]).ok().map(|_| u64::from_le_bytes(bytes))
+    getxattr(directory, GENERATION_XATTR, &mut bytes[..]).ok().map(|_| u64::from_le_bytes(bytes))
 }
 
-/// Forgets what is there: it stays as it is.
+/// Deletes the volume list. The volumes are unchanged.
 pub fn forget(work_dir: &Path) -> io::Result<()> {
     match fs::remove_file(work_dir.join(FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -382,12 +396,12 @@ pub fn forget(work_dir: &Path) -> io::Result<()> {
     }
 }
 
-fn read(work_dir: &Path) -> Option<There> {
+fn read(work_dir: &Path) -> Option<VolumeMap> {
     let read = || -> io::Result<Vec<(Volume, TrackedVolume)>> {
         Ok(serde_json::from_slice(&fs::read(work_dir.join(FILE))?)?)
     };
     match read() {
-        Ok(known) => Some(known.into_iter().collect()),
+        Ok(tracked_volume) => Some(tracked_volume.into_iter().collect()),
         Err(error) if error.kind() == ErrorKind::NotFound => None,
         Err(error) => {
             tracing::warn!(%error, "cannot read the volume list; leaving volumes unchanged");
@@ -396,13 +410,13 @@ fn read(work_dir: &Path) -> Option<There> {
     }
 }
 
-/// Writes a file in the place of another one, whose room is kept for the next time: the disk may be full by then.
+/// Replaces a file durably, and keeps the old one's space for the next write, when the disk may be full.
 fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let draft = path.with_extension("new");
     write_file(&draft, content, Durability::Durable)?;
     let exchange = RenameFlags::RENAME_EXCHANGE;
     if renameat2(AT_FDCWD, &draft, AT_FDCWD, path, exchange).is_err() {
-        // There was none, or the file system cannot do that.
+        // There was no previous file, or the filesystem lacks `RENAME_EXCHANGE`.
         fs::rename(&draft, path)?;
         let _ = write_file(&draft, content, Durability::Volatile);
     }

@@ -11,9 +11,9 @@ struct Fixture(tempfile::TempDir);
 impl Fixture {
     fn new() -> Self {
         let work = tempfile::tempdir().expect("a temporary directory");
-        fs::create_dir(work.path().join("meta")).expect("made");
+        fs::create_dir(work.path().join("meta")).expect("created");
         let fixture = Self(work);
-        // as one begins that has no volumes
+        // An agent first starts without volumes.
         fixture.agent(&[]);
         fixture
     }
@@ -27,20 +27,20 @@ impl Fixture {
         Self::volume(id).directory(self.0.path()).join("file")
     }
 
-    /// A new agent, which wants these volumes.
-    fn agent(&self, wanted: &[(&str, u64)]) -> Arc<VolumeDirectories> {
+    /// Starts a new agent with these desired volumes.
+    fn agent(&self, desired: &[(&str, u64)]) -> Arc<VolumeDirectories> {
         let agent = Arc::new(VolumeDirectories::new(self.0.path()));
-        agent.note_wanted(wanted.iter().map(|(id, since)| (Self::volume(id), *since)).collect());
-        agent.disks().iter().for_each(|disk| agent.bring_about(disk));
+        agent.set_desired(desired.iter().map(|(id, since)| (Self::volume(id), *since)).collect());
+        agent.disks().iter().for_each(|disk| agent.reconcile(disk));
         agent
     }
 
-    /// Of `a` and `b`, those that still hold a file once an agent has had there be these; all get one.
-    fn check(&self, wanted: &[(&str, u64)], left: &[&str]) {
-        let agent = self.agent(wanted);
+    /// Reconciles, checks which of `a` and `b` still have a file, and then writes one to each volume.
+    fn check(&self, desired: &[(&str, u64)], left: &[&str]) {
+        let agent = self.agent(desired);
         let has_file = ["a", "b"].into_iter().filter(|id| self.file(id).exists());
         assert_eq!(has_file.collect::<Vec<_>>(), left);
-        for (id, _) in wanted {
+        for (id, _) in desired {
             let (directory, _) = agent.find(&Self::volume(id)).expect("found");
             fs::write(directory.join("file"), "x").expect("written");
         }
@@ -52,34 +52,40 @@ fn volumes_begin_empty_and_stay_until_they_are_destroyed() {
     let fixture = Fixture::new();
     fixture.check(&[("a", 1)], &[]);
     fixture.check(&[("a", 1), ("b", 2)], &["a"]);
-    // again, by the next agent
+    // A restart changes nothing.
     fixture.check(&[("a", 1), ("b", 2)], &["a", "b"]);
-    // destroyed and made again at once
+    // `a` is destroyed and created again.
     fixture.check(&[("a", 3), ("b", 2)], &["b"]);
     fixture.check(&[("a", 3)], &["a"]);
     assert!(!fixture.file("b").exists());
-    // of an older agent, which did not know since when
+    // Older agents did not record generations.
     fixture.check(&[("a", 0), ("b", 0)], &["a"]);
     fixture.check(&[("a", 0), ("b", 0)], &["a", "b"]);
     let work = fixture.0.path();
-    for damage in [true, false] {
+    for is_corrupt in [true, false] {
         forget(work).expect("forgotten");
-        if damage {
+        if is_corrupt {
             fs::write(work.join(FILE), "").expect("written");
         }
         fixture.check(&[("a", 0), ("b", 2)], &["a", "b"]);
     }
-    // the disk takes no more: the next agent must not believe what was written before
+    // If the list cannot be written, the next agent must not trust the stale one.
     let draft = work.join("meta/volumes.new");
-    fs::remove_file(&draft).and_then(|()| fs::create_dir(draft)).expect("made");
+    fs::remove_file(&draft).and_then(|()| fs::create_dir(draft)).expect("created");
     fixture.check(&[("a", 7), ("b", 2)], &["b"]);
     fixture.check(&[("a", 7), ("b", 2)], &["a", "b"]);
 }
 
 #[test]
-fn a_volume_that_was_made_anew_is_empty_though_the_file_is_lost() {
+fn a_recreated_volume_is_empty_even_if_the_list_is_lost() {
     let fixture = Fixture::new();
-    if fsetxattr(File::open(&fixture.0).expect("opened"), BEGAN, b"x", XattrFlags::empty()).is_err()
+    if fsetxattr(
+        File::open(&fixture.0).expect("opened"),
+        GENERATION_XATTR,
+        b"x",
+        XattrFlags::empty(),
+    )
+    .is_err()
     {
         return agent_sys::testing::skip(
             "requires root, and a file system with extended attributes",
@@ -95,10 +101,10 @@ fn a_volume_that_was_made_anew_is_empty_though_the_file_is_lost() {
 }
 
 #[test]
-fn what_nobody_has_destroyed_is_kept_when_a_new_volume_takes_its_place() {
+fn undestroyed_data_is_set_aside_for_a_new_volume() {
     let fixture = Fixture::new();
     fixture.check(&[("a", 1)], &[]);
-    // the checkpoint is given up
+    // The checkpoint is discarded.
     forget(fixture.0.path()).expect("forgotten");
     fixture.check(&[], &["a"]);
     fixture.check(&[("a", 1), ("b", 2)], &[]);
@@ -114,7 +120,7 @@ fn what_nobody_has_destroyed_is_kept_when_a_new_volume_takes_its_place() {
 fn volumes_are_deleted_on_a_disk_that_is_mounted_among_them() {
     let fixture = Fixture::new();
     let roles = fixture.0.path().join("disk/volumes/roles");
-    fs::create_dir_all(&roles).expect("made");
+    fs::create_dir_all(&roles).expect("created");
     let (kind, flags) = (Some("tmpfs"), nix::mount::MsFlags::empty());
     if nix::mount::mount(kind, &roles, kind, flags, None::<&str>).is_err() {
         return agent_sys::testing::skip("requires permission to mount");
@@ -125,37 +131,37 @@ fn volumes_are_deleted_on_a_disk_that_is_mounted_among_them() {
 }
 
 #[test]
-fn a_volume_that_cannot_be_made_yet_is_made_for_its_first_task() {
+fn failed_creation_is_retried_for_the_first_task() {
     let fixture = Fixture::new();
-    let in_the_way = fixture.0.path().join("disk");
-    fs::write(&in_the_way, "").expect("written");
+    let obstacle = fixture.0.path().join("disk");
+    fs::write(&obstacle, "").expect("written");
     let agent = fixture.agent(&[("a", 1)]);
-    agent.find(&Fixture::volume("a")).expect_err("it has no place");
-    fs::remove_file(&in_the_way).expect("removed");
-    let (directory, _) = agent.find(&Fixture::volume("a")).expect("made");
+    agent.find(&Fixture::volume("a")).expect_err("a file is in the way");
+    fs::remove_file(&obstacle).expect("removed");
+    let (directory, _) = agent.find(&Fixture::volume("a")).expect("created");
     fs::write(directory.join("file"), "x").expect("written");
     fixture.check(&[("a", 1)], &["a"]);
 }
 
 #[test]
-fn a_disk_that_does_not_answer_holds_up_no_other() {
+fn an_unresponsive_disk_does_not_block_others() {
     let fixture = Fixture::new();
     let agent = fixture.agent(&[("a", 1)]);
-    let hanging = agent.work_on(&Fixture::volume("a").disk);
+    let hanging = agent.state_of(&Fixture::volume("a").disk);
     let _hanging = lock(&hanging.done);
     let disk = DiskSource::Shared("other".into());
     let other = Volume { disk, ..Fixture::volume("b") };
     agent.want(BTreeMap::from([(Fixture::volume("a"), 1), (other.clone(), 2)]));
-    agent.find(&other).expect("it answers");
+    agent.find(&other).expect("its disk responds");
 }
 
 #[test]
-fn nothing_takes_the_place_of_a_disk_that_is_not_there() {
+fn volumes_of_an_unmounted_disk_are_not_recreated() {
     let fixture = Fixture::new();
     let [disk, elsewhere] = ["disk", "elsewhere"].map(|name| fixture.0.path().join(name));
     fixture.check(&[("a", 1), ("b", 2)], &[]);
     fs::rename(&disk, &elsewhere).expect("unmounted");
-    // one is destroyed meanwhile, and one is new
+    // Meanwhile, one volume is destroyed and one is created.
     let agent = fixture.agent(&[("a", 1), ("c", 3)]);
     let why = agent.find(&Fixture::volume("a")).expect_err("it is elsewhere").to_string();
     assert!(why.contains("not mounted"), "{why}");
@@ -166,26 +172,26 @@ fn nothing_takes_the_place_of_a_disk_that_is_not_there() {
 }
 
 #[test]
-fn what_an_older_agent_had_elsewhere_is_not_taken_for_empty() {
+fn a_missing_legacy_volume_is_an_error() {
     let fixture = Fixture::new();
     fixture.check(&[("a", 1)], &[]);
     let volumes = ["a", "b"].map(|id| (Fixture::volume(id), 1));
     let text = serde_json::to_vec(&volumes).expect("JSON");
     fs::write(fixture.0.path().join(FILE), text).expect("written");
     let agent = fixture.agent(&[("a", 1), ("b", 1)]);
-    agent.find(&Fixture::volume("a")).expect("it has its place");
-    let why = agent.find(&Fixture::volume("b")).expect_err("it has none").to_string();
+    agent.find(&Fixture::volume("a")).expect("its directory exists");
+    let why = agent.find(&Fixture::volume("b")).expect_err("its directory is missing").to_string();
     assert!(why.contains("volumes/roles/r/b is missing"), "{why}");
 }
 
 #[test]
 fn a_stale_or_lost_checkpoint_deletes_no_volume() {
-    for (directive, wanted) in [(1, vec![(Fixture::volume("a"), 1)]), (0, vec![])] {
+    for (directive, desired) in [(1, vec![(Fixture::volume("a"), 1)]), (0, vec![])] {
         let fixture = Fixture::new();
         fixture.check(&[("a", 1), ("b", 2)], &[]);
         let agent = VolumeDirectories::new(fixture.0.path()).checkpointed_through(directive);
-        agent.note_wanted(wanted.into_iter().collect());
-        agent.bring_about(&Fixture::volume("b").disk);
+        agent.set_desired(desired.into_iter().collect());
+        agent.reconcile(&Fixture::volume("b").disk);
         assert!(fixture.file("a").exists() && fixture.file("b").exists());
     }
 }

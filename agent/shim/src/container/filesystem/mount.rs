@@ -13,24 +13,29 @@ use nix::sys::stat::fstat;
 
 use super::{Mount, Source};
 use crate::container::mounts::{self, attach};
-use crate::container::program::say;
+use crate::container::program::context;
 
 impl Mount {
-    /// What is the agent's, or its choice, is taken as it is. What others have chosen is taken without what is hidden in it.
-    fn is_taken_early(&self) -> bool {
+    /// Returns whether the source is cloned before directories are hidden. The agent's own choices are; user-chosen
+    /// sources are cloned afterwards.
+    fn is_cloned_early(&self) -> bool {
         self.is_hidden || self.reached_from.is_none()
     }
 
-    /// Opens what its user may have moved since he was allowed to name it.
-    pub(super) fn reach(&self, path: &Path, user: Option<&Credentials>) -> Result<OwnedFd, String> {
+    /// Opens the source with the user's permissions, since the user may have replaced it after validation.
+    pub(super) fn open_as_user(
+        &self,
+        path: &Path,
+        user: Option<&Credentials>,
+    ) -> Result<OwnedFd, String> {
         let Some(from) = &self.reached_from else { return open(path) };
-        let above = open(from)?;
+        let parent = open(from)?;
         let rest = path.strip_prefix(from).ok().filter(|rest| !rest.as_os_str().is_empty());
         let how = OpenHow::new()
             .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
             .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
-        as_user_on_this_thread(user, || Ok(openat2(&above, rest.unwrap_or(Path::new(".")), how)?))
-            .map_err(say(&format!("cannot use {}", path.display())))
+        as_user_on_this_thread(user, || Ok(openat2(&parent, rest.unwrap_or(Path::new(".")), how)?))
+            .map_err(context(&format!("cannot use {}", path.display())))
     }
 
     pub(super) fn open(
@@ -39,46 +44,52 @@ impl Mount {
         memory: &mut Option<OwnedFd>,
     ) -> Result<Option<OwnedFd>, String> {
         match &self.source {
-            Source::Path(path) | Source::Alone(path) if self.is_taken_early() => {
+            Source::Path(path) | Source::Alone(path) if self.is_cloned_early() => {
                 let is_recursive = matches!(self.source, Source::Path(_));
-                let taken = mounts::again(self.reach(path, user)?, is_recursive);
-                taken
+                let cloned = mounts::clone_tree(self.open_as_user(path, user)?, is_recursive);
+                cloned
                     .map(Some)
-                    .map_err(say(&format!("cannot clone the mount at {}", path.display())))
+                    .map_err(context(&format!("cannot clone the mount at {}", path.display())))
             }
             Source::Path(path) | Source::Alone(path) | Source::Covered(path) => {
-                self.reach(path, user).map(Some)
+                self.open_as_user(path, user).map(Some)
             }
-            Source::Image(image) => image.mount_nowhere().map(Some),
+            Source::Image(image) => image.mount_detached().map(Some),
             Source::HostMemory => Ok(memory.take()),
             Source::Memory(_) | Source::Shared(_) => Ok(None),
         }
     }
 
-    /// Its place in a root that is not this process's yet, whatever links are there.
-    pub(super) fn find_in(&self, root: &Root, source: Option<&OwnedFd>) -> Result<OwnedFd, String> {
-        let place = match source.map(is_directory) {
+    /// Creates and opens the mount point inside a root that this process has not entered yet, resolving symlinks within
+    /// it.
+    pub(super) fn mount_point_in(
+        &self,
+        root: &Root,
+        source: Option<&OwnedFd>,
+    ) -> Result<OwnedFd, String> {
+        let mount_point = match source.map(is_directory) {
             Some(Ok(false)) => root.make_file(&self.target),
             Some(Err(error)) => Err(error),
             _ => root.make_directory(&self.target),
         };
-        let place = place.map_err(say(&format!("cannot create {}", self.target.display())))?;
+        let mount_point =
+            mount_point.map_err(context(&format!("cannot create {}", self.target.display())))?;
         let identity =
             |file: BorrowedFd<'_>| Some((mount_of(file).ok()?, fstat(file).ok()?.st_ino));
-        if identity(place.as_fd()) == identity(root.as_fd()) {
+        if identity(mount_point.as_fd()) == identity(root.as_fd()) {
             return Err(format!(
                 "cannot mount at {}: the path resolves to '/'",
                 self.target.display()
             ));
         }
-        Ok(place)
+        Ok(mount_point)
     }
 
     /// Detaches the host's mounts that a non-recursive mount is about to cover, unless a volume still needs them.
     /// Covered cgroup mounts would stay in `/proc/self/mountinfo`, where the JVM takes the first of each controller.
     pub(super) fn unmount_replaced(&self, all: &[Self]) {
         let needs_them = |other: &Self| match &other.source {
-            Source::Path(_) if other.is_taken_early() => false,
+            Source::Path(_) if other.is_cloned_early() => false,
             Source::Path(path) | Source::Covered(path) => path.starts_with(&self.target),
             _ => false,
         };
@@ -88,39 +99,40 @@ impl Mount {
         }
     }
 
-    /// Makes it there.
-    pub(super) fn make_in(&self, root: &Root, source: Option<OwnedFd>) -> Result<(), String> {
-        self.make_at(&self.find_in(root, source.as_ref())?, source)
+    /// Performs the mount inside `root`.
+    pub(super) fn attach_in(&self, root: &Root, source: Option<OwnedFd>) -> Result<(), String> {
+        self.attach_at(&self.mount_point_in(root, source.as_ref())?, source)
     }
 
-    /// Either end is reached by its descriptor: who could put a link in its place comes too late.
-    pub(super) fn make(&self, source: Option<OwnedFd>) -> Result<(), String> {
-        self.make_at(&open(&self.target)?, source)
+    /// Performs the mount. Both ends are descriptors, so a concurrently planted symlink has no effect.
+    pub(super) fn attach_at_target(&self, source: Option<OwnedFd>) -> Result<(), String> {
+        self.attach_at(&open(&self.target)?, source)
     }
 
-    fn make_at(&self, place: &OwnedFd, source: Option<OwnedFd>) -> Result<(), String> {
-        let (what, made) = match (&self.source, source) {
+    fn attach_at(&self, mount_point: &OwnedFd, source: Option<OwnedFd>) -> Result<(), String> {
+        let (description, mounted) = match (&self.source, source) {
             (Source::Path(path), Some(source)) => {
-                let is_taken = self.is_taken_early();
-                let source = if is_taken { Ok(source) } else { mounts::again(source, true) };
+                let is_cloned = self.is_cloned_early();
+                let source = if is_cloned { Ok(source) } else { mounts::clone_tree(source, true) };
                 (path.display().to_string(), source)
             }
             (Source::Covered(path), Some(source)) => {
-                (path.display().to_string(), mounts::again(source, true))
+                (path.display().to_string(), mounts::clone_tree(source, true))
             }
             (Source::Alone(path), Some(source)) => (path.display().to_string(), Ok(source)),
-            (Source::Memory(memory), _) => ("memory".to_owned(), mounts::memory("1777", *memory)),
+            (Source::Memory(memory), _) => ("memory".to_owned(), mounts::tmpfs("1777", *memory)),
             (Source::HostMemory, Some(source)) => ("shared memory".to_owned(), Ok(source)),
             (Source::Image(_), Some(source)) => ("an image".to_owned(), Ok(source)),
             (Source::Shared(_), _) | (_, None) => return Ok(()),
         };
         let mount = || {
-            let made = made?;
+            let mounted = mounted?;
             if self.is_read_only {
-                make_mount_read_only(&made, true)?;
+                make_mount_read_only(&mounted, true)?;
             }
-            attach(&made, place)
+            attach(&mounted, mount_point)
         };
-        mount().map_err(say(&format!("cannot mount {what} at {}", self.target.display())))
+        mount()
+            .map_err(context(&format!("cannot mount {description} at {}", self.target.display())))
     }
 }

@@ -21,11 +21,11 @@ pub(super) struct Scan<'a> {
     disk: &'a Disk,
     container_id: &'a str,
     sandbox: &'a Path,
-    /// They are asked once, however many places there are.
+    /// Read once per scan, for all directories.
     writers: Vec<Writer>,
 }
 
-/// A container that may have written to a place.
+/// A container that may have written to a scanned directory.
 struct Writer {
     id: String,
     directory: RuntimeDirectory,
@@ -33,13 +33,13 @@ struct Writer {
     deleted: Vec<Deleted>,
 }
 
-/// What counts for one place.
+/// The directories and files that count towards one quota.
 pub(super) struct ScanResult<'a> {
     kind: Kind,
-    /// The place itself, and then what is beside it as far as that is there.
+    /// The directory itself, followed by related directories that may not exist.
     directories: Vec<PathBuf>,
     writers: Vec<&'a Writer>,
-    /// As they were before any walk, during which a descriptor may come to mean another file.
+    /// Deleted files, read before any walk: during a walk, a descriptor may be reused for another file.
     deleted: Unlinked,
 }
 
@@ -53,7 +53,7 @@ impl Writer {
 }
 
 impl<'a> Scan<'a> {
-    /// To any place but the container's own sandbox, which `is_shared` says there is, all of its group may have written.
+    /// Starts a scan. `is_shared` means that it includes directories to which the whole task group can write.
     pub(super) fn new(
         disk: &'a Disk,
         container_id: &'a str,
@@ -61,15 +61,15 @@ impl<'a> Scan<'a> {
         is_shared: bool,
     ) -> Self {
         let top = if is_shared { container_id::outermost(container_id) } else { container_id };
-        let all = descriptors::with_guests(&disk.runtime_dir, top);
+        let all = descriptors::with_nested(&disk.runtime_dir, top);
         let writers = all.into_iter().filter_map(Writer::read).collect();
         Self { disk, container_id, sandbox, writers }
     }
 
-    /// One of the places of [`Disk::quotas`].
-    pub(super) fn at(&self, place: &Path) -> ScanResult<'_> {
+    /// Selects what counts for one path of [`Disk::quotas`].
+    pub(super) fn at(&self, path: &Path) -> ScanResult<'_> {
         let mut writers: Vec<&Writer> = self.writers.iter().collect();
-        let kind = Kind::of(place);
+        let kind = Kind::of(path);
         let (top, beside) = match (kind, self.sandbox.ancestors().nth(2)) {
             (Kind::Sandbox, _) => {
                 writers.retain(|it| container_id::belongs(&it.id, self.container_id));
@@ -78,7 +78,7 @@ impl<'a> Scan<'a> {
             (Kind::Group, Some(top)) => {
                 (top.to_owned(), writers.iter().map(|it| self.changes(&it.id)).collect())
             }
-            _ => (self.sandbox.join(place), Vec::new()),
+            _ => (self.sandbox.join(path), Vec::new()),
         };
         let directories = [vec![top], beside].concat();
         let deleted = unlinked::within(writers.iter().flat_map(|it| &it.deleted), &directories);
@@ -89,12 +89,12 @@ impl<'a> Scan<'a> {
         let ScanResult { kind, mut directories, writers, mut deleted } = counted;
         let mut ended = 0;
         if let Kind::Group = kind {
-            // One that has ended has taken what it asked for with it, and its changes are about to go.
-            for gone in writers.iter().filter(|it| it.directory.living_shim().is_none()) {
+            // A terminated task no longer contributes its quota, and its writable layer is about to be removed.
+            for gone in writers.iter().filter(|it| it.directory.live_shim().is_none()) {
                 let changes = self.changes(&gone.id);
                 directories.retain(|it| *it != changes);
             }
-            // Before the walk: what is removed meanwhile must not be counted without being taken off.
+            // Measured before the walk, so that files removed meanwhile are not counted without being subtracted.
             ended = self.ended();
         }
         let mut all = directories.iter().map(|it| du::measure(it));
@@ -102,10 +102,10 @@ impl<'a> Scan<'a> {
         measured.bytes = measured.bytes.saturating_sub(ended);
         for more in all.flatten() {
             measured.bytes += more.bytes;
-            measured.is_whole &= more.is_whole;
+            measured.is_complete &= more.is_complete;
         }
         if !deleted.is_empty() {
-            // What has got a name, was closed or was cut meanwhile is not to count beside what the walk has found in its place.
+            // A file that was linked, closed or truncated meanwhile must not count in addition to what the walk found.
             let held = |it: &&Writer| unlinked::held(&it.directory, it.file_system.as_ref());
             let now: Vec<_> = writers.iter().flat_map(held).collect();
             let still = unlinked::within(now.iter(), &directories);
@@ -124,18 +124,18 @@ impl<'a> Scan<'a> {
         image_changes::changes(&self.disk.work_dir, container_id)
     }
 
-    /// What takes room beside the sandbox: the changes of the container to its image, if it has one, and the same of those
-    /// that live in it.
+    /// Returns the related directories outside the sandbox: the writable image layers of the container and of its
+    /// nested containers, and their sandboxes.
     fn beside(&self) -> Vec<PathBuf> {
-        let guests = sandbox::beside(self.sandbox).into_iter().flat_map(|guest| {
-            let name = guest.to_string_lossy();
+        let nested = sandbox::descendants(self.sandbox).into_iter().flat_map(|sibling| {
+            let name = sibling.to_string_lossy();
             let rest = name.strip_prefix(&*self.sandbox.to_string_lossy()).unwrap_or_default();
-            [self.changes(&format!("{}{rest}", self.container_id)), guest]
+            [self.changes(&format!("{}{rest}", self.container_id)), sibling]
         });
-        std::iter::once(self.changes(self.container_id)).chain(guests).collect()
+        std::iter::once(self.changes(self.container_id)).chain(nested).collect()
     }
 
-    /// Bytes in the sandboxes of the tasks beside this one that have ended: what they asked for has gone with them.
+    /// Returns the bytes in the sandboxes of terminated sibling tasks, whose quotas no longer apply.
     fn ended(&self) -> u64 {
         let executor = container_id::parent(self.container_id).unwrap_or_default();
         let all = self.sandbox.parent().map(fs::read_dir).into_iter().flatten().flatten().flatten();
@@ -145,7 +145,7 @@ impl<'a> Scan<'a> {
             let own = container_id::outermost(name.to_str().unwrap_or_default());
             let id = format!("{executor}{}{own}", container_id::SEPARATOR);
             if !self.disk.containers().contains_key(&id) {
-                // What cannot be measured now is taken off as it was before, or else not at all.
+                // A directory that cannot be measured keeps its previous value, or is not subtracted.
                 let bytes = du::measure(&entry.path()).map_or(u64::MAX, |it| it.bytes);
                 let sum = found.entry(own.to_owned()).or_default();
                 *sum = sum.saturating_add(bytes);
@@ -153,7 +153,7 @@ impl<'a> Scan<'a> {
         }
         let mut containers = self.disk.containers();
         let Some(TrackedContainer { left, .. }) = containers.get_mut(executor) else { return 0 };
-        // Those whose sandboxes have been removed are forgotten.
+        // Drops the entries of removed sandboxes.
         for (own, bytes) in &mut found {
             *bytes = left.get(own).map_or(*bytes, |before| *before.min(bytes));
         }
@@ -163,7 +163,7 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// What the files take that containers have been given beside their directories.
+/// Returns the size of the containers' private files outside their directories.
 fn own_file_bytes(writers: &[&Writer]) -> u64 {
     let file_systems = writers.iter().filter_map(|it| it.file_system.as_ref());
     let files: BTreeSet<_> = file_systems.flat_map(|it| &it.own_files).collect();

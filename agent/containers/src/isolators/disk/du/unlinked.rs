@@ -16,14 +16,14 @@ use crate::isolators::descriptors::{self, Descriptor};
 /// Bytes by device and inode.
 pub(super) type Unlinked = BTreeMap<(u64, u64), u64>;
 
-/// One of them, as far as its name tells.
+/// An open file whose name in `/proc` is marked as deleted.
 pub(super) struct Deleted {
     open: Descriptor,
-    /// What it was called on the machine, if it was opened among a container's own mounts. The standard streams were not.
+    /// Its host path, if it was opened in the container's mount namespace. The standard streams were not.
     outside: Option<PathBuf>,
 }
 
-/// Those that a container holds. None is touched: its disk may not answer.
+/// Lists the deleted files that a container holds open, without accessing them: their disk may be unresponsive.
 pub(super) fn held(container: &RuntimeDirectory, file_system: Option<&FileSystem>) -> Vec<Deleted> {
     let all = descriptors::of(container);
     all.filter(|open| open.name.as_os_str().as_bytes().ends_with(b" (deleted)"))
@@ -31,7 +31,7 @@ pub(super) fn held(container: &RuntimeDirectory, file_system: Option<&FileSystem
         .collect()
 }
 
-/// Those that were in one of these directories of the machine.
+/// Returns the sizes of the files that were in one of these host directories.
 pub(super) fn within<'a>(
     files: impl Iterator<Item = &'a Deleted>,
     directories: &[PathBuf],
@@ -47,7 +47,7 @@ pub(super) fn within<'a>(
     .collect()
 }
 
-/// In an image the name does not tell: it may be one of memory (`memfd_create(2)`), or lie in its `/dev`.
+/// Returns whether a file uses disk space. In an image, the name could also be a memfd or a file in `/dev`.
 fn is_on_disk(file: &Path, device: u64, directories: &[PathBuf]) -> bool {
     directories.iter().any(|it| fs::metadata(it).is_ok_and(|it| it.dev() == device))
         || statfs(file).is_ok_and(|it| it.filesystem_type() == OVERLAYFS_SUPER_MAGIC)

@@ -37,32 +37,32 @@ pub(crate) struct Xfs {
     runtime_dir: PathBuf,
     work_dir: PathBuf,
     is_enforced: bool,
-    /// Bytes that a container may have beyond what it asked for, until it is ended for them. Unset if it gets none.
+    /// Bytes that a container may write beyond its quota before it is killed. `None` if containers are not killed.
     headroom: Option<u64>,
     interval: Duration,
     projects: Arc<Projects>,
-    /// By the ids of those that live in no other.
-    containers: Arc<Mutex<HashMap<String, Known>>>,
+    /// By the id of the top-level container.
+    containers: Arc<Mutex<HashMap<String, TrackedContainer>>>,
 }
 
-/// What the agent process knows of a container's disk. It is told again, and finds the project again, when another one
-/// takes over.
+/// In-memory disk state of a container. After an agent restart, the resources are reported again and the project is
+/// looked up.
 #[derive(Debug, Default, Clone)]
-struct Known {
+struct TrackedContainer {
     share: Allocation,
     project: Option<u32>,
 }
 
-/// Something that has a project.
-struct Counted {
-    /// On the same file system.
+/// A sandbox or volume with a project id.
+struct ProjectDirectory {
+    /// A directory on the project's filesystem.
     directory: PathBuf,
     project: u32,
     quota: Option<Quota>,
 }
 
 impl Xfs {
-    /// Errors say in words what is missing.
+    /// Fails unless the work directory has XFS project quotas.
     pub(crate) fn new(config: &Config) -> Result<Self, String> {
         let (flags, work_dir) = (&config.isolation, config.work_dir.clone());
         let is_enforced = flags.enforce_container_disk_quota;
@@ -79,30 +79,30 @@ impl Xfs {
         })
     }
 
-    /// A panic elsewhere leaves the map whole: every change to it is one call.
-    fn containers(&self) -> MutexGuard<'_, HashMap<String, Known>> {
+    /// Locks the map. Poisoning is harmless, because every change is a single call.
+    fn containers(&self) -> MutexGuard<'_, HashMap<String, TrackedContainer>> {
         self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known of a container, or of the outermost one that it lives in.
-    fn known(&self, container_id: &str) -> Known {
+    /// Returns the state of the container's top-level container.
+    fn tracked(&self, container_id: &str) -> TrackedContainer {
         let outermost = container_id::outermost(container_id);
-        let known = self.containers().get(outermost).cloned().unwrap_or_default();
-        if known.project.is_some() {
-            return known;
+        let tracked = self.containers().get(outermost).cloned().unwrap_or_default();
+        if tracked.project.is_some() {
+            return tracked;
         }
-        // An earlier agent process has launched it.
+        // A previous agent process launched it.
         let spec = RuntimeDirectory(self.runtime_dir.join(container_id)).read_spec();
         let found = spec.and_then(|spec| self.projects.find(&spec.directory));
-        let Ok(project @ Some(_)) = found else { return known };
+        let Ok(project @ Some(_)) = found else { return tracked };
         self.containers().entry(outermost.to_owned()).or_default().project = project;
-        Known { project, ..known }
+        TrackedContainer { project, ..tracked }
     }
 
     fn set_share(&self, container_id: &str, share: &Allocation) -> io::Result<()> {
-        // What lives in others has what they have.
+        // Nested containers share their parent's quota.
         if container_id::parent(container_id).is_some() {
-            self.known(container_id);
+            self.tracked(container_id);
             return Ok(());
         }
         self.containers().entry(container_id.to_owned()).or_default().share.clone_from(share);
@@ -110,37 +110,37 @@ impl Xfs {
     }
 
     fn limit_sandbox(&self, container_id: &str) -> io::Result<()> {
-        let Known { share, project: Some(project) } = self.known(container_id) else {
+        let TrackedContainer { share, project: Some(project) } = self.tracked(container_id) else {
             return Ok(());
         };
         let quota = quotas(&share.resources, &self.work_dir).remove(Path::new(""));
         projects::limit(&self.work_dir, project, self.limit(quota.map(|quota| quota.bytes)))
     }
 
-    /// Bytes at which the kernel is to refuse more; 0 is never.
+    /// Returns the hard limit in bytes; 0 is unlimited.
     fn limit(&self, quota: Option<u64>) -> u64 {
         let quota = quota.filter(|quota| self.is_enforced && *quota > 0);
         quota.map_or(0, |quota| quota.saturating_add(self.headroom.unwrap_or(0)))
     }
 
-    fn count_sandbox(&self, container: &Container) -> io::Result<()> {
+    fn assign_sandbox(&self, container: &Container) -> io::Result<()> {
         let id = container_id::outermost(&container.id);
-        if container.host.is_none() {
-            let above = container.parent.as_ref().map(|parent| &parent.sandbox);
-            let project = self.projects.find_or_make(above.unwrap_or(&container.sandbox))?;
+        if container.running_parent.is_none() {
+            let outer = container.parent.as_ref().map(|parent| &parent.sandbox);
+            let project = self.projects.find_or_make(outer.unwrap_or(&container.sandbox))?;
             self.containers().entry(id.to_owned()).or_default().project = Some(project);
-            if above.is_none() {
+            if outer.is_none() {
                 return self.set_share(id, &container.share);
             }
-        } else if let Some(project) = self.known(host(container)).project {
+        } else if let Some(project) = self.tracked(host(container)).project {
             projects::join(&container.sandbox, project)?;
         }
         self.limit_sandbox(id)
     }
 
-    /// What a container changes of its images counts, too, if it is on the same file system.
-    fn count_changes(&self, container: &Container) -> io::Result<()> {
-        let Some(project) = self.known(host(container)).project else { return Ok(()) };
+    /// Adds the writable image layers to the project, if they are on the same filesystem.
+    fn assign_changes(&self, container: &Container) -> io::Result<()> {
+        let Some(project) = self.tracked(host(container)).project else { return Ok(()) };
         let changes = image_changes::changes(&self.work_dir, &container.id);
         DirBuilder::new().recursive(true).mode(0o700).create(&changes)?;
         if fs::metadata(&changes)?.dev() != fs::metadata(&self.work_dir)?.dev() {
@@ -149,9 +149,9 @@ impl Xfs {
         projects::join(&changes, project)
     }
 
-    /// So do the files that it has been given beside its directories.
-    fn count_files(&self, container: &Container, spec: &Spec) -> io::Result<()> {
-        let Some(project) = self.known(host(container)).project else { return Ok(()) };
+    /// Adds the container's private files outside its directories to the project.
+    fn assign_files(&self, container: &Container, spec: &Spec) -> io::Result<()> {
+        let Some(project) = self.tracked(host(container)).project else { return Ok(()) };
         for file in spec.file_system.iter().flat_map(|it| &it.own_files) {
             let file = File::open(file)?;
             if file.metadata()?.dev() == fs::metadata(&self.work_dir)?.dev() {
@@ -161,42 +161,42 @@ impl Xfs {
         Ok(())
     }
 
-    fn count_volumes(&self, resources: &[v1::Resource]) -> Result<(), IsolateError> {
+    fn assign_volumes(&self, resources: &[v1::Resource]) -> Result<(), IsolateError> {
         for (directory, quota) in quotas(resources, &self.work_dir) {
-            // Who has a whole disk has its limit.
+            // A MOUNT disk is limited by its size.
             if quota.disk.is_some() && !quota.is_whole_disk() {
-                self.count_volume(&directory, quota.bytes).map_err(failed(&directory))?;
+                self.assign_volume(&directory, quota.bytes).map_err(failed(&directory))?;
             }
         }
         Ok(())
     }
 
-    fn count_volume(&self, directory: &Path, bytes: u64) -> io::Result<()> {
+    fn assign_volume(&self, directory: &Path, bytes: u64) -> io::Result<()> {
         fs::create_dir_all(directory)?;
         let project = self.projects.find_or_make(directory)?;
         projects::limit(directory, project, self.limit(Some(bytes)))
     }
 
-    /// All that the kernel counts for a container.
-    fn counted(&self, container_id: &str) -> Vec<Counted> {
-        let known = self.known(container_id);
-        let mut quotas = quotas(&known.share.resources, &self.work_dir);
+    /// Returns the projects of a container.
+    fn project_directories(&self, container_id: &str) -> Vec<ProjectDirectory> {
+        let tracked = self.tracked(container_id);
+        let mut quotas = quotas(&tracked.share.resources, &self.work_dir);
         let (directory, quota) = (self.work_dir.clone(), quotas.remove(Path::new("")));
-        let sandbox = known.project.map(|project| Counted { directory, project, quota });
+        let sandbox = tracked.project.map(|project| ProjectDirectory { directory, project, quota });
         let volumes = quotas.into_iter().filter(|(_, quota)| !quota.is_whole_disk());
         let volumes = volumes.filter_map(|(directory, quota)| {
             let project = self.projects.find(&directory).ok()??;
-            Some(Counted { directory, project, quota: Some(quota) })
+            Some(ProjectDirectory { directory, project, quota: Some(quota) })
         });
         sandbox.into_iter().chain(volumes).collect()
     }
 
-    /// What there is too much of.
-    fn look(&self, container_id: &str) -> Option<Limitation> {
-        self.counted(container_id).into_iter().find_map(|it| {
+    /// Returns the first quota that is exceeded.
+    fn check_quotas(&self, container_id: &str) -> Option<Limitation> {
+        self.project_directories(container_id).into_iter().find_map(|it| {
             let bytes = projects::used(&it.directory, it.project).ok()?;
             let quota = it.quota.map(|quota| quota.bytes).filter(|bytes| *bytes > 0)?;
-            exceeded(quota, &DiskUsage { bytes, is_whole: true })
+            exceeded(quota, &DiskUsage { bytes, is_complete: true })
         })
     }
 }
@@ -215,20 +215,20 @@ impl Isolator for Xfs {
     }
 
     fn prepare(&self, container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
-        self.count_sandbox(container).map_err(failed(&container.sandbox))?;
+        self.assign_sandbox(container).map_err(failed(&container.sandbox))?;
         if container.has_images() {
-            self.count_changes(container).map_err(failed(&self.work_dir))?;
+            self.assign_changes(container).map_err(failed(&self.work_dir))?;
         }
-        let above = container.parent.iter().flat_map(|parent| &parent.resources);
-        let resources = container.share.resources.iter().chain(above);
-        self.count_volumes(&resources.cloned().collect::<Vec<_>>())
+        let outer = container.parent.iter().flat_map(|parent| &parent.resources);
+        let resources = container.share.resources.iter().chain(outer);
+        self.assign_volumes(&resources.cloned().collect::<Vec<_>>())
     }
 
-    fn fetched(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
+    fn post_fetch(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
         if spec.is_sealed() {
-            self.count_changes(container).map_err(failed(&self.work_dir))?;
+            self.assign_changes(container).map_err(failed(&self.work_dir))?;
         }
-        self.count_files(container, spec).map_err(failed(Path::new("/etc")))
+        self.assign_files(container, spec).map_err(failed(Path::new("/etc")))
     }
 
     fn add_volume(
@@ -237,7 +237,7 @@ impl Isolator for Xfs {
         _: &RunningParent,
         volume: &v1::Resource,
     ) -> Result<(), IsolateError> {
-        self.count_volumes(std::slice::from_ref(volume))
+        self.assign_volumes(std::slice::from_ref(volume))
     }
 
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
@@ -245,10 +245,10 @@ impl Isolator for Xfs {
         let (this, id) = (self.clone(), container_id.to_owned());
         let watched = async move {
             loop {
-                let (looking, id) = (this.clone(), id.clone());
-                // A look that broke is made again.
-                let look = tokio::task::spawn_blocking(move || looking.look(&id));
-                if let Ok(Some(limitation)) = look.await {
+                let (isolator, id) = (this.clone(), id.clone());
+                // A failed check is retried.
+                let check_quotas = tokio::task::spawn_blocking(move || isolator.check_quotas(&id));
+                if let Ok(Some(limitation)) = check_quotas.await {
                     return limitation;
                 }
                 tokio::time::sleep(this.interval).await;
@@ -257,9 +257,9 @@ impl Isolator for Xfs {
         Some(watched.boxed())
     }
 
-    /// It may have filled its headroom between two looks, and failed by that.
-    fn overstepped(&self, container_id: &str) -> Option<Limitation> {
-        self.headroom.and_then(|_| self.look(container_id))
+    /// The container may have filled its headroom and failed between two checks.
+    fn exceeded_limit(&self, container_id: &str) -> Option<Limitation> {
+        self.headroom.and_then(|_| self.check_quotas(container_id))
     }
 
     fn share(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
@@ -272,11 +272,12 @@ impl Isolator for Xfs {
     }
 
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
-        for Counted { directory, project, quota } in self.counted(container_id) {
+        for ProjectDirectory { directory, project, quota } in self.project_directories(container_id)
+        {
             let used = projects::used(&directory, project).ok();
             match quota {
                 Some(quota) if quota.disk.is_some() => {
-                    statistics.disk_statistics.push(quota.told(used));
+                    statistics.disk_statistics.push(quota.to_statistics(used));
                 }
                 quota => {
                     statistics.disk_limit_bytes = quota.map(|quota| quota.bytes);
@@ -284,28 +285,28 @@ impl Isolator for Xfs {
                 }
             }
         }
-        let quotas = quotas(&self.known(container_id).share.resources, &self.work_dir);
+        let quotas = quotas(&self.tracked(container_id).share.resources, &self.work_dir);
         for (directory, quota) in quotas.into_iter().filter(|(_, quota)| quota.is_whole_disk()) {
             let disk = statvfs(&directory).ok();
             let used = disk.map(|it| (it.blocks() - it.blocks_free()) * it.fragment_size());
-            statistics.disk_statistics.push(quota.told(used));
+            statistics.disk_statistics.push(quota.to_statistics(used));
         }
     }
 
-    /// The kernel counts for as long as there are files.
+    /// The project remains in use until its files are deleted.
     fn cleanup(&self, container_id: &str) -> Result<(), IsolateError> {
         self.containers().remove(container_id);
         Ok(())
     }
 }
 
-fn failed(what: &Path) -> impl FnOnce(io::Error) -> IsolateError {
-    let doing = format!("cannot assign an XFS project to {}", what.display());
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> IsolateError {
+    let doing = format!("cannot assign an XFS project to {}", path.display());
     move |source| IsolateError::Io { doing, source }
 }
 
-/// The id of the container that one lives in, or its own.
+/// Returns the parent's id for a nested container, and its own id otherwise.
 fn host(container: &Container) -> &str {
-    let host = container.host.as_ref().and_then(|_| container_id::parent(&container.id));
+    let host = container.running_parent.as_ref().and_then(|_| container_id::parent(&container.id));
     host.unwrap_or(&container.id)
 }

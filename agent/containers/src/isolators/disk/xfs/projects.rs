@@ -18,7 +18,8 @@ use nix::sys::stat::{Mode, SFlag};
 #[derive(Debug)]
 pub(super) struct Projects {
     ids: ProjectIds,
-    /// The id that was given last. Held until a directory has it: only then the kernel counts it.
+    /// The most recently allocated id. Locked until a directory has the id, because only then does the kernel report it
+    /// as used.
     last: Mutex<u32>,
 }
 
@@ -27,23 +28,23 @@ impl Projects {
         Self { ids, last: Mutex::new(0) }
     }
 
-    /// The project of a directory, if it has one of ours.
+    /// Returns the project of a directory, if it is in the agent's range.
     pub(super) fn find(&self, directory: &Path) -> io::Result<Option<u32>> {
         let project = kernel::project_of(&open(directory)?)?;
         Ok(Some(project).filter(|project| self.ids.contains(*project)))
     }
 
-    /// The same; a directory without gets one, together with all that is in it.
+    /// Returns the project of a directory, and assigns a new one recursively if it has none.
     pub(super) fn find_or_make(&self, directory: &Path) -> io::Result<u32> {
         let opened = open(directory)?;
         let project = {
             let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-            // Asked only now: tasks of one executor come at the same time.
+            // Checked under the lock, because tasks of one executor launch concurrently.
             if let Some(project) = self.find(directory)? {
                 return Ok(project);
             }
             let project = self.free(&opened, *last)?;
-            // Who had the id before may have left its limit.
+            // The previous user of the id may have left a limit.
             kernel::limit_blocks(&opened, project, 0)?;
             kernel::set_project(&opened, project, true)?;
             *last = project;
@@ -53,7 +54,7 @@ impl Projects {
         Ok(project)
     }
 
-    /// An id that no file has, the lowest after `last` if there is one.
+    /// Returns an id without files, preferably the lowest after `last`.
     fn free(&self, directory: &File, last: u32) -> io::Result<u32> {
         let from = |id: u32| {
             let mut next = self.ids.from(id);
@@ -73,7 +74,7 @@ impl Projects {
         free.ok_or_else(|| io::Error::other(text()))
     }
 
-    /// Takes the limits away that nobody has any more; how many.
+    /// Clears the limits of unused projects, and returns their number.
     pub(super) fn clear(&self, directory: &Path) -> io::Result<u32> {
         let (opened, mut count) = (open(directory)?, 0);
         let mut next = self.ids.from(0);
@@ -89,17 +90,17 @@ impl Projects {
     }
 }
 
-/// Has a directory, with all that is in it, count for a project on the same file system.
+/// Recursively assigns a directory to a project on the same filesystem.
 pub(super) fn join(directory: &Path, project: u32) -> io::Result<()> {
     kernel::set_project(&open(directory)?, project, true)?;
     let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-    walk::walk(directory, |above, name, stat| {
+    walk::walk(directory, |parent, name, stat| {
         let is_directory = walk::is_directory(stat);
-        // Others take no room, and to open them may do something.
+        // Other file types use no space, and opening them may have side effects.
         if !is_directory && stat.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFREG.bits() {
             return;
         }
-        let opened = openat(above, name, flags, Mode::empty()).map_err(io::Error::from);
+        let opened = openat(parent, name, flags, Mode::empty()).map_err(io::Error::from);
         let joined = opened.and_then(|file| kernel::set_project(&file, project, is_directory));
         if let Err(error) = joined {
             tracing::debug!(directory = %directory.display(), ?name, %error, "cannot add file to XFS project");
@@ -108,27 +109,27 @@ pub(super) fn join(directory: &Path, project: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Bytes that a project has on the file system of a directory.
+/// Returns the bytes that a project uses on the filesystem of `directory`.
 pub(super) fn used(directory: &Path, project: u32) -> io::Result<u64> {
     let quota = kernel::next_quota(&open(directory)?, project)?;
     Ok(quota.filter(|it| it.project == project).map_or(0, |quota| quota.blocks * BLOCK))
 }
 
-/// Has a project get no more than these bytes on the file system of a directory; 0 is no limit.
+/// Sets a project's hard limit on the filesystem of `directory`; 0 is unlimited.
 pub(super) fn limit(directory: &Path, project: u32, bytes: u64) -> io::Result<()> {
     kernel::limit_blocks(&open(directory)?, project, bytes.div_ceil(BLOCK))
 }
 
-/// Says in words what is missing for the kernel to count, and to hold to limits if that `is_enforced`.
+/// Fails unless the filesystem accounts for project quotas, and enforces them if `is_enforced`.
 pub(super) fn check(directory: &Path, is_enforced: bool) -> Result<(), String> {
-    let place = directory.display();
+    let path = directory.display();
     let quotas = open(directory).and_then(|opened| kernel::project_quotas(&opened));
     match quotas {
-        Ok((true, holds)) if holds || !is_enforced => Ok(()),
-        Ok((true, _)) => Err(format!("{place} is mounted with pqnoenforce, not prjquota")),
-        Ok(_) => Err(format!("{place} is not on an XFS filesystem mounted with prjquota")),
+        Ok((true, enforces)) if enforces || !is_enforced => Ok(()),
+        Ok((true, _)) => Err(format!("{path} is mounted with pqnoenforce, not prjquota")),
+        Ok(_) => Err(format!("{path} is not on an XFS filesystem mounted with prjquota")),
         Err(error) => Err(format!(
-            "{place} is not on an XFS filesystem mounted with prjquota, or the kernel lacks XFS \
+            "{path} is not on an XFS filesystem mounted with prjquota, or the kernel lacks XFS \
              quotas or is older than Linux 5.14: {error}"
         )),
     }

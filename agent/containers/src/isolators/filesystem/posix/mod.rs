@@ -35,7 +35,7 @@ pub(crate) struct PersistentVolumes {
     runtime_dir: PathBuf,
     directories: Arc<VolumeDirectories>,
     users: SwitchUser,
-    /// Containers that have volumes to write to.
+    /// The containers with writable volumes.
     writers: Mutex<Writers>,
 }
 
@@ -50,26 +50,26 @@ impl PersistentVolumes {
         }
     }
 
-    /// A panic elsewhere leaves the map whole: every change to it is one call.
+    /// Locks the map. Poisoning is harmless, because every change is a single call.
     fn writers(&self) -> MutexGuard<'_, Writers> {
         self.writers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn shown(&self, resource: &v1::Resource) -> Option<MountedVolume> {
+    fn mounted(&self, resource: &v1::Resource) -> Option<MountedVolume> {
         let info = resource.disk.as_ref()?.volume.as_ref()?;
         let directory = Volume::of(resource)?.directory(&self.work_dir);
         let (inside, is_read_only) = (info.container_path.clone(), info.mode() == Mode::Ro);
         Some(MountedVolume { directory, inside, is_read_only })
     }
 
-    /// The directories of those among resources that are written to.
+    /// Returns the directories of the writable volumes among `resources`.
     fn writable(&self, resources: &[v1::Resource]) -> BTreeSet<PathBuf> {
-        let shown = resources.iter().filter_map(|resource| self.shown(resource));
-        shown.filter(|it| !it.is_read_only).map(|it| it.directory).collect()
+        let mounted = resources.iter().filter_map(|resource| self.mounted(resource));
+        mounted.filter(|it| !it.is_read_only).map(|it| it.directory).collect()
     }
 
-    /// Has a resource, if it is a volume, appear in a sandbox for processes of `owner`.
-    fn show(
+    /// Exposes a resource in a sandbox for processes of `owner`, if it is a persistent volume.
+    fn expose(
         &self,
         container: &Container,
         sandbox: &Path,
@@ -82,13 +82,14 @@ impl PersistentVolumes {
         let Some(info) = info else { return Ok(()) };
         let failed = cannot_use(&volume);
         let (directory, opened) = self.directories.find(&volume).map_err(failed)?;
-        // Nobody is to take it from those who write.
+        // The owner changes only if no other container writes to the volume.
         if info.mode() == Mode::Rw && self.writers().add(&container.id, &directory) {
-            sandbox::give(&opened, owner).map_err(failed)?;
+            sandbox::set_owner(&opened, owner).map_err(failed)?;
         }
-        spec.volumes.extend(self.shown(resource).zip(inode(&opened)));
-        let place = MountTarget::new(sandbox, &info.container_path, info.mode());
-        MountTarget { is_agents: sandbox != container.sandbox, ..place }.link(&directory, spec)
+        spec.volumes.extend(self.mounted(resource).zip(inode(&opened)));
+        let target = MountTarget::new(sandbox, &info.container_path, info.mode());
+        MountTarget { is_executor_sandbox: sandbox != container.sandbox, ..target }
+            .link(&directory, spec)
     }
 }
 
@@ -104,11 +105,11 @@ impl Isolator for PersistentVolumes {
         "filesystem/posix"
     }
 
-    fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
-        let above = container.parent.iter().flat_map(|parent| &parent.resources);
-        let volumes = container.share.resources.iter().chain(above).filter_map(Volume::of);
-        let elsewhere = volumes.filter(|volume| !volume.disk.is_work_dirs());
-        let reached = elsewhere.map(|volume| Arc::clone(&self.directories).reach(volume));
+    fn wait_until_ready(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
+        let outer = container.parent.iter().flat_map(|parent| &parent.resources);
+        let volumes = container.share.resources.iter().chain(outer).filter_map(Volume::of);
+        let on_other_disks = volumes.filter(|volume| !volume.disk.is_work_dirs());
+        let reached = on_other_disks.map(|volume| Arc::clone(&self.directories).reach(volume));
         Some(join_all(reached.collect::<Vec<_>>()).map(drop).boxed())
     }
 
@@ -117,7 +118,7 @@ impl Isolator for PersistentVolumes {
         let owner = spec.user.clone();
         let mut resources = share.resources.iter();
         resources.try_for_each(|resource| {
-            self.show(container, sandbox, owner.as_ref(), resource, spec)
+            self.expose(container, sandbox, owner.as_ref(), resource, spec)
         })?;
         let Some(ParentExecutor { sandbox, user, resources, .. }) = parent else { return Ok(()) };
         if !resources.iter().any(|resource| Volume::of(resource).is_some()) {
@@ -125,8 +126,9 @@ impl Isolator for PersistentVolumes {
         }
         let owner = self.users.credentials(user)?;
         let mut resources = resources.iter();
-        resources
-            .try_for_each(|resource| self.show(container, sandbox, owner.as_ref(), resource, spec))
+        resources.try_for_each(|resource| {
+            self.expose(container, sandbox, owner.as_ref(), resource, spec)
+        })
     }
 
     fn adopt(&self, container: &Container) {
@@ -137,16 +139,16 @@ impl Isolator for PersistentVolumes {
         }
     }
 
-    /// The next task may have the volume of one that has ended before [`Self::take_volumes`] is done.
+    /// The next task may get a terminated task's volume before [`Self::detach_volumes`] has finished.
     fn update(&self, container_id: &str, share: &Allocation) -> Result<(), IsolateError> {
         let own = self.writable(&share.resources);
         self.writers().update(container_id, own);
         Ok(())
     }
 
-    fn take_volumes(&self, container_id: &str, host: &RunningParent) -> Result<(), IsolateError> {
+    fn detach_volumes(&self, container_id: &str, host: &RunningParent) -> Result<(), IsolateError> {
         let doing = "cannot detach volumes from the executor".to_owned();
-        self.take_others(container_id, host).map_err(|source| IsolateError::Io { doing, source })
+        self.detach_unused(container_id, host).map_err(|source| IsolateError::Io { doing, source })
     }
 
     fn add_volume(
@@ -189,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_are_on_the_disk_that_they_are_made_of() {
+    fn volumes_are_stored_on_their_source_disk() {
         let check = |source: &str, expected: &str| {
             let mut resource = volume("a", "v");
             let source = serde_json::from_str(source).expect("a source");
@@ -203,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_lead_elsewhere_are_no_volumes() {
+    fn ids_and_roles_that_escape_are_rejected() {
         check("a", "..", None);
         check("a/../b", "v", None);
         check("a", "v/w", None);

@@ -3,36 +3,37 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// By the ids of containers.
+/// By container id.
 #[derive(Debug, Default)]
 pub(super) struct Writers(BTreeMap<String, Writer>);
 
 #[derive(Debug, Default)]
 struct Writer {
-    /// Those among its resources, as they were when these changed last.
+    /// The writable volumes among its resources at the last update.
     own: BTreeSet<PathBuf>,
-    /// Those that it has got. A default executor gets none: it has no process.
-    got: BTreeSet<PathBuf>,
+    /// The volumes attached to it. A default executor has none, because it has no process.
+    attached: BTreeSet<PathBuf>,
 }
 
 impl Writers {
-    /// Notes that a container gets a volume. Whether it is alone with that.
+    /// Records that a volume is attached to a container, and returns whether it is the only writer.
     pub(super) fn add(&mut self, container_id: &str, directory: &Path) -> bool {
-        self.0.entry(container_id.to_owned()).or_default().got.insert(directory.to_owned());
-        !self.0.iter().any(|(id, writer)| id != container_id && writer.got.contains(directory))
+        self.0.entry(container_id.to_owned()).or_default().attached.insert(directory.to_owned());
+        !self.0.iter().any(|(id, writer)| id != container_id && writer.attached.contains(directory))
     }
 
-    /// The same for one that runs, unless the task that has brought the volume has ended meanwhile.
+    /// Like [`Self::add`] for a running container, unless the volume's task has terminated meanwhile.
     pub(super) fn add_if_own(&mut self, container_id: &str, directory: &Path) -> bool {
         let is_own = self.0.get(container_id).is_some_and(|writer| writer.own.contains(directory));
         is_own && self.add(container_id, directory)
     }
 
-    /// These are a container's now, and no others.
+    /// Replaces the container's set of writable volumes.
     pub(super) fn update(&mut self, container_id: &str, own: BTreeSet<PathBuf>) {
         let before = self.0.remove(container_id).unwrap_or_default();
         if !own.is_empty() {
-            self.0.insert(container_id.to_owned(), Writer { got: &before.got & &own, own });
+            self.0
+                .insert(container_id.to_owned(), Writer { attached: &before.attached & &own, own });
         }
     }
 }
@@ -41,7 +42,7 @@ impl Writers {
 mod tests {
     use super::*;
 
-    /// Whether `b` is alone with the volume `v` after these have happened to `a`.
+    /// Checks whether `b` is the only writer of volume `v` after these steps of `a`.
     fn check(steps: &[&str], expected: bool) {
         let (mut writers, volume) = (Writers::default(), Path::new("v"));
         for step in steps {
@@ -55,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_is_who_has_got_a_volume_that_is_still_his() {
+    fn a_writer_has_the_volume_attached_and_allocated() {
         check(&["wants"], true);
         check(&["wants", "gets"], false);
         check(&["wants", "gets", "wants"], false);

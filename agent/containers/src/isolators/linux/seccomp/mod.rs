@@ -18,21 +18,21 @@ use self::profile::Profile;
 use crate::container::Container;
 use crate::isolators::Isolator;
 
-/// For containers that name no profile, if the operator names none either.
+/// The profile that applies if neither the container nor the operator names one.
 const DEFAULT: &[u8] = include_bytes!("default.json");
 /// Capability sets for which the compiled default profile is cached.
 const CACHED_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Seccomp {
-    /// Where the profiles are that containers and operators name.
+    /// The directory of named profiles.
     directory: Option<PathBuf>,
     default: Profile,
     compiled: Mutex<HashMap<u64, Vec<Filter>>>,
 }
 
 impl Seccomp {
-    /// Errors say in words what is missing or wrong.
+    /// Fails if the kernel lacks seccomp or the default profile is invalid.
     pub(crate) fn new(flags: &LinuxFlags) -> Result<Self, String> {
         if !fs::exists("/proc/sys/kernel/seccomp").unwrap_or(false) {
             return Err("the kernel does not support seccomp filters".to_owned());
@@ -65,8 +65,8 @@ impl Isolator for Seccomp {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        let asked = container.linux().and_then(|linux| linux.seccomp.as_ref());
-        spec.seccomp_profile = match asked {
+        let requested = container.linux().and_then(|linux| linux.seccomp.as_ref());
+        spec.seccomp_profile = match requested {
             None => None,
             Some(SeccompInfo { profile_name: None, unconfined: Some(true) }) => return Ok(()),
             Some(SeccompInfo { profile_name: Some(name), unconfined: None | Some(false) }) => {
@@ -80,13 +80,13 @@ impl Isolator for Seccomp {
         self.filter(spec)
     }
 
-    fn admit(&self, spec: &mut Spec) -> Result<(), IsolateError> {
+    fn prepare_joined(&self, spec: &mut Spec) -> Result<(), IsolateError> {
         if spec.seccomp.is_empty() { Ok(()) } else { self.filter(spec) }
     }
 }
 
 impl Seccomp {
-    /// Makes the filters of a profile for who has the rights in `spec`.
+    /// Compiles the profile for the user and capabilities in `spec`.
     fn filter(&self, spec: &mut Spec) -> Result<(), IsolateError> {
         let held = match &spec.capabilities {
             Some(capabilities) if spec.docker.is_some() => capabilities.bounding,
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn profiles_are_in_their_directory() {
+    fn profiles_are_confined_to_their_directory() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::write(directory.path().join("open"), r#"{"defaultAction":"SCMP_ACT_ALLOW"}"#)
             .expect("written");

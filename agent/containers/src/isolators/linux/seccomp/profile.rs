@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::abi::{self, Abi};
 
-/// A profile as it is written.
+/// A profile in Docker's JSON format.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Profile {
@@ -37,15 +37,15 @@ struct ArchMapping {
 struct Rule {
     #[serde(default)]
     names: Vec<String>,
-    /// The old way to name one.
+    /// The legacy field for a single call.
     name: Option<String>,
     action: Action,
     errno_ret: Option<u32>,
     args: Option<Vec<Argument>>,
     #[serde(default)]
-    includes: Circumstances,
+    includes: Selector,
     #[serde(default)]
-    excludes: Circumstances,
+    excludes: Selector,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -64,7 +64,7 @@ enum Action {
     Log,
 }
 
-/// What one argument of a call must be for a rule to be about that call.
+/// A condition on one argument of a system call.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Argument {
@@ -93,17 +93,17 @@ enum Operator {
     MaskedEq,
 }
 
-/// Where a rule counts, or does not.
+/// The conditions under which a rule is included or excluded.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Circumstances {
+struct Selector {
     caps: Vec<String>,
     arches: Vec<String>,
-    /// `4.8`
+    /// A version such as `4.8`.
     min_kernel: Option<String>,
 }
 
-/// Calls by their numbers, each with the conditions of which one must hold; without any it always is meant.
+/// System call numbers, each with alternative conditions. A call without conditions always matches.
 #[derive(Debug, Default)]
 struct Calls(BTreeMap<i64, Vec<SeccompRule>>);
 
@@ -112,7 +112,7 @@ impl Profile {
         serde_json::from_slice(text).map_err(|error| error.to_string())
     }
 
-    /// Makes filters for a container that holds these capabilities.
+    /// Compiles the filters for a container that holds these capabilities.
     pub(super) fn compile(&self, held: u64) -> Result<Vec<Filter>, String> {
         let mapped =
             self.arch_map.iter().flatten().flat_map(|it| it.sub_architectures.iter().flatten());
@@ -129,13 +129,13 @@ impl Profile {
         let default = self.default_action.seccomp(self.default_errno_ret);
         let mut named = Calls::default();
         let mut by_action: Vec<(SeccompAction, Calls)> = Vec::new();
-        for rule in self.syscalls.iter().flatten().filter(|rule| rule.counts(held)) {
+        for rule in self.syscalls.iter().flatten().filter(|rule| rule.applies(held)) {
             let action = rule.action.seccomp(rule.errno_ret);
             if action == default {
                 continue;
             }
             let conditions = rule.conditions(abi)?;
-            // Names that this machine does not have are of other machines.
+            // Unknown names belong to other architectures.
             let numbers = rule.names.iter().chain(&rule.name);
             let mut calls =
                 (action != SeccompAction::Allow).then(|| group(&mut by_action, &action));
@@ -158,8 +158,8 @@ impl Profile {
 }
 
 fn group<'a>(groups: &'a mut Vec<(SeccompAction, Calls)>, action: &SeccompAction) -> &'a mut Calls {
-    let known = groups.iter().position(|(known, _)| known == action);
-    let index = known.unwrap_or_else(|| {
+    let existing = groups.iter().position(|(existing, _)| existing == action);
+    let index = existing.unwrap_or_else(|| {
         groups.push((action.clone(), Calls::default()));
         groups.len() - 1
     });
@@ -180,15 +180,15 @@ impl Calls {
 
     fn compile(self, others: SeccompAction, these: SeccompAction) -> Result<BpfProgram, String> {
         let compile = || {
-            let machine = std::env::consts::ARCH.try_into()?;
-            BpfProgram::try_from(SeccompFilter::new(self.0, others, these, machine)?)
+            let architecture = std::env::consts::ARCH.try_into()?;
+            BpfProgram::try_from(SeccompFilter::new(self.0, others, these, architecture)?)
         };
         compile().map_err(|error| error.to_string())
     }
 }
 
 impl Action {
-    /// `errno` is what a call that fails by it says; EPERM if nothing is.
+    /// Converts the action. `errno` defaults to `EPERM`.
     fn seccomp(self, errno: Option<u32>) -> SeccompAction {
         match self {
             Self::Allow => SeccompAction::Allow,
@@ -202,15 +202,15 @@ impl Action {
 }
 
 impl Rule {
-    fn counts(&self, held: u64) -> bool {
+    fn applies(&self, held: u64) -> bool {
         let held: Vec<String> = members(held).iter().map(ToString::to_string).collect();
         let has = |name: &String| held.contains(name);
-        let Circumstances { caps, arches, min_kernel } = &self.includes;
+        let Selector { caps, arches, min_kernel } = &self.includes;
         caps.iter().all(has)
             && !self.excludes.caps.iter().any(has)
-            && (arches.is_empty() || arches.iter().any(|name| is_this_machine(name)))
-            && !self.excludes.arches.iter().any(|name| is_this_machine(name))
-            && min_kernel.as_deref().is_none_or(|least| kernel() >= version(least))
+            && (arches.is_empty() || arches.iter().any(|name| is_host_architecture(name)))
+            && !self.excludes.arches.iter().any(|name| is_host_architecture(name))
+            && min_kernel.as_deref().is_none_or(|min| kernel() >= version(min))
     }
 
     fn conditions(&self, abi: Abi) -> Result<Vec<SeccompRule>, String> {
@@ -240,7 +240,7 @@ impl Argument {
             Operator::Eq => (SeccompCmpOp::Eq, self.value),
             Operator::Ge => (SeccompCmpOp::Ge, self.value),
             Operator::Gt => (SeccompCmpOp::Gt, self.value),
-            // the first value is the mask
+            // The first value is the mask.
             Operator::MaskedEq => (SeccompCmpOp::MaskedEq(self.value), self.value_two),
         };
         SeccompCondition::new(self.index, abi.argument_length(), operator, value)
@@ -248,8 +248,8 @@ impl Argument {
     }
 }
 
-/// Whether a machine is of this kind, as Docker calls kinds.
-fn is_this_machine(name: &str) -> bool {
+/// Returns whether `name` is Docker's name for the host's architecture.
+fn is_host_architecture(name: &str) -> bool {
     let ours = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -262,7 +262,7 @@ fn kernel() -> (u32, u32) {
     nix::sys::utsname::uname().map_or((0, 0), |name| version(&name.release().to_string_lossy()))
 }
 
-/// The first two numbers of a kernel's version.
+/// Parses the major and minor number of a kernel version.
 fn version(text: &str) -> (u32, u32) {
     let mut numbers = text.split(|character: char| !character.is_ascii_digit());
     let mut next = || numbers.next().and_then(|number| number.parse().ok()).unwrap_or(0);
@@ -273,7 +273,7 @@ fn version(text: &str) -> (u32, u32) {
 mod tests {
     use super::*;
 
-    /// How many filters a profile becomes.
+    /// Checks the number of filters that a profile compiles to.
     fn check(profile: &str, held: u64, expected: Result<usize, &str>) {
         let compiled = Profile::parse(profile.as_bytes()).and_then(|profile| profile.compile(held));
         match (compiled.map(|filters| filters.len()), expected) {
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thing_that_is_done_is_a_filter() {
+    fn each_action_becomes_a_filter() {
         let rule = |names: &str, action: &str| {
             format!(r#"{{"names":[{names}],"action":"SCMP_ACT_{action}","args":null}}"#)
         };
@@ -302,11 +302,11 @@ mod tests {
     }
 
     #[test]
-    fn rules_count_where_they_say() {
-        let profile = |circumstances: &str| {
+    fn includes_and_excludes_select_rules() {
+        let profile = |selector: &str| {
             format!(
                 r#"{{"defaultAction":"SCMP_ACT_ALLOW",
-                "syscalls":[{{"name":"mount","action":"SCMP_ACT_ERRNO",{circumstances}}}]}}"#
+                "syscalls":[{{"name":"mount","action":"SCMP_ACT_ERRNO",{selector}}}]}}"#
             )
         };
         let sys_admin = 1 << 21;
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_always_counts_needs_no_conditions() {
+    fn an_unconditional_rule_overrides_conditions() {
         let condition =
             SeccompCondition::new(0, Abi::Native.argument_length(), SeccompCmpOp::Eq, 1)
                 .expect("one");

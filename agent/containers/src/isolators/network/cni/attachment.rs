@@ -19,39 +19,39 @@ use crate::isolators::network::kernel::links::Links;
 /// The built-in plugin that brings up `lo`.
 pub(super) const LOOPBACK_PLUGIN: &str = "mesolith-loopback";
 
-/// All that it takes to undo what plugins did, whatever has become of their network's description.
+/// Everything needed to detach an interface, even if the network's configuration has changed since.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Attachment {
     pub(super) network: Network,
     /// Name of the interface in the container.
     pub(super) interface: String,
-    /// What plugins are told of this container: its ports and labels.
+    /// The container's port mappings and labels, as passed to plugins.
     pub(super) runtime: Value,
     pub(super) labels: Value,
-    /// What the last plugin said; null as long as none has.
+    /// The result of the last plugin, or null before the first.
     pub(super) result: Value,
     #[serde(default)]
     pub(super) mapped: Mapped,
 }
 
-/// Which of the ports that a container has asked for lead to it.
+/// Which of the requested ports are currently mapped.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) enum Mapped {
     #[default]
     All,
     Only(Ports),
-    /// Plugins have begun to change that: it may be any of these.
+    /// An update is in progress, and any of these may be mapped.
     Changing(Ports),
 }
 
-/// Where plugins are, and for whom they work.
+/// The plugin directories and the container that plugins are called for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Site<'a> {
+pub(super) struct PluginContext<'a> {
     pub(super) plugins: &'a [PathBuf],
     pub(super) container_id: &'a str,
-    /// The file that stands for the container's network namespace.
+    /// Path of the container's network namespace.
     pub(super) namespace: &'a Path,
-    /// Locked for as long as plugins work for the container.
+    /// Locked while plugins run for the container.
     pub(super) lock: &'a File,
 }
 
@@ -63,15 +63,15 @@ impl Attachment {
         })
     }
 
-    /// The ports of the machine that were to be mapped.
-    pub(super) fn asked(&self) -> Ports {
+    /// Returns the requested host ports.
+    pub(super) fn requested(&self) -> Ports {
         self.mappings().map(|(port, _)| port).collect()
     }
 
-    /// Those of them that may be so now.
+    /// Returns the host ports that may currently be mapped.
     pub(super) fn ports(&self) -> Ports {
         match &self.mapped {
-            Mapped::All => self.asked(),
+            Mapped::All => self.requested(),
             Mapped::Only(ports) | Mapped::Changing(ports) => ports.clone(),
         }
     }
@@ -80,39 +80,39 @@ impl Attachment {
         matches!(self.mapped, Mapped::Changing(_))
     }
 
-    /// Whether it has mappings that can be undone alone. The first plugin would take the interface away with them.
+    /// Returns whether its mappings can be removed separately. The first plugin would delete the interface with them.
     pub(super) fn can_remap(&self) -> bool {
         self.mappings().next().is_some() && !self.network.plugins.first().is_some_and(maps_ports)
     }
 
-    /// The same with no other plugins than those that map ports.
+    /// Returns a copy with only the port mapping plugins.
     fn mappers(&self) -> Self {
         let mut mappers = self.clone();
         mappers.network.plugins.retain(maps_ports);
         mappers
     }
 
-    /// Undoes all of its mappings: plugins know no other way to undo one. Nothing reaches it any more by those that are `going`.
-    pub(super) fn unmap(&self, site: Site<'_>, going: &Ports) -> Result<(), String> {
-        self.mappers().remove(site).map_err(|error| error.message)?;
-        let ports = going.iter().filter(|(_, protocol)| protocol != "tcp");
+    /// Removes all mappings, because plugins cannot remove one, and flushes the flows of the `removed` ports.
+    pub(super) fn unmap(&self, context: PluginContext<'_>, removed: &Ports) -> Result<(), String> {
+        self.mappers().remove(context).map_err(|error| error.message)?;
+        let ports = removed.iter().filter(|(_, protocol)| protocol != "tcp");
         let ports: Vec<_> = ports.map(|(port, _)| (u64::from(*port), u64::from(*port))).collect();
         conntrack::flush_forwarded(&ports, &self.addresses());
         Ok(())
     }
 
-    /// Makes some of its mappings again.
-    pub(super) fn map(&self, site: Site<'_>, ports: &Ports) -> Result<(), String> {
+    /// Maps a subset of the requested ports again.
+    pub(super) fn map(&self, context: PluginContext<'_>, ports: &Ports) -> Result<(), String> {
         let mut mappers = self.mappers();
-        let wanted = self.mappings().filter(|(port, _)| ports.contains(port));
-        mappers.runtime["portMappings"] = wanted.map(|(_, mapping)| mapping.clone()).collect();
-        mappers.add(site)
+        let selected = self.mappings().filter(|(port, _)| ports.contains(port));
+        mappers.runtime["portMappings"] = selected.map(|(_, mapping)| mapping.clone()).collect();
+        mappers.add(context)
     }
 
-    pub(super) fn add(&mut self, site: Site<'_>) -> Result<(), String> {
+    pub(super) fn add(&mut self, context: PluginContext<'_>) -> Result<(), String> {
         for plugin in self.network.plugins.clone() {
-            let said = self.call("ADD", &plugin, site).map_err(|error| error.message)?;
-            self.result = serde_json::from_slice(&said).map_err(|error| {
+            let output = self.call("ADD", &plugin, context).map_err(|error| error.message)?;
+            self.result = serde_json::from_slice(&output).map_err(|error| {
                 format!("CNI plugin {} returned invalid JSON: {error}", plugin["type"])
             })?;
         }
@@ -120,9 +120,9 @@ impl Attachment {
     }
 
     /// Calls DEL on every plugin. A transient error takes precedence over others.
-    pub(super) fn remove(&self, site: Site<'_>) -> Result<(), PluginError> {
+    pub(super) fn remove(&self, context: PluginContext<'_>) -> Result<(), PluginError> {
         let plugins = self.network.plugins.iter().rev();
-        let errors = plugins.filter_map(|plugin| self.call("DEL", plugin, site).err());
+        let errors = plugins.filter_map(|plugin| self.call("DEL", plugin, context).err());
         errors.min_by_key(|error| !error.is_transient).map_or(Ok(()), Err)
     }
 
@@ -138,8 +138,14 @@ impl Attachment {
         entries.iter().find_map(|entry| entry["gateway"].as_str()?.parse().ok())
     }
 
-    fn call(&self, command: &str, plugin: &Value, site: Site<'_>) -> Result<Vec<u8>, PluginError> {
-        let (name, config) = (plugin["type"].as_str().unwrap_or_default(), self.told(plugin));
+    fn call(
+        &self,
+        command: &str,
+        plugin: &Value,
+        context: PluginContext<'_>,
+    ) -> Result<Vec<u8>, PluginError> {
+        let (name, config) =
+            (plugin["type"].as_str().unwrap_or_default(), self.plugin_config(plugin));
         let named = |error: PluginError| PluginError {
             message: format!(
                 "CNI plugin '{name}' of network '{}' {}",
@@ -147,64 +153,75 @@ impl Attachment {
             ),
             ..error
         };
-        let owner = format!("{} {}", site.namespace.display(), self.interface);
+        let owner = format!("{} {}", context.namespace.display(), self.interface);
         let unchanged = |()| self.result.clone();
         let result = match (name, command) {
             (LOOPBACK_PLUGIN, _) => {
-                Links::of(site.namespace).and_then(|it| it.set_up("lo")).map(unchanged)
+                Links::of(context.namespace).and_then(|it| it.set_up("lo")).map(unchanged)
             }
-            (bridge::PLUGIN, "ADD") => bridge::add(&config, site.namespace, &self.interface),
-            (bridge::PLUGIN, _) => bridge::delete(site.namespace, &self.interface).map(unchanged),
+            (bridge::PLUGIN, "ADD") => bridge::add(&config, context.namespace, &self.interface),
+            (bridge::PLUGIN, _) => {
+                bridge::delete(context.namespace, &self.interface).map(unchanged)
+            }
             (port_mapper::PLUGIN, "ADD") => {
                 port_mapper::add(&config, &owner, &self.addresses()).map(unchanged)
             }
             (port_mapper::PLUGIN, _) => port_mapper::delete(&config, &owner).map(unchanged),
             _ => {
-                return plugin::run(self.command_line(command, name, site)?, &config, site.lock)
-                    .map_err(named);
+                return plugin::run(
+                    self.command_line(command, name, context)?,
+                    &config,
+                    context.lock,
+                )
+                .map_err(named);
             }
         };
         result.map(|result| result.to_string().into_bytes()).map_err(|error| named(error.into()))
     }
 
-    fn command_line(&self, command: &str, name: &str, site: Site<'_>) -> Result<Command, String> {
-        let known = site.plugins.iter().map(|directory| directory.join(name));
-        let Some(program) = known.into_iter().find(|program| program.exists()) else {
+    fn command_line(
+        &self,
+        command: &str,
+        name: &str,
+        context: PluginContext<'_>,
+    ) -> Result<Command, String> {
+        let candidates = context.plugins.iter().map(|directory| directory.join(name));
+        let Some(program) = candidates.into_iter().find(|program| program.exists()) else {
             return Err(format!("cannot find CNI plugin '{name}' in --network-cni-plugins-dir"));
         };
-        let path = std::env::join_paths(site.plugins).map_err(|error| error.to_string())?;
+        let path = std::env::join_paths(context.plugins).map_err(|error| error.to_string())?;
         let mut command_line = Command::new(program);
         command_line
             .env("CNI_COMMAND", command)
-            .env("CNI_CONTAINERID", site.container_id)
+            .env("CNI_CONTAINERID", context.container_id)
             .env("CNI_IFNAME", &self.interface)
             .env("CNI_PATH", path);
-        // After a reboot it is an empty file, and plugins free what is left without it.
-        if command == "ADD" || namespaces::is_kept(site.namespace) {
-            command_line.env("CNI_NETNS", site.namespace);
+        // After a reboot it is an empty file, and plugins release the remaining resources without it.
+        if command == "ADD" || namespaces::is_persisted(context.namespace) {
+            command_line.env("CNI_NETNS", context.namespace);
         }
         Ok(command_line)
     }
 
-    /// What one plugin gets to read.
-    fn told(&self, plugin: &Value) -> Value {
-        let mut told = plugin.clone();
-        told["name"] = json!(self.network.name);
-        told["cniVersion"] = json!(self.network.version);
+    /// Builds the configuration that one plugin receives.
+    fn plugin_config(&self, plugin: &Value) -> Value {
+        let mut plugin_config = plugin.clone();
+        plugin_config["name"] = json!(self.network.name);
+        plugin_config["cniVersion"] = json!(self.network.version);
         if maps_ports(plugin) {
-            told["runtimeConfig"] = self.runtime.clone();
+            plugin_config["runtimeConfig"] = self.runtime.clone();
         }
-        told["args"]["org.apache.mesos"] = json!({ "network_info": self.labels });
-        // where plugins look for the addresses that are asked for (CONVENTIONS.md of the Container Network Interface)
-        let asked = self.labels["ip_addresses"].as_array().into_iter().flatten();
-        let asked: Vec<_> = asked.filter_map(|it| it["ip_address"].as_str()).collect();
-        if !asked.is_empty() {
-            told["args"]["cni"]["ips"] = json!(asked);
+        plugin_config["args"]["org.apache.mesos"] = json!({ "network_info": self.labels });
+        // Plugins read requested addresses here (CONVENTIONS.md of the CNI specification).
+        let requested = self.labels["ip_addresses"].as_array().into_iter().flatten();
+        let requested: Vec<_> = requested.filter_map(|it| it["ip_address"].as_str()).collect();
+        if !requested.is_empty() {
+            plugin_config["args"]["cni"]["ips"] = json!(requested);
         }
         if !self.result.is_null() {
-            told["prevResult"] = self.result.clone();
+            plugin_config["prevResult"] = self.result.clone();
         }
-        told
+        plugin_config
     }
 }
 
@@ -212,10 +229,10 @@ impl Attachment {
 mod tests {
     use super::*;
 
-    /// Adds a container to a network whose one plugin is this script.
+    /// Attaches a container to a network whose only plugin is this script.
     fn add(script: &str) -> Result<Attachment, String> {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        // Written by another process: what this one has open others may inherit, and then it cannot be run.
+        // Another process writes it: a descriptor of this one could be inherited, and `exec` would fail with `ETXTBSY`.
         let write = r#"printf '#!/bin/sh\n%s\n' "$1" > "$0" && chmod 755 "$0""#;
         let program = directory.path().join("test");
         let written = Command::new("sh").arg("-c").arg(write).arg(&program).arg(script).status();
@@ -230,32 +247,37 @@ mod tests {
         let plugins = [directory.path().to_owned()];
         let namespace = Path::new("/proc/self/ns/net");
         let lock = File::create_new(directory.path().join("lock")).expect("a file");
-        attachment.add(Site { plugins: &plugins, container_id: "c", namespace, lock: &lock })?;
+        attachment.add(PluginContext {
+            plugins: &plugins,
+            container_id: "c",
+            namespace,
+            lock: &lock,
+        })?;
         Ok(attachment)
     }
 
     #[test]
-    fn plugins_are_told_and_say_the_addresses() {
+    fn plugins_receive_the_config_and_return_addresses() {
         let script = r#"cat > /dev/null; [ "$CNI_COMMAND $CNI_CONTAINERID $CNI_IFNAME" = "ADD c eth0" ] &&
             echo '{"ips":[{"address":"10.1.2.3/24"},{"address":"fd00::1/64"},{"address":"x"}]}'"#;
         let addresses = add(script).expect("added").addresses();
         let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         assert_eq!(addresses, ["10.1.2.3", "fd00::1"]);
-        let attachment = add("cat").expect("it says what it was told");
-        let told = [&attachment.result["name"], &attachment.result["cniVersion"]];
-        assert_eq!(told, [&json!("n"), &json!("0.4.0")]);
+        let attachment = add("cat").expect("the plugin echoes its config");
+        let plugin_config = [&attachment.result["name"], &attachment.result["cniVersion"]];
+        assert_eq!(plugin_config, [&json!("n"), &json!("0.4.0")]);
         assert_eq!(attachment.result["runtimeConfig"], attachment.runtime);
         let info = &attachment.result["args"]["org.apache.mesos"]["network_info"];
         assert_eq!(*info, json!({ "groups": ["g"] }));
     }
 
     #[test]
-    fn what_a_plugin_leaves_running_is_not_waited_for() {
+    fn a_plugins_background_processes_are_not_awaited() {
         add(r#"(while [ -e "$0" ]; do sleep 0.1; done) & echo {}"#).expect("added");
     }
 
     #[test]
-    fn why_a_plugin_fails_is_told() {
+    fn plugin_errors_include_the_cause() {
         let error = add(r#"echo '{"msg":"no more addresses"}'; exit 1"#).expect_err("failed");
         assert_eq!(error, "CNI plugin 'test' of network 'n' failed: no more addresses");
         let error =

@@ -68,7 +68,11 @@ pub(super) fn add(config: &Value, namespace: &Path, interface: &str) -> io::Resu
 
 /// Disconnects a namespace, which frees its address.
 pub(super) fn delete(namespace: &Path, interface: &str) -> io::Result<()> {
-    if namespaces::is_kept(namespace) { Links::of(namespace)?.delete(interface) } else { Ok(()) }
+    if namespaces::is_persisted(namespace) {
+        Links::of(namespace)?.delete(interface)
+    } else {
+        Ok(())
+    }
 }
 
 /// Creates or repairs the bridge and its rules, and returns its address.

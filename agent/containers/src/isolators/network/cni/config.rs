@@ -11,7 +11,7 @@ use super::port_mapper;
 /// The supported specification versions, newest first.
 const VERSIONS: [&str; 7] = ["1.1.0", "1.0.0", "0.4.0", "0.3.1", "0.3.0", "0.2.0", "0.1.0"];
 
-/// One network: what its plugins are told, in the order in which they make it.
+/// A network: the configurations of its plugins, in call order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Network {
     pub(super) name: String,
@@ -25,7 +25,7 @@ fn first_version() -> String {
 }
 
 impl Network {
-    /// Looks for a network by its name.
+    /// Finds a network by name.
     pub(super) fn find(directory: &Path, name: &str) -> Result<Self, String> {
         let mut broken = String::new();
         for (path, network) in Self::all(directory)? {
@@ -52,7 +52,7 @@ impl Network {
         })
     }
 
-    /// What the files of a directory describe, in the order of their names.
+    /// Parses the files of a directory in name order.
     pub(super) fn all(
         directory: &Path,
     ) -> Result<impl Iterator<Item = (PathBuf, Result<Self, String>)>, String> {
@@ -72,25 +72,26 @@ impl Network {
         }))
     }
 
-    /// One plugin is described by itself, several in a list.
+    /// Parses a single plugin configuration or a configuration list.
     fn parse(text: &[u8]) -> Result<Self, String> {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let mut whole: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-        if whole.is_object() && whole.get("plugins").is_none() {
-            let plugins = json!([whole]);
-            whole["plugins"] = plugins;
+        let mut config: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
+        if config.is_object() && config.get("plugins").is_none() {
+            let plugins = json!([config]);
+            config["plugins"] = plugins;
         }
         let listed =
-            whole["cniVersions"].as_array().into_iter().flatten().chain(whole.get("cniVersion"));
+            config["cniVersions"].as_array().into_iter().flatten().chain(config.get("cniVersion"));
         let newest = VERSIONS.into_iter().find(|version| listed.clone().any(|it| it == version));
-        if let Some(version) = whole["delegate"]["cniVersion"]
+        if let Some(version) = config["delegate"]["cniVersion"]
             .as_str()
-            .filter(|_| whole["type"] == port_mapper::MESOS_PLUGIN)
+            .filter(|_| config["type"] == port_mapper::MESOS_PLUGIN)
             .or(newest)
         {
-            whole["cniVersion"] = json!(version);
+            config["cniVersion"] = json!(version);
         }
-        let mut network: Self = serde_json::from_value(whole).map_err(|error| error.to_string())?;
+        let mut network: Self =
+            serde_json::from_value(config).map_err(|error| error.to_string())?;
         for plugin in std::mem::take(&mut network.plugins) {
             if plugin["type"] == port_mapper::MESOS_PLUGIN {
                 network.plugins.extend(port_mapper::translate(&plugin)?);
@@ -101,28 +102,28 @@ impl Network {
         let has_type = |plugin: &Value| {
             plugin["type"].as_str().is_some_and(|name| !name.is_empty() && !name.contains('/'))
         };
-        // More is put into these.
-        let has_room = |plugin: &Value| {
+        // The agent adds fields to these objects.
+        let has_valid_args = |plugin: &Value| {
             [&plugin["args"], &plugin["args"]["cni"]]
                 .iter()
                 .all(|it| it.is_null() || it.is_object())
         };
         if !network.plugins.iter().all(has_type) {
             Err("a plugin has no 'type'".to_owned())
-        } else if !network.plugins.iter().all(has_room) {
+        } else if !network.plugins.iter().all(has_valid_args) {
             Err("a plugin's 'args' must be an object".to_owned())
         } else {
             Ok(network)
         }
     }
 
-    /// Whether one of its plugins passes ports of the machine on.
+    /// Returns whether one of its plugins maps host ports.
     pub(super) fn maps_ports(&self) -> bool {
         self.plugins.iter().any(maps_ports)
     }
 }
 
-/// Whether a plugin passes ports of the machine on.
+/// Returns whether a plugin maps host ports.
 pub(super) fn maps_ports(plugin: &Value) -> bool {
     plugin["capabilities"]["portMappings"] == true
 }
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_are_made_by_one_plugin_or_several() {
+    fn networks_have_one_or_more_plugins() {
         check(r#"{"name":"a","type":"bridge"}"#, Ok(1));
         check(r#"{"name":"a","plugins":[{"type":"bridge"},{"type":"portmap"}]}"#, Ok(2));
         check(r#"{"name":"a"}"#, Err("no 'type'"));
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_are_found_by_name_and_broken_files_told() {
+    fn networks_are_found_by_name_and_invalid_files_reported() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let write = |name: &str, text: &str| {
             fs::write(directory.path().join(name), text).expect("written");

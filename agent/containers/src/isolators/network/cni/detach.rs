@@ -13,18 +13,18 @@ use super::{LOOPBACK, Networks, attachments, bridge, lock};
 use crate::container::namespaces;
 
 impl Networks {
-    /// The container has ended.
+    /// Detaches a terminated container.
     pub(super) fn leave(&self, id: &str) -> Result<(), String> {
-        let turn = self.turn(id);
-        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let container_lock = self.container_lock(id);
+        let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.ports.forget(id);
         self.undo(id)
     }
 
-    /// Undoes what was left half done.
-    pub(super) fn tidy(&self, id: &str) {
-        let turn = self.turn(id);
-        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Undoes an incomplete attachment.
+    pub(super) fn undo_partial(&self, id: &str) {
+        let container_lock = self.container_lock(id);
+        let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.has_joined(id) {
             self.undo_or_warn(id);
         }
@@ -36,43 +36,44 @@ impl Networks {
         }
     }
 
-    /// For who has the container's turn. What has to stay is tried again later.
+    /// Detaches a container, and schedules a retry if anything remains. The caller holds the container's lock.
     fn undo(&self, id: &str) -> Result<(), String> {
-        self.ports.unfollow(id);
-        let left = if self.place(id).exists() { self.detach(id) } else { Ok(()) };
-        if self.place(id).exists() {
+        self.ports.untrack(id);
+        let result = if self.directory_of(id).exists() { self.detach(id) } else { Ok(()) };
+        if self.directory_of(id).exists() {
             let (this, id) = (self.clone(), id.to_owned());
             tokio::spawn(async move {
                 tokio::time::sleep(PAUSE).await;
-                tokio::task::spawn_blocking(move || this.tidy(&id));
+                tokio::task::spawn_blocking(move || this.undo_partial(&id));
             });
         } else {
             self.ports.unmap(id);
         }
-        left
+        result
     }
 
     fn detach(&self, id: &str) -> Result<(), String> {
-        let place = self.place(id);
-        // There is none if it has not joined them all.
-        let _ = fs::remove_file(place.join("hosts"));
-        let (namespace, lock) = (place.join("ns"), lock(&place)?);
-        let (site, is_kept) = (self.site(id, &namespace, &lock), namespaces::is_kept(&namespace));
-        let mut joined = attachments(&place);
+        let directory = self.directory_of(id);
+        // Missing if the container has not joined all networks.
+        let _ = fs::remove_file(directory.join("hosts"));
+        let (namespace, lock) = (directory.join("ns"), lock(&directory)?);
+        let (context, is_kept) =
+            (self.context(id, &namespace, &lock), namespaces::is_persisted(&namespace));
+        let mut joined = attachments(&directory);
         if joined.is_empty() && is_kept {
-            joined = self.possible();
+            joined = self.possible_attachments();
         }
         joined.retain(|attachment| attachment.interface != LOOPBACK);
         for attachment in joined.iter_mut().filter(|attachment| attachment.can_remap()) {
-            match attachment.unmap(site, &attachment.ports()) {
+            match attachment.unmap(context, &attachment.ports()) {
                 Ok(()) => attachment.network.plugins.retain(|plugin| !maps_ports(plugin)),
-                // Whoever got its address would get what comes to its ports.
+                // The next user of its address would receive the traffic of its ports.
                 Err(error) if is_kept && !attachment.result.is_null() => return Err(error),
-                // What could not be done may never be undone either.
+                // A mapping that could not be added may never be removable either.
                 Err(_) => {}
             }
         }
-        let errors = joined.iter().filter_map(|attachment| attachment.remove(site).err());
+        let errors = joined.iter().filter_map(|attachment| attachment.remove(context).err());
         let error = errors.min_by_key(|error| !error.is_transient);
         if let Some(error) = error.as_ref().filter(|error| error.is_transient) {
             return Err(error.message.clone());
@@ -82,20 +83,20 @@ impl Networks {
                 .map_err(|error| format!("cannot release the network namespace: {error}"))?;
         }
         // Any other error is permanent.
-        fs::remove_dir_all(&place).map_err(|error| error.to_string())?;
+        fs::remove_dir_all(&directory).map_err(|error| error.to_string())?;
         error.map_or(Ok(()), |error| Err(error.message))
     }
 
-    /// All that a container may have joined of which nothing is written down any more: somebody has removed the work
-    /// directory, up to the namespace, which is mounted. Plugins do not mind to undo what they have not done.
-    fn possible(&self) -> Vec<Attachment> {
+    /// Returns every attachment that a container could have, for use when the work directory was deleted and only the
+    /// mounted namespace remains. Plugins tolerate a DEL without an ADD.
+    fn possible_attachments(&self) -> Vec<Attachment> {
         let networks =
             self.flags.network_cni_config_dir.iter().flat_map(|it| Network::all(it)).flatten();
         let networks: Vec<_> = networks
             .filter_map(|(_, network)| network.ok())
             .chain([bridge::network(&self.flags)])
             .collect();
-        // `portmap` forgets all ports of a container, whichever it is told, and none if it is told of none.
+        // `portmap` removes all ports of a container if it is given any, and none otherwise.
         let ports = json!([{ "hostPort": 1, "containerPort": 1, "protocol": "tcp" }]);
         let attachments = networks.iter().flat_map(|network| {
             (0..networks.len()).map(|number| Attachment {

@@ -12,10 +12,10 @@ use protocol::v1;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// How long a port is waited for that another container has mapped.
+/// Maximum wait for a port that another container has mapped.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Its number and its protocol.
+/// A port number and protocol.
 pub(super) type Port = (u32, String);
 pub(super) type Ports = BTreeSet<Port>;
 
@@ -28,41 +28,41 @@ fn is_among(ranges: &Ranges, (number, _): &Port) -> bool {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct HostPorts(watch::Sender<Books>);
+pub(super) struct HostPorts(watch::Sender<PortTable>);
 
 #[derive(Debug, Default)]
-struct Books {
-    /// Those among the resources of each outermost container, once these are known.
+struct PortTable {
+    /// The port resources of each top-level container, once known.
     allowed: HashMap<String, Ranges>,
-    /// The container to which each leads, or may lead.
+    /// The container to which each port is, or may be, mapped.
     mapped: BTreeMap<Port, String>,
-    /// Containers whose mappings follow their resources.
-    followed: HashMap<String, Followed>,
-    /// Those to which ports still lead though they have ended.
-    ended: BTreeSet<String>,
+    /// Containers whose mappings track their resources.
+    tracked: HashMap<String, TrackedMappings>,
+    /// Terminated containers that still have mappings.
+    terminated: BTreeSet<String>,
 }
 
 #[derive(Debug)]
-struct Followed {
-    asked: Ports,
-    /// Those of them that lead to it; unknown from when plugins begin to change that until they have done so.
-    in_force: Option<Ports>,
+struct TrackedMappings {
+    requested: Ports,
+    /// The requested ports that are mapped. `None` while plugins are changing them.
+    active: Option<Ports>,
 }
 
-impl Books {
-    /// The ports that are to lead to a container, unless just these do.
+impl PortTable {
+    /// Returns the ports that should be mapped to a container, if they differ from the current ones.
     fn due(&self, id: &str) -> Option<Ports> {
-        let (followed, allowed) = (self.followed.get(id)?, self.allowed.get(outermost(id))?);
+        let (tracked, allowed) = (self.tracked.get(id)?, self.allowed.get(outermost(id))?);
         let is_due = |port: &&Port| is_among(allowed, port) && self.other(id, port).is_none();
-        let due = followed.asked.iter().filter(is_due).cloned().collect();
-        (followed.in_force.as_ref() != Some(&due)).then_some(due)
+        let due = tracked.requested.iter().filter(is_due).cloned().collect();
+        (tracked.active.as_ref() != Some(&due)).then_some(due)
     }
 
     fn other(&self, id: &str, port: &Port) -> Option<&String> {
         self.mapped.get(port).filter(|holder| *holder != id)
     }
 
-    fn note(&mut self, id: &str, ports: impl IntoIterator<Item = Port>) {
+    fn record(&mut self, id: &str, ports: impl IntoIterator<Item = Port>) {
         for port in ports {
             self.mapped.entry(port).or_insert_with(|| id.to_owned());
         }
@@ -80,7 +80,7 @@ impl Books {
             Some(holder) if holder == id => Err(format!("port {number} is mapped twice")),
             Some(other) => Err(format!("port {number} is still mapped to container {other}")),
             None => {
-                self.note(id, [port]);
+                self.record(id, [port]);
                 Ok(())
             }
         }
@@ -88,137 +88,137 @@ impl Books {
 }
 
 impl HostPorts {
-    fn change<T>(&self, mut outcome: T, change: impl FnOnce(&mut Books) -> T) -> T {
-        self.0.send_modify(|books| outcome = change(books));
+    fn change<T>(&self, mut outcome: T, change: impl FnOnce(&mut PortTable) -> T) -> T {
+        self.0.send_modify(|table| outcome = change(table));
         outcome
     }
 
-    /// Makes a change for which nobody waits.
-    fn unnoticed(&self, change: impl FnOnce(&mut Books)) {
-        self.0.send_if_modified(|books| {
-            change(books);
+    /// Applies a change without waking waiters.
+    fn change_silently(&self, change: impl FnOnce(&mut PortTable)) {
+        self.0.send_if_modified(|table| {
+            change(table);
             false
         });
     }
 
-    /// What a container has now. Those in another one have what that has.
+    /// Sets a top-level container's port resources. Nested containers use their parent's.
     pub(super) fn allow(&self, id: &str, ranges: Ranges) {
         if id == outermost(id) {
-            self.0.send_if_modified(|books| {
-                books.allowed.insert(id.to_owned(), ranges.clone()) != Some(ranges)
+            self.0.send_if_modified(|table| {
+                table.allowed.insert(id.to_owned(), ranges.clone()) != Some(ranges)
             });
         }
     }
 
-    /// The same as it was when its launch began, unless something newer is known.
-    pub(super) fn allow_at_first(&self, id: &str, ranges: Ranges) {
+    /// Sets the port resources as of the start of the launch, unless an update has arrived.
+    pub(super) fn allow_initially(&self, id: &str, ranges: Ranges) {
         if id == outermost(id) {
-            self.unnoticed(|books| _ = books.allowed.entry(id.to_owned()).or_insert(ranges));
+            self.change_silently(|table| _ = table.allowed.entry(id.to_owned()).or_insert(ranges));
         }
     }
 
-    /// Notes a port that a container is about to map. Refuses those that may be another's, or the agent's.
+    /// Reserves a port for a mapping. Rejects ports that may belong to another container or to the host.
     pub(super) fn take(&self, id: &str, port: Port) -> Result<(), String> {
-        self.change(Ok(()), |books| books.take(id, port))
+        self.change(Ok(()), |table| table.take(id, port))
     }
 
-    /// Notes ports that an earlier agent has mapped.
-    pub(super) fn note(&self, id: &str, ports: Ports) {
-        self.0.send_modify(|books| books.note(id, ports));
+    /// Records ports that a previous agent process mapped.
+    pub(super) fn record(&self, id: &str, ports: Ports) {
+        self.0.send_modify(|table| table.record(id, ports));
     }
 
-    /// From now on the ports that a container has `asked` for are to lead to it while they are its own.
-    pub(super) fn follow(&self, id: &str, asked: Ports, in_force: Option<Ports>) {
-        let followed = Followed { asked, in_force };
-        self.0.send_modify(|books| _ = books.followed.insert(id.to_owned(), followed));
+    /// Starts tracking a container: its `requested` ports are to be mapped while they are among its resources.
+    pub(super) fn track(&self, id: &str, requested: Ports, active: Option<Ports>) {
+        let tracked = TrackedMappings { requested, active };
+        self.0.send_modify(|table| _ = table.tracked.insert(id.to_owned(), tracked));
     }
 
-    /// Waits until other ports are to lead to a container than do, or it is gone. Whether it is still there.
+    /// Waits until a container's mappings need an update. Returns false if it is no longer tracked.
     pub(super) async fn is_due(&self, id: &str) -> bool {
-        let is_there = |books: &Books| books.followed.contains_key(id);
-        let mut books = self.0.subscribe();
-        let books = books.wait_for(|books| !is_there(books) || books.due(id).is_some()).await;
-        books.is_ok_and(|books| is_there(&books))
+        let is_tracked = |table: &PortTable| table.tracked.contains_key(id);
+        let mut table = self.0.subscribe();
+        let table = table.wait_for(|table| !is_tracked(table) || table.due(id).is_some()).await;
+        table.is_ok_and(|table| is_tracked(&table))
     }
 
-    /// The ports that plugins are now to have lead to a container, if these are others than do.
+    /// Starts an update, and returns the ports to map, if they differ from the current ones.
     pub(super) fn begin(&self, id: &str) -> Option<Ports> {
-        self.change(None, |books| {
-            let due = books.due(id)?;
-            books.followed.get_mut(id)?.in_force = None;
-            books.note(id, due.clone());
+        self.change(None, |table| {
+            let due = table.due(id)?;
+            table.tracked.get_mut(id)?.active = None;
+            table.record(id, due.clone());
             Some(due)
         })
     }
 
-    /// They have taken back all but these.
+    /// Records that plugins have removed all mappings except `due`.
     pub(super) fn unmap_others(&self, id: &str, due: &Ports) {
-        self.0.send_modify(|Books { mapped, followed, .. }| {
-            let gone = followed.get(id).map(|it| &it.asked - due).unwrap_or_default();
+        self.0.send_modify(|PortTable { mapped, tracked, .. }| {
+            let gone = tracked.get(id).map(|it| &it.requested - due).unwrap_or_default();
             mapped.retain(|port, holder| holder != id || !gone.contains(port));
         });
     }
 
-    /// And they have mapped these.
-    pub(super) fn finish(&self, id: &str, in_force: Ports) {
-        self.0.send_modify(|books| {
-            if let Some(followed) = books.followed.get_mut(id) {
-                followed.in_force = Some(in_force);
+    /// Completes an update with the ports that are now mapped.
+    pub(super) fn finish(&self, id: &str, active: Ports) {
+        self.0.send_modify(|table| {
+            if let Some(tracked) = table.tracked.get_mut(id) {
+                tracked.active = Some(active);
             }
         });
     }
 
-    /// Waits, but not for ever, until none of a container's `own` ports leads to a stranger or to one that has ended, and none
-    /// that it is to map to any other. `id` is the one whose networks it has; if that has joined them already, its mappings have
-    /// to be up to date.
+    /// Waits, with a timeout, until no port in `own` is mapped to an unrelated or terminated container, and no port in
+    /// `to_map` to any other container. `id` owns the networks; if it has joined them already, its mappings must be
+    /// current.
     pub(super) fn free(
         &self,
         id: String,
         own: Ranges,
         to_map: Ports,
     ) -> impl Future<Output = ()> + use<> {
-        let mut books = self.0.subscribe();
-        let is_free = move |books: &Books| {
-            let is_mapped = if books.followed.contains_key(&id) {
-                books.due(&id).is_some()
+        let mut table = self.0.subscribe();
+        let is_free = move |table: &PortTable| {
+            let is_mapped = if table.tracked.contains_key(&id) {
+                table.due(&id).is_some()
             } else {
-                to_map.iter().any(|port| books.other(&id, port).is_some())
+                to_map.iter().any(|port| table.other(&id, port).is_some())
             };
-            let is_astray = |(port, holder): (&Port, &String)| {
+            let is_stale = |(port, holder): (&Port, &String)| {
                 is_among(&own, port)
-                    && (outermost(holder) != outermost(&id) || books.ended.contains(holder))
+                    && (outermost(holder) != outermost(&id) || table.terminated.contains(holder))
             };
-            !is_mapped && !books.mapped.iter().any(is_astray)
+            !is_mapped && !table.mapped.iter().any(is_stale)
         };
-        async move { drop(timeout(LIMIT, books.wait_for(is_free)).await) }
+        async move { drop(timeout(LIMIT, table.wait_for(is_free)).await) }
     }
 
-    /// A container has ended.
+    /// Records that a container has terminated.
     pub(super) fn release(&self, id: &str) {
-        self.unnoticed(|books| {
-            if books.mapped.values().any(|holder| holder == id) {
-                books.ended.insert(id.to_owned());
+        self.change_silently(|table| {
+            if table.mapped.values().any(|holder| holder == id) {
+                table.terminated.insert(id.to_owned());
             }
         });
     }
 
-    /// It has no resources any more.
+    /// Removes a container's port resources.
     pub(super) fn forget(&self, id: &str) {
-        self.unnoticed(|books| _ = books.allowed.remove(id));
+        self.change_silently(|table| _ = table.allowed.remove(id));
     }
 
-    /// It begins to leave its networks.
-    pub(super) fn unfollow(&self, id: &str) {
-        self.0.send_if_modified(|books| books.followed.remove(id).is_some());
+    /// Stops tracking a container that is being detached.
+    pub(super) fn untrack(&self, id: &str) {
+        self.0.send_if_modified(|table| table.tracked.remove(id).is_some());
     }
 
-    /// The plugins have taken back all of its ports.
+    /// Records that plugins have removed all of a container's mappings.
     pub(super) fn unmap(&self, id: &str) {
-        self.0.send_if_modified(|books| {
-            let before = books.mapped.len();
-            books.ended.remove(id);
-            books.mapped.retain(|_, holder| holder != id);
-            books.mapped.len() < before
+        self.0.send_if_modified(|table| {
+            let before = table.mapped.len();
+            table.terminated.remove(id);
+            table.mapped.retain(|_, holder| holder != id);
+            table.mapped.len() < before
         });
     }
 }
@@ -233,10 +233,10 @@ mod tests {
         numbers.iter().map(|number| (*number, "tcp".to_owned())).collect()
     }
 
-    /// What comes of a mapping of the container `b.c`. `b` has the ports from 1 to 2, while 1 leads to `a`.
+    /// Checks a mapping for container `b.c`. `b` has ports 1 and 2, and TCP port 1 is mapped to `a`.
     fn check(number: u32, protocol: &str, expected: Result<(), &str>) {
         let ports = HostPorts::default();
-        ports.note("a", tcp(&[1]));
+        ports.record("a", tcp(&[1]));
         ports.allow("b", vec![(1, 2)]);
         ports.allow("b.c", vec![(3, 3)]);
         let take = || ports.take("b.c", (number, protocol.to_owned()));
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_leads_to_one_container_that_has_it() {
+    fn a_port_is_mapped_to_one_container_that_owns_it() {
         check(2, "tcp", Ok(()));
         check(1, "udp", Ok(()));
         check(1, "tcp", Err("port 1 is still mapped to container a"));
@@ -255,24 +255,24 @@ mod tests {
         check(2, "ip", Err("cannot map port 2: unsupported protocol 'ip'"));
     }
 
-    /// The ports 1 and 2 lead to `a`, as an agent finds that has just started.
+    /// Returns the state after a restart that finds ports 1 and 2 mapped to `a`.
     fn recovered() -> HostPorts {
         let ports = HostPorts::default();
-        ports.note("a", tcp(&[1, 2]));
-        ports.follow("a", tcp(&[1, 2]), Some(tcp(&[1, 2])));
+        ports.record("a", tcp(&[1, 2]));
+        ports.track("a", tcp(&[1, 2]), Some(tcp(&[1, 2])));
         ports
     }
 
     #[test]
-    fn nothing_is_taken_from_a_container_that_has_lost_nothing() {
+    fn unchanged_resources_need_no_remapping() {
         let ports = recovered();
-        assert_eq!(ports.begin("a"), None, "what it has is not known yet");
+        assert_eq!(ports.begin("a"), None, "its resources are not known yet");
         ports.allow("a", vec![(1, 9)]);
         assert_eq!(ports.begin("a"), None);
     }
 
     #[tokio::test]
-    async fn a_port_is_free_only_when_plugins_have_taken_it_back() {
+    async fn a_port_is_free_only_after_it_is_unmapped() {
         let ports = recovered();
         let is_free =
             || ports.free("b".to_owned(), vec![(2, 2)], tcp(&[])).now_or_never().is_some();
@@ -284,26 +284,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_task_waits_for_another_of_its_executor_only_if_that_has_ended() {
+    async fn a_task_waits_only_for_terminated_siblings() {
         let ports = HostPorts::default();
         let is_free = || ports.free("a.c".to_owned(), vec![(1, 1)], tcp(&[])).now_or_never();
-        ports.note("a.b", tcp(&[1]));
+        ports.record("a.b", tcp(&[1]));
         assert!(is_free().is_some());
         ports.release("a.b");
         assert!(is_free().is_none());
     }
 
     #[test]
-    fn what_a_container_had_when_its_launch_began_is_no_news() {
+    fn launch_resources_do_not_override_an_update() {
         let ports = HostPorts::default();
         ports.allow("a", vec![(2, 2)]);
-        ports.allow_at_first("a", vec![(1, 1)]);
-        let taken = [1, 2].map(|number| ports.take("a", (number, "tcp".to_owned())).is_ok());
-        assert_eq!(taken, [false, true]);
+        ports.allow_initially("a", vec![(1, 1)]);
+        let reserved = [1, 2].map(|number| ports.take("a", (number, "tcp".to_owned())).is_ok());
+        assert_eq!(reserved, [false, true]);
     }
 
     #[test]
-    fn after_plugins_have_failed_nothing_is_taken_for_granted() {
+    fn a_failed_update_forces_a_full_remapping() {
         let ports = recovered();
         ports.allow("a", vec![]);
         assert_eq!(ports.begin("a"), Some(tcp(&[])));
@@ -312,15 +312,15 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_comes_back_is_mapped_when_it_leads_nowhere_else() {
+    fn a_regained_port_is_mapped_once_it_is_free() {
         let ports = HostPorts::default();
-        ports.note("b", tcp(&[1]));
-        ports.follow("a", tcp(&[1]), Some(tcp(&[])));
+        ports.record("b", tcp(&[1]));
+        ports.track("a", tcp(&[1]), Some(tcp(&[])));
         ports.allow("a", vec![(1, 1)]);
         assert_eq!(ports.is_due("a").now_or_never(), None);
         ports.unmap("b");
         assert_eq!(ports.is_due("a").now_or_never(), Some(true));
-        ports.unfollow("a");
+        ports.untrack("a");
         assert_eq!(ports.is_due("a").now_or_never(), Some(false));
     }
 }

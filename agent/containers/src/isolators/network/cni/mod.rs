@@ -40,18 +40,18 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::attachment::{Attachment, LOOPBACK_PLUGIN, Mapped, Site};
+use self::attachment::{Attachment, LOOPBACK_PLUGIN, Mapped, PluginContext};
 use self::config::Network;
 use self::host_ports::{HostPorts, port_of};
-use self::plugin::{PAUSE, PLUGIN_LIMIT};
+use self::plugin::{PAUSE, PLUGIN_TIMEOUT};
 use super::kernel::traffic;
 use super::resolver;
 use crate::container::{Container, namespaces};
 use crate::isolators::Isolator;
 
-/// What a container names that is to have no other interface, unless the operator means something else by it.
+/// The network name for loopback only, unless a configuration file defines it.
 const NONE: &str = "none";
-/// The interface that every namespace has.
+/// The loopback interface.
 const LOOPBACK: &str = "lo";
 
 #[derive(Debug, Clone)]
@@ -59,15 +59,15 @@ pub(crate) struct Networks {
     directory: PathBuf,
     plugins: Vec<PathBuf>,
     flags: Arc<NetworkFlags>,
-    /// See [`Self::turn`].
-    turns: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
+    /// See [`Self::container_lock`].
+    locks: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
-    /// Cancelled when nothing is left of containers that ended under an earlier agent.
+    /// Cancelled once the orphans of a previous agent process are detached.
     recovered: CancellationToken,
 }
 
 impl Networks {
-    /// Errors say in words what is missing.
+    /// Fails if network namespaces are unavailable.
     pub(crate) fn new(flags: &NetworkFlags, work_dir: &Path) -> Result<Self, String> {
         namespaces::check("net")?;
         let plugins = std::env::split_paths(&flags.network_cni_plugins_dir).collect();
@@ -75,63 +75,68 @@ impl Networks {
             directory: work_dir.join(NETWORKS),
             plugins,
             flags: Arc::new(flags.clone()),
-            turns: Arc::default(),
+            locks: Arc::default(),
             ports: Arc::default(),
             recovered: CancellationToken::new(),
         })
     }
 
-    fn place(&self, container_id: &str) -> PathBuf {
+    fn directory_of(&self, container_id: &str) -> PathBuf {
         self.directory.join(container_id)
     }
 
-    /// The directory of the container's networks, or of those of what it lives in.
+    /// Returns the network directory of the container or of its nearest ancestor that has one.
     fn found(&self, container_id: &str) -> Option<PathBuf> {
         let all = successors(Some(container_id), |id| container_id::parent(id));
-        all.map(|id| self.place(id)).find(|place| place.exists())
+        all.map(|id| self.directory_of(id)).find(|directory| directory.exists())
     }
 
-    fn site<'a>(&'a self, id: &'a str, namespace: &'a Path, lock: &'a File) -> Site<'a> {
-        Site { plugins: &self.plugins, container_id: id, namespace, lock }
+    fn context<'a>(
+        &'a self,
+        id: &'a str,
+        namespace: &'a Path,
+        lock: &'a File,
+    ) -> PluginContext<'a> {
+        PluginContext { plugins: &self.plugins, container_id: id, namespace, lock }
     }
 
-    /// `hosts` is written last, and a reboot leaves nothing of the namespace.
+    /// Returns whether the attachment is complete: `hosts` is written last, and a reboot destroys the namespace.
     fn has_joined(&self, id: &str) -> bool {
-        let place = self.place(id);
-        place.join("hosts").exists() && namespaces::is_kept(&place.join("ns"))
+        let directory = self.directory_of(id);
+        directory.join("hosts").exists() && namespaces::is_persisted(&directory.join("ns"))
     }
 
-    /// What is locked while the networks of a container are changed: tasks of one executor share theirs.
-    fn turn(&self, id: &str) -> Arc<Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.retain(|_, turn| turn.strong_count() > 0);
-        let turn = turns.get(id).and_then(Weak::upgrade).unwrap_or_default();
-        turns.insert(id.to_owned(), Arc::downgrade(&turn));
-        turn
+    /// Returns the lock that guards changes to a container's networks, which the tasks of an executor share.
+    fn container_lock(&self, id: &str) -> Arc<Mutex<()>> {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, container_lock| container_lock.strong_count() > 0);
+        let container_lock = locks.get(id).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(id.to_owned(), Arc::downgrade(&container_lock));
+        container_lock
     }
 
-    /// Joins all networks, unless another task of the executor did.
+    /// Joins all networks, unless another task of the executor has done so.
     fn join(
         &self,
         id: &str,
-        wanted: &[&v1::NetworkInfo],
+        requested: &[&v1::NetworkInfo],
         name: &str,
         is_docker: bool,
     ) -> Result<(), String> {
-        let turn = self.turn(id);
-        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let container_lock = self.container_lock(id);
+        let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if self.has_joined(id) {
             return Ok(());
         }
-        // An agent that was killed has begun it. What it has done cannot be done again.
+        // A killed agent may have left a partial attachment, and ADD cannot be repeated.
         self.undo_or_warn(id);
-        if self.place(id).exists() {
+        if self.directory_of(id).exists() {
             return Err("CNI cleanup of a previous attachment is still pending".to_owned());
         }
-        let joined = self.attach_all(id, wanted, name, is_docker);
-        // An executor may live on, with tasks that have networks of their own.
+        let joined = self.attach_all(id, requested, name, is_docker);
+        // Cleans up now: an executor may keep running with tasks that have their own networks.
         if joined.is_ok() {
-            self.follow(id);
+            self.track(id);
         } else {
             self.undo_or_warn(id);
         }
@@ -141,24 +146,24 @@ impl Networks {
     fn attach_all(
         &self,
         id: &str,
-        wanted: &[&v1::NetworkInfo],
+        requested: &[&v1::NetworkInfo],
         name: &str,
         is_docker: bool,
     ) -> Result<(), String> {
-        let place = self.place(id);
-        let namespace = place.join("ns");
-        fs::create_dir_all(&place)
-            .and_then(|()| namespaces::keep(&namespace, "net", CloneFlags::CLONE_NEWNET))
+        let directory = self.directory_of(id);
+        let namespace = directory.join("ns");
+        fs::create_dir_all(&directory)
+            .and_then(|()| namespaces::persist(&namespace, "net", CloneFlags::CLONE_NEWNET))
             .map_err(|error| format!("cannot create a network namespace: {error}"))?;
-        let lock = lock(&place)?;
-        let site = self.site(id, &namespace, &lock);
+        let lock = lock(&directory)?;
+        let context = self.context(id, &namespace, &lock);
         let loopback = json!({ "type": LOOPBACK_PLUGIN });
-        let (name_of_it, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
-        let network = Network { name: name_of_it, version, plugins: vec![loopback] };
-        attach(site, &place, LOOPBACK, network, &v1::NetworkInfo::default())?;
+        let (network_name, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
+        let network = Network { name: network_name, version, plugins: vec![loopback] };
+        attach(context, &directory, LOOPBACK, network, &v1::NetworkInfo::default())?;
         let (mut hosts, mut attached) = (String::new(), Vec::new());
         let mut named = BTreeSet::new();
-        for (number, info) in wanted.iter().enumerate() {
+        for (number, info) in requested.iter().enumerate() {
             let network = match self.find(info.name()) {
                 Err(_) if info.name() == bridge::NETWORK => self.default_bridge()?,
                 Err(_) if info.name() == NONE && info.port_mappings.is_empty() => continue,
@@ -171,12 +176,12 @@ impl Networks {
                 return Err(format!("network '{}' does not support port mappings", info.name()));
             }
             info.port_mappings.iter().try_for_each(|it| self.ports.take(id, port_of(it)))?;
-            let joined = attach(site, &place, &format!("eth{number}"), network, info)?;
+            let joined = attach(context, &directory, &format!("eth{number}"), network, info)?;
             hosts.extend(joined.addresses().iter().map(|address| format!("{address} {name}\n")));
             attached.push(joined);
         }
         let write = |file: &str, text: &str| {
-            write_whole(&place.join(file), text.as_bytes())
+            write_atomically(&directory.join(file), text.as_bytes())
                 .map_err(|error| format!("cannot write {file}: {error}"))
         };
         write("resolv.conf", &resolver::format(&self.dns(&attached, is_docker)))?;
@@ -241,17 +246,18 @@ impl Isolator for Networks {
         let joined = joined.map(|entry| entry.file_name().to_string_lossy().into_owned());
         let joined: Vec<_> = joined.collect();
         for id in &joined {
-            let attachments = attachments(&self.place(id));
-            self.ports.note(id, attachments.iter().flat_map(Attachment::ports).collect());
+            let attachments = attachments(&self.directory_of(id));
+            self.ports.record(id, attachments.iter().flat_map(Attachment::ports).collect());
         }
         let is_known = |id: &String| known.iter().any(|known| container_id::belongs(known, id));
         let (known, unknown): (Vec<_>, Vec<_>) = joined.into_iter().partition(is_known);
-        let (whole, half): (Vec<_>, Vec<_>) = known.into_iter().partition(|id| self.has_joined(id));
-        for id in whole {
-            self.follow(&id);
+        let (complete, partial): (Vec<_>, Vec<_>) =
+            known.into_iter().partition(|id| self.has_joined(id));
+        for id in complete {
+            self.track(&id);
         }
         let this = self.clone();
-        // Each plugin may take its time.
+        // Plugins can be slow.
         tokio::task::spawn_blocking(move || {
             for id in unknown {
                 if let Err(error) = this.leave(&id) {
@@ -262,8 +268,8 @@ impl Isolator for Networks {
                     );
                 }
             }
-            for id in half {
-                this.tidy(&id);
+            for id in partial {
+                this.undo_partial(&id);
             }
             this.recovered.cancel();
         });
@@ -278,21 +284,23 @@ impl Isolator for Networks {
         Ok(())
     }
 
-    fn needs_leftovers_gone(&self, container: &Container) -> bool {
-        let mut wanted = container.networks().into_iter().flat_map(|(_, wanted)| wanted);
-        wanted.any(|info| !info.ip_addresses.is_empty())
+    fn needs_prior_cleanup(&self, container: &Container) -> bool {
+        let mut requested = container.networks().into_iter().flat_map(|(_, requested)| requested);
+        requested.any(|info| !info.ip_addresses.is_empty())
     }
 
-    fn reach(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
-        let (id, wanted) = container.networks().unwrap_or((&container.id, Vec::new()));
-        let to_map = wanted.iter().flat_map(|info| &info.port_mappings).map(port_of).collect();
+    fn wait_until_ready(&self, container: &Container) -> Option<BoxFuture<'static, ()>> {
+        let (id, requested) = container.networks().unwrap_or((&container.id, Vec::new()));
+        let to_map = requested.iter().flat_map(|info| &info.port_mappings).map(port_of).collect();
         let mut own = ports(&container.share.resources);
-        own.extend(container.above().into_iter().flat_map(|(_, resources)| ports(resources)));
+        own.extend(
+            container.parent_sandbox().into_iter().flat_map(|(_, resources)| ports(resources)),
+        );
         let free = self.ports.free(id.to_owned(), own, to_map);
-        let recovered = self.needs_leftovers_gone(container).then(|| self.recovered.clone());
+        let recovered = self.needs_prior_cleanup(container).then(|| self.recovered.clone());
         let reached = async move {
             if let Some(recovered) = recovered {
-                let _ = timeout(PLUGIN_LIMIT, recovered.cancelled()).await;
+                let _ = timeout(PLUGIN_TIMEOUT, recovered.cancelled()).await;
             }
             free.await;
         };
@@ -300,28 +308,29 @@ impl Isolator for Networks {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        self.ports.allow_at_first(&container.id, ports(&container.share.resources));
-        let place = if let Some((id, wanted)) = container.networks() {
+        self.ports.allow_initially(&container.id, ports(&container.share.resources));
+        let directory = if let Some((id, requested)) = container.networks() {
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
-            self.join(id, &wanted, &name, container.is_docker()).map_err(IsolateError::Refused)?;
-            self.place(id)
+            self.join(id, &requested, &name, container.is_docker())
+                .map_err(IsolateError::Refused)?;
+            self.directory_of(id)
         } else {
-            let host = container.host.as_ref().and_then(|_| self.found(&container.id));
-            let Some(place) = host else { return Ok(()) };
-            place
+            let host = container.running_parent.as_ref().and_then(|_| self.found(&container.id));
+            let Some(directory) = host else { return Ok(()) };
+            directory
         };
-        spec.network = Some(place.join("ns"));
+        spec.network = Some(directory.join("ns"));
         if let Some(file_system) = &mut spec.file_system {
             for file in ["hosts", "resolv.conf"] {
                 let path = Path::new("/etc").join(file);
                 let target = if file_system.is_image() { Ok(path) } else { fs::canonicalize(path) };
-                if let (Ok(target), true) = (target, place.join(file).exists()) {
-                    file_system.show_own(&place.join(file), &target);
+                if let (Ok(target), true) = (target, directory.join(file).exists()) {
+                    file_system.bind_own_file(&directory.join(file), &target);
                 }
             }
         }
-        let address = attachments(&place).iter().flat_map(Attachment::addresses).next();
+        let address = attachments(&directory).iter().flat_map(Attachment::addresses).next();
         let Some(address) = address else { return Ok(()) };
         for (name, value) in &mut spec.environment {
             let of_agent = container.environment.iter().any(|it| it.0 == *name && it.1 == *value);
@@ -333,21 +342,23 @@ impl Isolator for Networks {
     }
 
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo> {
-        let Some(place) = self.found(container_id) else { return Vec::new() };
-        let attachments = attachments(&place);
+        let Some(directory) = self.found(container_id) else { return Vec::new() };
+        let attachments = attachments(&directory);
         let joined = attachments.iter().filter(|attachment| attachment.interface != LOOPBACK);
-        joined.map(told).collect()
+        joined.map(network_info).collect()
     }
 
-    /// One that shares the networks of what it lives in is counted with that.
+    /// A container that shares its parent's networks is counted with the parent.
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
-        let place = self.place(container_id);
-        if !self.flags.network_cni_metrics || !place.exists() {
+        let directory = self.directory_of(container_id);
+        if !self.flags.network_cni_metrics || !directory.exists() {
             return;
         }
-        let joined = attachments(&place).into_iter().map(|attachment| attachment.interface);
+        let joined = attachments(&directory).into_iter().map(|attachment| attachment.interface);
         let joined: Vec<_> = joined.filter(|interface| interface != LOOPBACK).collect();
-        if let Err(error) = traffic::measure(&place.join("ns"), &joined, &self.flags, statistics) {
+        if let Err(error) =
+            traffic::measure(&directory.join("ns"), &joined, &self.flags, statistics)
+        {
             tracing::debug!(container_id, %error, "cannot read container network statistics");
         }
     }
@@ -361,10 +372,10 @@ impl Isolator for Networks {
     }
 }
 
-/// What is to be undone is written down before it is done.
+/// Attaches one interface. The record is written first, so that a crash leaves enough to undo it.
 fn attach(
-    site: Site<'_>,
-    place: &Path,
+    context: PluginContext<'_>,
+    directory: &Path,
     interface: &str,
     network: Network,
     info: &v1::NetworkInfo,
@@ -385,33 +396,33 @@ fn attach(
         result: Value::Null,
         mapped: Mapped::All,
     };
-    keep(place, &attachment)?;
-    attachment.add(site)?;
-    keep(place, &attachment)?;
+    persist(directory, &attachment)?;
+    attachment.add(context)?;
+    persist(directory, &attachment)?;
     Ok(attachment)
 }
 
-fn keep(place: &Path, attachment: &Attachment) -> Result<(), String> {
-    let file = place.join(format!("{}.json", attachment.interface));
+fn persist(directory: &Path, attachment: &Attachment) -> Result<(), String> {
+    let file = directory.join(format!("{}.json", attachment.interface));
     serde_json::to_vec(attachment)
         .map_err(io::Error::other)
-        .and_then(|text| write_whole(&file, &text))
+        .and_then(|text| write_atomically(&file, &text))
         .map_err(|error| format!("cannot write {}: {error}", file.display()))
 }
 
-/// An agent that is killed meanwhile leaves the file as it was, and never an empty one.
-fn write_whole(file: &Path, content: &[u8]) -> io::Result<()> {
+/// Replaces a file atomically, so that a crash never leaves it empty.
+fn write_atomically(file: &Path, content: &[u8]) -> io::Result<()> {
     let draft = file.with_file_name("draft");
     fs::write(&draft, content)?;
     fs::rename(&draft, file)
 }
 
-/// Waits until no plugin works for a container any more, also none of an agent that was killed.
-fn lock(place: &Path) -> Result<File, String> {
-    let path = place.join("lock");
+/// Waits until no plugin runs for a container, including one that a killed agent started.
+fn lock(directory: &Path) -> Result<File, String> {
+    let path = directory.join("lock");
     let cannot = |error: io::Error| format!("cannot lock {}: {error}", path.display());
     let mut options = File::options();
-    // nobody else is to lock it
+    // Other users must not be able to lock it.
     let file =
         options.read(true).append(true).create(true).mode(0o600).open(&path).map_err(cannot)?;
     let started = Instant::now();
@@ -419,8 +430,8 @@ fn lock(place: &Path) -> Result<File, String> {
         if error != Errno::WOULDBLOCK {
             return Err(cannot(error.into()));
         }
-        if started.elapsed() > PLUGIN_LIMIT {
-            tracing::warn!(place = %place.display(), "a CNI plugin started by a previous agent process is still running");
+        if started.elapsed() > PLUGIN_TIMEOUT {
+            tracing::warn!(directory = %directory.display(), "a CNI plugin started by a previous agent process is still running");
             break;
         }
         std::thread::sleep(PAUSE);
@@ -428,9 +439,9 @@ fn lock(place: &Path) -> Result<File, String> {
     Ok(file)
 }
 
-/// What was asked for, with the addresses that came of it.
-fn told(attachment: &Attachment) -> v1::NetworkInfo {
-    let asked = protocol::json::from_slice(attachment.labels.to_string().as_bytes());
+/// Returns the requested `NetworkInfo` with the assigned addresses.
+fn network_info(attachment: &Attachment) -> v1::NetworkInfo {
+    let requested = protocol::json::from_slice(attachment.labels.to_string().as_bytes());
     let addresses = attachment.addresses().into_iter().map(|address| {
         let protocol = if address.is_ipv4() {
             v1::network_info::Protocol::IPv4
@@ -442,13 +453,13 @@ fn told(attachment: &Attachment) -> v1::NetworkInfo {
             ip_address: Some(address.to_string()),
         }
     });
-    v1::NetworkInfo { ip_addresses: addresses.collect(), ..asked.unwrap_or_default() }
+    v1::NetworkInfo { ip_addresses: addresses.collect(), ..requested.unwrap_or_default() }
 }
 
-/// In the order of their interfaces. One that cannot be read was not made.
-fn attachments(place: &Path) -> Vec<Attachment> {
+/// Reads the attachment records in interface order. An unreadable record was never applied.
+fn attachments(directory: &Path) -> Vec<Attachment> {
     let mut files: Vec<_> =
-        fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     files.retain(|file| file.extension().is_some_and(|kind| kind == "json"));
     files.sort_unstable();
     let texts = files.iter().filter_map(|file| fs::read(file).ok());

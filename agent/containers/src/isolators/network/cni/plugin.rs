@@ -10,7 +10,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde_json::Value;
 
 /// The timeout of one plugin call.
-pub(super) const PLUGIN_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const PLUGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which a running plugin is polled.
 pub(super) const PAUSE: Duration = Duration::from_millis(2);
 /// The CNI error code that requests a later retry.
@@ -58,10 +58,10 @@ pub(super) fn run(
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        if started.elapsed() > PLUGIN_LIMIT {
+        if started.elapsed() > PLUGIN_TIMEOUT {
             let _ = child.kill();
             let _ = child.wait();
-            return Err(format!("timed out after {} s", PLUGIN_LIMIT.as_secs()).into());
+            return Err(format!("timed out after {} s", PLUGIN_TIMEOUT.as_secs()).into());
         }
         std::thread::sleep(PAUSE);
     };

@@ -4,22 +4,22 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use super::attachment::{Attachment, Mapped};
-use super::{Networks, attachments, keep, lock};
+use super::{Networks, attachments, lock, persist};
 
-/// Pause before plugins are asked again that have failed.
+/// Delay before failed plugin calls are retried.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
 impl Networks {
-    /// Sees to it for a container that has joined its networks, until it has left them.
-    pub(super) fn follow(&self, id: &str) {
-        let mut joined = attachments(&self.place(id));
+    /// Keeps an attached container's mappings in line with its resources until it is detached.
+    pub(super) fn track(&self, id: &str) {
+        let mut joined = attachments(&self.directory_of(id));
         joined.retain(Attachment::can_remap);
         if joined.is_empty() {
             return;
         }
         let is_known = !joined.iter().any(Attachment::is_changing);
-        let in_force = is_known.then(|| joined.iter().flat_map(Attachment::ports).collect());
-        self.ports.follow(id, joined.iter().flat_map(Attachment::asked).collect(), in_force);
+        let active = is_known.then(|| joined.iter().flat_map(Attachment::ports).collect());
+        self.ports.track(id, joined.iter().flat_map(Attachment::requested).collect(), active);
         let (this, id) = (self.clone(), id.to_owned());
         tokio::spawn(async move {
             while this.ports.is_due(&id).await {
@@ -38,28 +38,29 @@ impl Networks {
     }
 
     fn remap(&self, id: &str) -> Result<(), String> {
-        let turn = self.turn(id);
-        let _alone = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let container_lock = self.container_lock(id);
+        let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(due) = self.ports.begin(id) else { return Ok(()) };
-        let place = self.place(id);
-        let (namespace, lock) = (place.join("ns"), lock(&place)?);
-        let site = self.site(id, &namespace, &lock);
-        let mut changed = attachments(&place);
-        changed
-            .retain(|it| it.can_remap() && (it.is_changing() || it.ports() != &it.asked() & &due));
+        let directory = self.directory_of(id);
+        let (namespace, lock) = (directory.join("ns"), lock(&directory)?);
+        let context = self.context(id, &namespace, &lock);
+        let mut changed = attachments(&directory);
+        changed.retain(|it| {
+            it.can_remap() && (it.is_changing() || it.ports() != &it.requested() & &due)
+        });
         for attachment in &mut changed {
-            let (before, after) = (attachment.ports(), &attachment.asked() & &due);
+            let (before, after) = (attachment.ports(), &attachment.requested() & &due);
             attachment.mapped = Mapped::Changing(&before | &after);
-            keep(&place, attachment)?;
-            attachment.unmap(site, &(&before - &after))?;
+            persist(&directory, attachment)?;
+            attachment.unmap(context, &(&before - &after))?;
             attachment.mapped = Mapped::Changing(after);
-            keep(&place, attachment)?;
+            persist(&directory, attachment)?;
         }
         self.ports.unmap_others(id, &due);
         for mut attachment in changed {
-            attachment.map(site, &attachment.ports())?;
+            attachment.map(context, &attachment.ports())?;
             attachment.mapped = Mapped::Only(attachment.ports());
-            keep(&place, &attachment)?;
+            persist(&directory, &attachment)?;
         }
         self.ports.finish(id, due);
         Ok(())

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::container::namespaces;
 
-/// Adds up what these interfaces of a network have carried, seen from within.
+/// Sums the counters of these interfaces from inside the namespace.
 pub(crate) fn measure(
     namespace: &Path,
     interfaces: &[String],
@@ -47,7 +47,7 @@ fn snmp(text: &str) -> Option<v1::SnmpStatistics> {
     protocol::json::from_slice(all.to_string().as_bytes()).ok()
 }
 
-/// Lines of `<interface>: <8 numbers of what was received> <8 of what was sent>`.
+/// Parses lines of `<interface>: <8 receive counters> <8 transmit counters>`.
 fn add(text: &str, interfaces: &[String], statistics: &mut v1::ResourceStatistics) {
     let it = statistics;
     let received = [
@@ -69,8 +69,8 @@ fn add(text: &str, interfaces: &[String], statistics: &mut v1::ResourceStatistic
             continue;
         }
         let numbers: Vec<u64> = numbers.split_whitespace().flat_map(str::parse).collect();
-        for (place, sum) in &mut sums {
-            **sum = numbers.get(*place).map(|number| sum.unwrap_or(0) + number).or(**sum);
+        for (column, sum) in &mut sums {
+            **sum = numbers.get(*column).map(|number| sum.unwrap_or(0) + number).or(**sum);
         }
     }
 }
@@ -87,16 +87,24 @@ mod tests {
   eth0:    1000      10    1    2    0     0          0         0     2000      20    3    4    0     0       0          0
   eth1:       1       1    1    1    7     7          7         7        1       1    1    1    7     7       7          7
 ";
-        let mut told = v1::ResourceStatistics::default();
-        add(text, &["eth0".to_owned(), "eth1".to_owned()], &mut told);
-        let received =
-            [told.net_rx_bytes, told.net_rx_packets, told.net_rx_errors, told.net_rx_dropped];
-        let sent =
-            [told.net_tx_bytes, told.net_tx_packets, told.net_tx_errors, told.net_tx_dropped];
+        let mut statistics = v1::ResourceStatistics::default();
+        add(text, &["eth0".to_owned(), "eth1".to_owned()], &mut statistics);
+        let received = [
+            statistics.net_rx_bytes,
+            statistics.net_rx_packets,
+            statistics.net_rx_errors,
+            statistics.net_rx_dropped,
+        ];
+        let sent = [
+            statistics.net_tx_bytes,
+            statistics.net_tx_packets,
+            statistics.net_tx_errors,
+            statistics.net_tx_dropped,
+        ];
         assert_eq!(received, [1001, 11, 2, 3].map(Some));
         assert_eq!(sent, [2001, 21, 4, 5].map(Some));
-        let mut told = v1::ResourceStatistics::default();
-        add(text, &["eth2".to_owned()], &mut told);
-        assert_eq!(told, v1::ResourceStatistics::default());
+        let mut statistics = v1::ResourceStatistics::default();
+        add(text, &["eth2".to_owned()], &mut statistics);
+        assert_eq!(statistics, v1::ResourceStatistics::default());
     }
 }

@@ -109,7 +109,7 @@ impl PortMapping {
 
     fn load(&self, id: &str) -> Option<Link> {
         let link = serde_json::from_slice(&fs::read(self.file(id, "link.json")).ok()?).ok();
-        link.filter(|_| namespaces::is_kept(&self.file(id, "ns")))
+        link.filter(|_| namespaces::is_persisted(&self.file(id, "ns")))
     }
 
     fn agent_address(&self, container: &Container) -> io::Result<SocketAddrV4> {
@@ -131,7 +131,7 @@ impl PortMapping {
         let (slice, namespace) =
             (slice.ok_or_else(|| io::Error::other(exhausted))?, self.file(id, "ns"));
         fs::create_dir_all(self.directory.join(id))?;
-        namespaces::keep(&namespace, "net", CloneFlags::CLONE_NEWNET)?;
+        namespaces::persist(&namespace, "net", CloneFlags::CLONE_NEWNET)?;
         let mtu = links::container_mtu(self.flags.eth0_name.as_deref());
         let link = Link::create(&namespace, self.agent_address(container)?, slice, mtu)?;
         self.forward(id, &link, ports)?;
@@ -153,7 +153,7 @@ impl PortMapping {
         if directory.exists() {
             Firewall::lock()?.replace(&self.owner(id), &[])?;
             self.load(id).iter().for_each(Link::flush_flows);
-            if namespaces::is_kept(&namespace) {
+            if namespaces::is_persisted(&namespace) {
                 Links::of(&namespace)?.delete(INTERFACE)?;
                 umount2(&namespace, MntFlags::MNT_DETACH)?;
             }
@@ -188,7 +188,7 @@ impl Isolator for PortMapping {
         }
     }
 
-    fn needs_leftovers_gone(&self, container: &Container) -> bool {
+    fn needs_prior_cleanup(&self, container: &Container) -> bool {
         // Concurrent launches can take the last free ranges, so waiting starts well before that.
         let slices = lock(&self.slices);
         !ports(&container.share.resources).is_empty()
@@ -198,7 +198,7 @@ impl Isolator for PortMapping {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         // A container that a client nests in another one inherits its network. As in Mesos, Docker's HOST mode is exempt.
         if spec.network.is_some()
-            || container.host.is_some()
+            || container.running_parent.is_some()
             || (container.is_docker() && container.parent.is_none())
         {
             return Ok(());

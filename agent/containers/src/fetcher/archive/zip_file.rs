@@ -10,16 +10,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::{ArchiveError, Target};
 
-/// The list of a zip's files, which is read at once, in bytes.
-pub(super) const ZIP_LIST_BYTES: u64 = 16 << 20;
-/// The least that is in it of each.
+/// Maximum size of the central directory.
+pub(super) const CENTRAL_DIRECTORY_BYTES_MAX: u64 = 16 << 20;
+/// Minimum size of a central directory entry.
 const ZIP_ENTRY_BYTES: u64 = 46;
-/// What is read to find it.
+/// Number of bytes that may be read to find the central directory.
 const ZIP_SEARCH_BYTES: u64 = 1 << 20;
 
-/// How large a zip's list of files is, by its end: `PK\x05\x06`, and before that, for large ones, `PK\x06\x07` with the place of
-/// a longer one (PKWARE's APPNOTE, 4.3.14 to 4.3.16).
-fn list_bytes(file: &mut (impl Read + Seek)) -> io::Result<u64> {
+/// Returns the size of the central directory from the end record `PK\x05\x06`, or from the ZIP64 record that the
+/// locator `PK\x06\x07` points to (PKWARE's APPNOTE, 4.3.14 to 4.3.16).
+fn central_directory_bytes(file: &mut (impl Read + Seek)) -> io::Result<u64> {
     const END_BYTES_MAX: u64 = 22 + u16::MAX as u64 + 20;
     let size = file.seek(SeekFrom::End(0))?;
     file.seek(SeekFrom::Start(size.saturating_sub(END_BYTES_MAX)))?;
@@ -29,12 +29,12 @@ fn list_bytes(file: &mut (impl Read + Seek)) -> io::Result<u64> {
     let number = |bytes: &[u8], at: usize| -> Option<u64> {
         Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
     };
-    let Some(place) = find(b"PK\x05\x06") else { return Ok(0) };
-    // Some say less of its size than they have entries for.
+    let Some(position) = find(b"PK\x05\x06") else { return Ok(0) };
+    // The declared size may be too small for the declared number of entries.
     let listed = |count: u64, bytes: u64| bytes.max(count.saturating_mul(ZIP_ENTRY_BYTES));
-    let count = number(&end, place + 10).unwrap_or(0) & u64::from(u16::MAX);
-    let small = listed(count, number(&end, place + 12).unwrap_or(0) & u64::from(u32::MAX));
-    let Some(large) = find(b"PK\x06\x07").and_then(|place| number(&end, place + 8)) else {
+    let count = number(&end, position + 10).unwrap_or(0) & u64::from(u16::MAX);
+    let small = listed(count, number(&end, position + 12).unwrap_or(0) & u64::from(u32::MAX));
+    let Some(large) = find(b"PK\x06\x07").and_then(|position| number(&end, position + 8)) else {
         return Ok(small);
     };
     let mut record = Vec::new();
@@ -44,30 +44,30 @@ fn list_bytes(file: &mut (impl Read + Seek)) -> io::Result<u64> {
         .map_or(u64::MAX, |bytes| listed(number(&record, 32).unwrap_or(0), bytes)))
 }
 
-/// A zip of which only so much is read before its entries are: a list that makes no sense is looked for again and again.
-struct Listed<'a, R> {
+/// Limits the bytes read while a zip is opened: the library searches repeatedly for an invalid central directory.
+struct BoundedReader<'a, R> {
     file: R,
     bytes_left: &'a Cell<u64>,
     cancelled: &'a CancellationToken,
 }
 
-impl<R: Read> Read for Listed<'_, R> {
+impl<R: Read> Read for BoundedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         cancellable::check(self.cancelled)?;
         let left = usize::try_from(self.bytes_left.get()).unwrap_or(usize::MAX);
         if left == 0 {
             return Err(io::Error::other("the zip central directory is missing"));
         }
-        let most = buffer.len().min(left);
-        let count = self.file.read(&mut buffer[..most])?;
+        let max = buffer.len().min(left);
+        let count = self.file.read(&mut buffer[..max])?;
         self.bytes_left.set(self.bytes_left.get() - count as u64);
         Ok(count)
     }
 }
 
-impl<R: Seek> Seek for Listed<'_, R> {
-    fn seek(&mut self, place: SeekFrom) -> io::Result<u64> {
-        self.file.seek(place)
+impl<R: Seek> Seek for BoundedReader<'_, R> {
+    fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
+        self.file.seek(position)
     }
 }
 
@@ -75,14 +75,15 @@ pub(super) fn unpack_zip(
     mut file: impl Read + Seek,
     target: &mut Target<'_>,
 ) -> Result<(), ArchiveError> {
-    let list_bytes = list_bytes(&mut file)?;
-    if list_bytes > ZIP_LIST_BYTES {
-        return Err(ArchiveError::ListTooLarge);
+    let central_directory_bytes = central_directory_bytes(&mut file)?;
+    if central_directory_bytes > CENTRAL_DIRECTORY_BYTES_MAX {
+        return Err(ArchiveError::CentralDirectoryTooLarge);
     }
     file.rewind()?;
-    let bytes_left = Cell::new(2 * list_bytes + ZIP_SEARCH_BYTES);
+    let bytes_left = Cell::new(2 * central_directory_bytes + ZIP_SEARCH_BYTES);
     let cancelled = target.cancelled;
-    let mut archive = zip::ZipArchive::new(Listed { file, bytes_left: &bytes_left, cancelled })?;
+    let mut archive =
+        zip::ZipArchive::new(BoundedReader { file, bytes_left: &bytes_left, cancelled })?;
     bytes_left.set(u64::MAX);
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index)?;
@@ -90,21 +91,21 @@ pub(super) fn unpack_zip(
         let mode = entry.unix_mode();
         let mode = mode.unwrap_or(if entry.is_dir() { 0o755 } else { 0o644 });
         if entry.is_dir() {
-            target.make_directory(&path, mode)?;
+            target.extract_directory(&path, mode)?;
         } else if entry.is_symlink() {
             let mut to = String::new();
             entry.by_ref().take(libc::PATH_MAX as u64).read_to_string(&mut to)?;
             target.link(&path, Path::new(&to))?;
         } else {
-            let changed = entry.last_modified().and_then(moment);
-            target.write_file(&path, entry, mode, changed)?;
+            let modified = entry.last_modified().and_then(to_system_time);
+            target.write_file(&path, entry, mode, modified)?;
         }
     }
     Ok(())
 }
 
-/// A zip does not say in which time zone it was made: UTC is taken.
-fn moment(time: zip::DateTime) -> Option<SystemTime> {
+/// Converts a zip timestamp, which has no time zone, as UTC.
+fn to_system_time(time: zip::DateTime) -> Option<SystemTime> {
     let day = format!("{}-{:02}-{:02}", time.year(), time.month(), time.day());
     let text = format!("{day}T{:02}:{:02}:{:02}Z", time.hour(), time.minute(), time.second());
     humantime::parse_rfc3339(&text).ok()
